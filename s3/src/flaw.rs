@@ -34,6 +34,10 @@ pub(crate) enum Flaw {
     UnconditionalAcknowledgement,
     /// Replication sends versions in the order of their entries, whatever their age.
     VersionsInQueueOrder,
+    /// A key whose last version is deleted for good gets no delete marker at the destination.
+    PurgedKeyStaysVisible,
+    /// A rebuild neither queues the versions that it restores, nor starts a scan.
+    RebuildBypassesReplication,
 }
 
 thread_local! {

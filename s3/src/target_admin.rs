@@ -25,7 +25,7 @@ use crate::{
     },
     workers::replication::{
         check::{self, ReplicationReport},
-        copier::CopyError,
+        destination::CopyError,
         remote_bucket::RemoteBucket,
     },
 };
@@ -106,8 +106,11 @@ impl TargetAdmin {
         let verified = async { RemoteBucket::open(&self.0, name, &target)?.verify(&self.0).await };
         let sent = async {
             match target.link {
-                Some(_) => verified.await.map_err(|CopyError(cause)| cause),
-                None => Transport::open(&self.0.keyring, name, &target)?.send(&id, message).await,
+                Some(_) => verified.await.map_err(|error| error.cause),
+                None => {
+                    let transport = Transport::open(&self.0.keyring, name, &target)?;
+                    transport.send(&id, message).await.map_err(|failure| failure.cause)
+                }
             }
         };
         let failed =
@@ -123,7 +126,7 @@ impl TargetAdmin {
         repairs: bool,
         on_difference: impl FnMut(&str, &str),
     ) -> Result<ReplicationReport, Problem> {
-        let failed = |CopyError(cause)| {
+        let failed = |CopyError { cause, .. }| {
             Error::EventSetting(format!("cannot check bucket {bucket}: {cause}"))
         };
         Ok(check::run(&self.0, bucket, repairs, on_difference).await.map_err(failed)?)

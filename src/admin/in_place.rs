@@ -5,14 +5,15 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use dulse_client::backup::{BackupDir, Manifest, inventory};
+use dulse_client::backup::{BackupDir, inventory};
 use dulse_shared::net::address::ServerAddress;
 use dulse_volume::DirConfig;
 use tokio::time::sleep;
 
 use super::{
+    contents::Contents,
     error::failed,
-    restore::{Restore, await_served, check_files, gaps},
+    restore::{Restore, await_served},
     s3_data::quarantine_orphans,
 };
 use crate::{
@@ -21,11 +22,9 @@ use crate::{
 };
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Servers that were started together have all reported by then.
-const JOIN_WAIT: Duration = Duration::from_secs(3);
 
 /// The backups in a server's data directories whose catalogs are not restored yet. Usually none.
-pub(crate) struct InPlaceRestore(Vec<(PathBuf, Manifest)>);
+pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
 
 /// The same, once they have claimed the cluster.
 pub(crate) struct StartedRestore {
@@ -40,16 +39,23 @@ impl InPlaceRestore {
         let mut found = Vec::new();
         for path in dirs.iter().map(|dir| &dir.path).filter(|path| BackupDir::is_at(path)) {
             let dir = BackupDir::open(path).map_err(failed)?;
-            let manifest = dir.manifest().map_err(failed)?;
+            let contents = Contents::of(&dir).map_err(failed)?;
+            let has_catalog = contents.manifest.catalog.is_some();
             if !dir.is_served() {
-                if manifest.catalog.is_some() {
+                if has_catalog {
                     let damaged = |error| Exit::Failed(format!("the backup is damaged: {error}"));
-                    check_files(&manifest, path).map_err(damaged).map_err(with_remedy)?;
+                    contents.check_files(path).map_err(damaged).map_err(with_remedy)?;
                 }
-                gaps(&manifest).iter().for_each(|gap| tracing::warn!("{gap}"));
+                contents.gaps().iter().for_each(|gap| tracing::warn!("{gap}"));
+                if let Some(note) = contents.deleted_note() {
+                    tracing::warn!(
+                        "{note}: their files are moved to backup.deleted in {}",
+                        path.display()
+                    );
+                }
             }
             dir.hand_over().map_err(failed)?;
-            found.extend(manifest.catalog.is_some().then(|| (path.clone(), manifest)));
+            found.extend(has_catalog.then(|| (path.clone(), contents)));
         }
         Ok(Self(found))
     }
@@ -64,9 +70,9 @@ impl InPlaceRestore {
         let admin =
             S3AdminArgs { cluster: AdminArgs::of_server(listen, masters), url: catalog.clone() };
         let mut restores = Vec::new();
-        for (path, manifest) in self.0 {
+        for (path, contents) in self.0 {
             tracing::info!("restoring the backup in {}", path.display());
-            let restore = Restore::new(&admin, manifest, &path)?;
+            let restore = Restore::new(&admin, contents, &path)?;
             while let Err(error) = inventory(&restore.client).await {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;
@@ -87,10 +93,6 @@ impl StartedRestore {
                 if let Err(Exit::Failed(message)) = await_served(&restore.client, volume.id).await {
                     tracing::error!("{message}");
                 }
-            }
-            if !restore.apply_replication().await.is_empty() {
-                sleep(JOIN_WAIT).await;
-                restore.apply_replication().await.iter().for_each(|gap| tracing::warn!("{gap}"));
             }
             restore.import().complete().await?;
             match quarantine_orphans(&self.tokens, &self.admin).await {

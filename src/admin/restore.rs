@@ -1,7 +1,6 @@
 //! The steps that `dulse cluster restore` shares with a server that starts on a copy of a backup.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -10,18 +9,19 @@ use std::{
 use dulse_catalog::Catalog;
 use dulse_client::{
     Client,
-    backup::{CatalogRows, Manifest, inventory, reserve_ids},
+    backup::{Manifest, inventory, reserve_ids, restore_settings},
 };
 use dulse_s3::backup::is_catalog_empty;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
-    wire::{ChangeCopies, FeatureLevel, Inventory, NextIds},
+    wire::{FeatureLevel, Inventory, NextIds, RestoredSetting},
 };
 use tokio::time::sleep;
 
 use super::{
     catalog_import::{CatalogImport, ImportState},
+    contents::Contents,
     error::failed,
 };
 use crate::{flags::S3AdminArgs, process::Exit};
@@ -34,49 +34,27 @@ const VOLUME_ID_MARGIN: u32 = 10_000;
 /// The same for needle keys.
 const KEY_MARGIN: u64 = 1 << 32;
 
-/// Checks what can be checked without reading the volumes.
-pub(crate) fn check_files(manifest: &Manifest, dir: &Path) -> io::Result<()> {
-    let catalog = manifest.catalog.iter().map(|catalog| CatalogRows::open(dir, catalog).map(drop));
-    let volumes = manifest.volumes.iter().map(|volume| volume.check_lengths(dir));
-    catalog.chain(volumes).collect()
-}
-
-/// What a restore of this backup does not bring back.
-pub(crate) fn gaps(manifest: &Manifest) -> Vec<String> {
-    let not_copied = |id| format!("volume {id} is absent, older or corrupt in this backup");
-    let mut gaps: Vec<String> = manifest.failed_volumes.iter().map(not_copied).collect();
-    if let Some(missing @ 1..) = manifest.catalog.map(|catalog| catalog.missing) {
-        gaps.push(format!(
-            "the backup lacks {missing} needles: `dulse s3 check` names their objects"
-        ));
-    }
-    if manifest.lacks_catalog() {
-        let gap = "the backup has no S3 catalog: `dulse s3 rebuild` recovers the objects, without access \
-                   keys, bucket settings or later changes to ACLs, tags and locks";
-        gaps.push(gap.to_owned());
-    }
-    gaps
-}
-
 /// The steps that do not depend on how the volumes reach their servers.
 pub(crate) struct Restore {
     pub(crate) client: Client,
     pub(crate) manifest: Manifest,
     pub(crate) dir: PathBuf,
+    settings: Vec<RestoredSetting>,
     catalog: Arc<dyn Catalog>,
 }
 
 impl Restore {
-    pub(crate) fn new(admin: &S3AdminArgs, manifest: Manifest, dir: &Path) -> Result<Self, Exit> {
+    pub(crate) fn new(admin: &S3AdminArgs, contents: Contents, dir: &Path) -> Result<Self, Exit> {
         let (client, catalog) = (admin.cluster.connect()?, admin.catalog()?);
-        Ok(Self { client, catalog, manifest, dir: dir.to_owned() })
+        let Contents { manifest, settings, .. } = contents;
+        Ok(Self { client, catalog, manifest, settings, dir: dir.to_owned() })
     }
 
     pub(crate) fn import(&self) -> CatalogImport<'_> {
         CatalogImport { catalog: &*self.catalog, manifest: &self.manifest, dir: &self.dir }
     }
 
-    /// Claims the cluster. From then on, a volume with an id of the backup's is the backup's.
+    /// Claims the cluster, and gives it the backup's settings. From then on, a volume with an id of the backup's is the backup's.
     pub(crate) async fn begin(&self) -> Result<(), Exit> {
         let claimed = async {
             self.check_cluster().await?;
@@ -87,7 +65,13 @@ impl Restore {
         };
         let claimed = claimed.await;
         // An earlier or parallel run of this restore is why the cluster may not be empty.
-        if self.import().state().await? == ImportState::NotStarted { claimed } else { Ok(()) }
+        match self.import().state().await? {
+            ImportState::NotStarted => claimed,
+            ImportState::Running { .. } => {
+                restore_settings(&self.client, &self.settings).await.map_err(failed)
+            }
+            ImportState::Finished => Ok(()),
+        }
     }
 
     fn next_ids(&self) -> NextIds {
@@ -100,7 +84,7 @@ impl Restore {
         let refused = |why: String| Err(Exit::Failed(format!("nothing was restored: {why}")));
         let Inventory { settings, volumes, unknown, .. } = require_inventory(&self.client).await?;
         let of_backup = self.manifest.settings.as_ref().map(|settings| settings.feature_level);
-        let needed = of_backup.unwrap_or_default().max(FeatureLevel::PROTECTED_S3);
+        let needed = of_backup.unwrap_or_default().max(FeatureLevel::VERIFIED_COPIES);
         let level = settings.feature_level.min(FeatureLevel::HIGHEST);
         if level < needed {
             return refused(format!(
@@ -123,21 +107,6 @@ impl Restore {
             Some(own) => refused(format!("the cluster has a volume {own} of its own: {advice}")),
             None => Ok(()),
         }
-    }
-
-    /// Sets the collections' replication. Returns a message for each that the cluster refuses.
-    pub(crate) async fn apply_replication(&self) -> Vec<String> {
-        let mut refused = Vec::new();
-        for (collection, &placement) in self.manifest.settings.iter().flat_map(|s| &s.replication) {
-            let change = ChangeCopies::Replicate { collection: collection.clone(), placement };
-            if let Err(error) = self.client.change_copies(&change).await {
-                refused.push(format!(
-                    "a collection's replication was not restored ({error}): run `dulse collection \
-                     replication '{collection}' {placement}` later"
-                ));
-            }
-        }
-        refused
     }
 }
 

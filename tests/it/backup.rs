@@ -1,5 +1,6 @@
 //! A running cluster is copied, everything is lost, and the copy is served.
 
+mod acceptance;
 pub mod commands;
 mod crashes;
 mod formats;
@@ -8,6 +9,7 @@ mod interruption;
 mod lost_masters;
 mod lost_volume;
 mod mirror;
+mod promotion;
 mod repeated_rebuilds;
 mod restore;
 mod s3_state;

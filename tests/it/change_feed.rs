@@ -206,6 +206,35 @@ fn a_directory_that_was_put_back_refuses_a_later_cursor() {
     assert!(fids.len() == 3 && !fids.contains(&first) && reasons.contains("diverged"), "{fids:?}");
 }
 
+#[test]
+fn a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
+    let (mut consumer, master) = (Consumer::new(), Server::builder().role(Role::Master).start());
+    let servers = [(); 3].map(|()| master.volume_server().flag(consumer.token_flag()).start());
+    let upload = |server: &Server, collection: usize| {
+        let query = format!(
+            "collection=c{collection}&dataNode={}",
+            server.volume_url().replace("http://", "")
+        );
+        let fid = text(&get(&format!("{}/dir/assign?{query}", master.master_url())).json()["fid"]);
+        assert!(write(server, Method::PUT, &fid));
+        fid
+    };
+    let output = consumer.dir.path().join("output");
+    let await_change = |fid: &str| {
+        eventually("the change", LIMIT, || {
+            fs::read_to_string(&output).unwrap().contains(fid).then_some(())
+        });
+    };
+    // Read one after the other, the frozen volumes would take several times the test's limit.
+    let fids: Vec<_> = (0..12).map(|collection| upload(&servers[0], collection)).collect();
+    consumer.restart(&master);
+    fids.iter().for_each(|fid| await_change(fid));
+    servers[0].signal(rustix::process::Signal::STOP);
+    for collection in 12..18 {
+        await_change(&upload(&servers[1 + collection % 2], collection));
+    }
+}
+
 /// `DULSE_FEED_ROUNDS` makes it longer. Each round has a vacuum, and kills one of three volume servers.
 #[test]
 fn a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_fids() {

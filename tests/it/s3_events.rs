@@ -1,5 +1,6 @@
 //! Events reach webhooks, streams and listeners, and operators see and control their queues.
 
+mod delivery;
 mod hook;
 mod jetstream;
 mod listening;

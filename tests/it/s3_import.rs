@@ -2,6 +2,7 @@
 
 mod faults;
 mod guards;
+mod other_stores;
 
 use std::process::Command;
 

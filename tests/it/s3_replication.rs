@@ -1,5 +1,7 @@
 //! A bucket is replicated to another cluster, and operators see and repair what differs.
 
+mod reconciliation;
+
 use std::{io::Write, time::Duration};
 
 use serde_json::Value;
@@ -149,7 +151,7 @@ fn a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_
 }
 
 #[test]
-fn an_edit_that_the_destination_rejects_does_not_block_later_versions() {
+fn an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_version() {
     let (source, destination) = (versioned(), versioned());
     for store in [&source, &destination] {
         store.ok("PUT /bucket?object-lock", &[], LOCK);
@@ -165,11 +167,9 @@ fn an_edit_that_the_destination_rejects_does_not_block_later_versions() {
         store.ok("PUT /bucket/key?retention", &[], &retention);
     }
     source.ok("PUT /bucket/key", &[], "second");
-    eventually("the later version, and the edit's error", LIMIT, || {
-        (destination.text("/bucket/key") == "second"
-            && target(&source.server)["state"] == "failing")
-            .then_some(())
-    });
+    await_copies(&source.server);
+    assert_eq!(destination.text("/bucket/key"), "second");
+    assert_eq!(target(&source.server)["dropped"], 1);
 }
 
 #[test]

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
 
 use axum::body::Body;
 use dulse_shared::{
+    id::VolumeId,
     net::peer::PeerError,
     wire::{
-        HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload,
-        mirror::MirrorReport,
+        ClusterIntent, HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume,
+        RestoredSetting, VolumeSpec, VolumeUpload, mirror::MirrorReport,
     },
 };
 use futures_util::TryStreamExt;
@@ -28,6 +29,25 @@ pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError
         Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
         response => response.map(Some),
     }
+}
+
+/// `retained` are the volumes that only the backup has.
+pub(super) async fn intent(
+    client: &Client,
+    retained: Vec<VolumeId>,
+) -> Result<ClusterIntent, ClientError> {
+    client.post_to_the_leader("/admin/intent", &retained, CALL_LIMIT).await
+}
+
+/// Makes a backup's settings what the cluster converges to. It can be repeated.
+pub async fn restore_settings(
+    client: &Client,
+    settings: &[RestoredSetting],
+) -> Result<(), ClientError> {
+    for batch in settings.chunks(RestoredSetting::MAX_PER_REQUEST) {
+        let () = client.post_to_the_leader("/admin/restore-settings", &batch, CALL_LIMIT).await?;
+    }
+    Ok(())
 }
 
 /// Without an inventory: the volumes on reachable servers, and how many more the cluster has.

@@ -6,6 +6,8 @@
 //!    lengths in the manifest, which gives the previous backup.
 //! 2. There is one: its rename published the new backup, whose files are all synced. Whoever opens the
 //!    directory moves the remaining ones up, the manifest last.
+//!
+//! Pruning publishes the previous backup without some volumes in the same way, from `backup.pruned/`.
 
 use std::{
     fs::{self, File},
@@ -17,13 +19,16 @@ use std::{
 use dulse_shared::disk;
 
 use super::{
-    Manifest,
+    Decisions, Manifest, VolumeEntry,
     catalog_file::CATALOG,
-    manifest::{Cursors, at},
+    manifest::{Annex, at},
 };
 
 pub(super) const MANIFEST: &str = "backup.json";
 pub(super) const STAGING: &str = "backup.next";
+const PRUNING: &str = "backup.pruned";
+/// Where a server that starts on the directory leaves the volumes that the cluster had deleted.
+const DELETED: &str = "backup.deleted";
 /// A file in the place of `dulse server`'s master directory. It stops versions that would serve the volumes
 /// and ignore the catalog.
 pub(super) const VERSION_GUARD: &str = "master";
@@ -67,7 +72,9 @@ impl BackupDir {
             _ => error,
         });
         let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
-        dir.promote().map_err(at(&dir.staging()))?;
+        for staging in [path.join(PRUNING), dir.staging()] {
+            dir.promote(&staging).map_err(at(&staging))?;
+        }
         dir.truncate_unpublished().map_err(|error| {
             let message = format!(
                 "cannot remove the records of an unfinished run: {error}; if the backup is \
@@ -80,7 +87,9 @@ impl BackupDir {
 
     fn truncate_unpublished(&self) -> io::Result<()> {
         // Whoever needs the manifest reports what is wrong with it.
-        let Ok((manifest, cursors)) = self.manifest_with_cursors() else { return Ok(()) };
+        let Ok((manifest, Annex { cursors, .. })) = self.manifest_with_annex() else {
+            return Ok(());
+        };
         for volume in manifest.volumes.iter().filter(|volume| cursors.contains_key(&volume.id)) {
             let [dat, ..] = volume.paths(&self.path);
             if !self.is_served() && !dat.with_extension(SIDECAR).try_exists()? {
@@ -106,10 +115,15 @@ impl BackupDir {
 
     /// The published manifest; `NotFound` if no run has finished.
     pub fn manifest(&self) -> io::Result<Manifest> {
-        self.manifest_with_cursors().map(|(manifest, _)| manifest)
+        self.manifest_with_annex().map(|(manifest, _)| manifest)
     }
 
-    pub(super) fn manifest_with_cursors(&self) -> io::Result<(Manifest, Cursors)> {
+    /// Those in the published manifest. Formats before 4 have none.
+    pub fn decisions(&self) -> io::Result<Decisions> {
+        Ok(self.manifest_with_annex()?.1.decisions.unwrap_or_default())
+    }
+
+    pub(super) fn manifest_with_annex(&self) -> io::Result<(Manifest, Annex)> {
         let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
         if !path.try_exists()? {
             let mut message =
@@ -127,17 +141,31 @@ impl BackupDir {
 
     /// Makes the staged files the backup. Nothing else may be staged.
     pub(super) fn publish(&self, manifest: &str) -> io::Result<()> {
-        disk::fsync_dir(&self.staging())?;
-        write_atomically(&self.staging().join(MANIFEST), manifest.as_bytes())?;
-        self.promote()
+        self.publish_from(&self.staging(), manifest)
     }
 
-    fn promote(&self) -> io::Result<()> {
-        let staging = self.staging();
+    /// Replaces the manifest by one without these volumes, and removes their files. Staged files stay.
+    pub(super) fn drop_volumes(&self, manifest: &str, volumes: &[VolumeEntry]) -> io::Result<()> {
+        let staging = self.path.join(PRUNING);
+        remove(&staging)?;
+        disk::create_dir(&staging)?;
+        for path in volumes.iter().flat_map(|volume| volume.paths(&staging)) {
+            File::create(path.with_added_extension(REMOVAL))?;
+        }
+        self.publish_from(&staging, manifest)
+    }
+
+    fn publish_from(&self, staging: &Path, manifest: &str) -> io::Result<()> {
+        disk::fsync_dir(staging)?;
+        write_atomically(&staging.join(MANIFEST), manifest.as_bytes())?;
+        self.promote(staging)
+    }
+
+    fn promote(&self, staging: &Path) -> io::Result<()> {
         if !staging.join(MANIFEST).try_exists()? {
             return Ok(());
         }
-        for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
+        for file in fs::read_dir(staging)?.collect::<io::Result<Vec<_>>>()? {
             let target = self.path.join(file.file_name());
             if target.extension().is_some_and(|extension| extension == REMOVAL) {
                 remove(&target.with_extension(""))?;
@@ -149,17 +177,20 @@ impl BackupDir {
         }
         disk::fsync_dir(&self.path)?;
         fs::rename(staging.join(MANIFEST), self.path.join(MANIFEST))?;
-        fs::remove_dir(&staging)?;
+        fs::remove_dir(staging)?;
         disk::fsync_dir(&self.path)
     }
 
     /// Unlocks the directory for a server that restores from it, and removes what is in its way.
     pub fn hand_over(self) -> io::Result<()> {
-        let volumes = match self.manifest() {
-            Ok(manifest) => manifest.volumes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(error),
+        let (Manifest { mut volumes, .. }, annex) = match self.manifest_with_annex() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
+            found => found?,
         };
+        let deleted = annex.decisions.unwrap_or_default().intent.deleted;
+        for volume in volumes.extract_if(.., |volume| deleted.contains(&volume.id)) {
+            self.set_aside(&volume)?;
+        }
         for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
             self.unshare(&path).map_err(at(&path))?;
         }
@@ -168,6 +199,19 @@ impl BackupDir {
             remove(&guard)?;
         }
         remove(&self.staging())
+    }
+
+    /// Once a server has run, such files are there because the operator has moved them back.
+    fn set_aside(&self, volume: &VolumeEntry) -> io::Result<()> {
+        let aside = self.path.join(DELETED);
+        for (from, to) in volume.paths(&self.path).iter().zip(volume.paths(&aside)) {
+            if !self.is_served() && from.try_exists()? {
+                disk::create_dir(&aside)?;
+                fs::rename(from, to).map_err(at(from))?;
+                disk::fsync_dir(&aside).and_then(|()| disk::fsync_dir(&self.path))?;
+            }
+        }
+        Ok(())
     }
 
     /// Replaces a file that has other hard links by a copy. The backup that it shares them with would get the

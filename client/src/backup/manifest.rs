@@ -1,9 +1,9 @@
 //! The manifest, `backup.json`: every file of a backup, and the cluster settings that go with them.
 //!
-//! The file is `{"format": 3, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
+//! The file is `{"format": 4, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -11,14 +11,16 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
-    wire::{ClusterSettings, DiskType, FileDigest, mirror::TailCursor},
+    wire::{ClusterIntent, ClusterSettings, DiskType, FileDigest, mirror::TailCursor},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{digest, legacy};
 
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
+/// The release before feature level 4 reads it.
+const FORMAT_WITHOUT_DECISIONS: u32 = 3;
 /// Its files are never longer than it says, and the release before feature level 3 reads it.
 const FORMAT_WITHOUT_CURSORS: u32 = 2;
 
@@ -106,51 +108,65 @@ struct Envelope<'a> {
 }
 
 /// A version of a master key that the backup's S3 data is encrypted with.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct MasterKeyEntry {
     pub(super) name: String,
     pub(super) fingerprint: String,
 }
 
-/// The master keys are listed for the operator: a restore does not need them.
+/// The keys of needles, by volume.
+pub type NeedleSet = BTreeMap<VolumeId, BTreeSet<u64>>;
+
+/// What operators have decided about the cluster and its backup. Format 4.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Decisions {
+    /// What a restore converges to.
+    pub intent: ClusterIntent,
+    /// Needles that the catalog references, and whose loss was accepted.
+    pub accepted_missing: NeedleSet,
+}
+
+/// What the file has besides the [`Manifest`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Annex {
+    /// They are listed for the operator: a restore does not need them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) master_keys: Vec<MasterKeyEntry>,
+    #[serde(skip_serializing_if = "Cursors::is_empty")]
+    pub(super) cursors: Cursors,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) decisions: Option<Decisions>,
+}
+
 #[derive(Serialize)]
 struct Written<'a> {
     #[serde(flatten)]
     manifest: &'a Manifest,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    master_keys: &'a [MasterKeyEntry],
-    #[serde(skip_serializing_if = "Cursors::is_empty")]
-    cursors: &'a Cursors,
-}
-
-/// What a run reads besides the [`Manifest`].
-#[derive(Deserialize)]
-struct Continuation {
-    #[serde(default)]
-    cursors: Cursors,
+    #[serde(flatten)]
+    annex: &'a Annex,
 }
 
 impl Manifest {
-    pub(super) fn encode(
-        &self,
-        master_keys: &[MasterKeyEntry],
-        cursors: &Cursors,
-    ) -> io::Result<String> {
-        let backup =
-            serde_json::to_string_pretty(&Written { manifest: self, master_keys, cursors })?;
+    pub(super) fn encode(&self, annex: &Annex) -> io::Result<String> {
+        let backup = serde_json::to_string_pretty(&Written { manifest: self, annex })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
-        let format = if cursors.is_empty() { FORMAT_WITHOUT_CURSORS } else { FORMAT };
+        let format = match annex.decisions {
+            Some(_) => FORMAT,
+            None if annex.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
+            None => FORMAT_WITHOUT_DECISIONS,
+        };
         Ok(format!("{{\"format\": {format}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }
 
-    pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, Cursors)> {
+    pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, Annex)> {
         match serde_json::from_slice::<Versioned>(text)?.format {
-            None => Ok((legacy::decode(text, dir)?, Cursors::new())),
-            Some(FORMAT_WITHOUT_CURSORS | FORMAT) => {
+            None => Ok((legacy::decode(text, dir)?, Annex::default())),
+            Some(FORMAT_WITHOUT_CURSORS..=FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;
-                let Continuation { cursors } = serde_json::from_str(backup.get())?;
-                Ok((serde_json::from_str(backup.get())?, cursors))
+                Ok((serde_json::from_str(backup.get())?, serde_json::from_str(backup.get())?))
             }
             Some(other) => Err(io::Error::other(format!(
                 "backup format {other} is unknown to this version of dulse: use a newer one"

@@ -17,9 +17,11 @@ mod writer;
 
 pub use append::IndexTail;
 pub use catalog_file::CatalogRows;
-pub use cluster_calls::{assign_volume, inventory, report_mirror, reserve_ids, upload_volume};
+pub use cluster_calls::{
+    assign_volume, inventory, report_mirror, reserve_ids, restore_settings, upload_volume,
+};
 pub use copier::CopyOptions;
 pub use directory::BackupDir;
-pub use manifest::{CatalogEntry, FileEntry, Manifest, Series, VolumeEntry};
+pub use manifest::{CatalogEntry, Decisions, FileEntry, Manifest, NeedleSet, Series, VolumeEntry};
 pub use reference_spool::ReferenceSpool;
 pub use writer::{BackupWriter, CopySummary, Verify};

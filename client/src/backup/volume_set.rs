@@ -184,12 +184,17 @@ impl VolumeSet {
     }
 
     /// Drops the volumes that the cluster no longer lists: all, or those whose TTL has passed.
-    pub(super) fn prune(&mut self, listed: &BTreeSet<VolumeId>, all: bool) {
-        self.copies.retain(|id, (entry, dir)| {
-            let stays = listed.contains(id) || !(all || has_expired(entry, dir).unwrap_or(false));
-            self.pruned.extend((!stays).then_some(*id));
-            stays
-        });
+    pub(super) fn prune(&mut self, listed: &BTreeSet<VolumeId>, all: bool) -> io::Result<()> {
+        let staging = self.dir.staging();
+        let is_dropped = |id: &VolumeId, (entry, dir): &mut (VolumeEntry, PathBuf)| {
+            !listed.contains(id) && (all || has_expired(entry, dir).unwrap_or(false))
+        };
+        for (id, (entry, _)) in self.copies.extract_if(.., is_dropped) {
+            self.pruned.insert(id);
+            remove(&staging.join(format!("{id}.{RECEIPT}")))?;
+            entry.paths(&staging).iter().try_for_each(|path| remove(path))?;
+        }
+        Ok(())
     }
 }
 

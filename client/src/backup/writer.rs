@@ -16,12 +16,12 @@ use dulse_shared::{
 };
 
 use super::{
-    BackupDir, CatalogEntry, Manifest, Series, VolumeEntry,
+    BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry,
     catalog_file::{self, CATALOG},
-    cluster_calls::{inventory, volumes_of_servers},
+    cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
     directory::{REMOVAL, STAGING, VERSION_GUARD, remove, write_atomically},
-    manifest::{Cursors, MasterKeyEntry},
+    manifest::{Annex, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
 };
 use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
@@ -46,6 +46,8 @@ pub struct BackupWriter {
     /// Why volumes were not copied in the last pass.
     errors: BTreeMap<VolumeId, io::Error>,
     master_keys: Vec<MasterKeyEntry>,
+    /// None before feature level 4.
+    decisions: Option<Decisions>,
 }
 
 /// What became of the volumes in a run.
@@ -71,9 +73,9 @@ impl BackupWriter {
             || sink(path)(io::Error::new(io::ErrorKind::NotConnected, "the cluster has no id yet"));
         let cluster = client.health().await?.cluster.ok_or_else(unnamed)?;
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
-        let (dir, (previous, cursors)) = (Arc::new(dir), previous.unzip());
-        let set =
-            VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors.unwrap_or_default());
+        let (dir, (previous, annex)) = (Arc::new(dir), previous.unzip());
+        let Annex { cursors, decisions, .. } = annex.unwrap_or_default();
+        let set = VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors);
         let set = set.await.map_err(sink(path))?;
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
@@ -87,6 +89,7 @@ impl BackupWriter {
             received: BTreeMap::new(),
             errors: BTreeMap::new(),
             master_keys: Vec::new(),
+            decisions,
         })
     }
 
@@ -104,6 +107,22 @@ impl BackupWriter {
     pub fn require_master_key(&mut self, name: &str, fingerprint: &str) {
         let (name, fingerprint) = (name.to_owned(), fingerprint.to_owned());
         self.master_keys.push(MasterKeyEntry { name, fingerprint });
+    }
+
+    /// The missing needles whose loss an earlier run has accepted.
+    pub fn accepted_missing(&self) -> NeedleSet {
+        self.decisions.as_ref().map(|it| it.accepted_missing.clone()).unwrap_or_default()
+    }
+
+    /// Replaces them. Those of a volume that could not be copied may still exist, and do not count.
+    pub fn accept_missing(&mut self, mut needles: NeedleSet) {
+        if let Some(Decisions { accepted_missing, .. }) = &mut self.decisions {
+            for id in &self.next.failed_volumes {
+                needles.remove(id);
+                needles.extend(accepted_missing.remove_entry(id));
+            }
+            *accepted_missing = needles;
+        }
     }
 
     /// Sets the run's place in its series.
@@ -124,6 +143,33 @@ impl BackupWriter {
     /// The volumes that the last pass could not copy, and why.
     pub fn errors(&self) -> impl Iterator<Item = (VolumeId, &io::Error)> {
         self.errors.iter().map(|(id, error)| (*id, error))
+    }
+
+    /// Removes the volumes that this run drops from the previous backup at once, so that the run has their space.
+    /// S3's go only with `includes_s3`: the catalog may still need them, which shows only at the end.
+    pub async fn prune_early(&mut self, includes_s3: bool) -> Result<(), ClientError> {
+        let Some(listed) = inventory(&self.client).await? else { return Ok(()) };
+        self.check_cluster(&listed)?;
+        let spared = self.volumes().filter(|(entry, _)| entry.collection.is_s3() && !includes_s3);
+        let kept = spared.map(|(entry, _)| entry.id).chain(ids_of(&listed)).collect();
+        let pruned = self.set.prune(&kept, self.options.prune).and_then(|()| self.drop_pruned());
+        pruned.map_err(sink(self.dir.path()))
+    }
+
+    fn drop_pruned(&mut self) -> io::Result<()> {
+        let is_pruned = |entry: &VolumeEntry| self.set.pruned.contains(&entry.id);
+        if !self.previous.iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
+            return Ok(());
+        }
+        let (mut manifest, mut annex) = self.dir.manifest_with_annex()?;
+        let dropped: Vec<_> = manifest.volumes.extract_if(.., |entry| is_pruned(entry)).collect();
+        for VolumeEntry { id, collection, .. } in &dropped {
+            annex.cursors.remove(id);
+            manifest.failed_volumes.extend(collection.is_s3().then_some(id));
+        }
+        self.dir.drop_volumes(&manifest.encode(&annex)?, &dropped)?;
+        self.previous = Some(manifest);
+        Ok(())
     }
 
     /// Stages a catalog export. Its references are for the caller to count.
@@ -183,6 +229,9 @@ impl BackupWriter {
         // Read last, so that its ids are above all that were copied.
         if let Some(listed) = inventory(&self.client).await? {
             self.check_cluster(&listed)?;
+            if listed.settings.feature_level >= FeatureLevel::VERIFIED_COPIES {
+                self.record_intent(&ids_of(&listed).collect()).await?;
+            }
             self.next.settings = Some(listed.settings);
         }
         let total = self.set.copies.len();
@@ -190,6 +239,15 @@ impl BackupWriter {
         let failed = self.next.failed_volumes.len() + unlisted;
         let (copied, bytes) = (self.received.len(), self.received.values().sum());
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
+    }
+
+    /// An S3 volume never counts as deleted, because the catalog may reference its needles.
+    async fn record_intent(&mut self, listed: &BTreeSet<VolumeId>) -> Result<(), ClientError> {
+        let entries = self.volumes().map(|(entry, _)| entry);
+        let retained = entries.filter(|it| !listed.contains(&it.id) && !it.collection.is_s3());
+        let intent = intent(&self.client, retained.map(|entry| entry.id).collect()).await?;
+        self.decisions.get_or_insert_default().intent = intent;
+        Ok(())
     }
 
     /// The volumes to copy, and how many more the cluster has. Prunes the others.
@@ -201,8 +259,8 @@ impl BackupWriter {
         let (specs, unlisted) = match listed {
             Some(listed) => {
                 self.check_cluster(&listed)?;
-                let ids = listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.clone());
-                self.set.prune(&ids.collect(), self.options.prune);
+                let pruned = self.set.prune(&ids_of(&listed).collect(), self.options.prune);
+                pruned.map_err(sink(self.dir.path()))?;
                 for id in listed.unknown {
                     eprintln!(
                         "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
@@ -274,9 +332,13 @@ impl BackupWriter {
         self.next.catalog = catalog;
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
         self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
-        let published = self.complete_staging().and_then(|()| {
-            self.dir.publish(&self.next.encode(&self.master_keys, &self.set.cursors)?)
-        });
+        let annex = Annex {
+            master_keys: self.master_keys.clone(),
+            cursors: self.set.cursors.clone(),
+            decisions: self.decisions.take(),
+        };
+        let published =
+            self.complete_staging().and_then(|()| self.dir.publish(&self.next.encode(&annex)?));
         published.map_err(sink(self.dir.path()))?;
         Ok(self.next)
     }
@@ -306,8 +368,13 @@ impl BackupWriter {
     }
 }
 
+/// The volumes that the cluster has, or may have.
+fn ids_of(listed: &Inventory) -> impl Iterator<Item = VolumeId> {
+    listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.iter().copied())
+}
+
 /// Opens a directory for a run, with its previous backup. Nobody else's files are overwritten.
-fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Cursors)>)> {
+fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Annex)>)> {
     let refused = |why: &str| {
         let message =
             format!("{why}: specify a new directory, or one with a backup of this cluster");
@@ -318,8 +385,8 @@ fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifes
     if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
         return refused("a server keeps its volumes there");
     }
-    let previous = match dir.manifest_with_cursors() {
-        Ok((previous, cursors)) if previous.cluster == cluster => Some((previous, cursors)),
+    let previous = match dir.manifest_with_annex() {
+        Ok((previous, annex)) if previous.cluster == cluster => Some((previous, annex)),
         Ok(_) => return refused("it has a backup of another cluster"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    cluster_state::{ClusterState, Command, Deletion},
+    cluster_state::{ClusterState, Command, Deletion, desired::DesiredChange},
     coding::{coding_status, needs_narrower_code},
     finding::named,
     placement::{has_left, is_forgotten, takes_volumes},
@@ -77,6 +77,11 @@ pub(crate) async fn drain(
 ) -> Result<CopiesChanged, Problem> {
     let (server, is_leaving) = cluster.read(|state, topology| {
         let server = find_server(topology, address)?.id;
+        if stays && is_forgotten(state, topology, server) {
+            let message =
+                format!("the server that was at {address} has been forgotten, so it has no drain");
+            return Err(Problem::new(Code::Conflict, message));
+        }
         let is_leaving = state.leaving.contains(&server);
         if !stays && !is_leaving {
             check_others(state, topology, server, address)?;
@@ -326,7 +331,7 @@ pub(crate) async fn forget(
         0 => "no volumes were lost".to_owned(),
         _ => format!("lost {}", lost.names()),
     };
-    delete_all(cluster, &lost).await?;
+    delete_all(cluster, &lost, Motive::Lost).await?;
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
     let mut summary = format!("removed {address} from the cluster; {given_up}");
@@ -414,7 +419,7 @@ pub(crate) async fn delete(
     // A volume whose epoch changes meanwhile is skipped, so look again.
     let mut left = deletions;
     for _ in 0..ATTEMPTS {
-        delete_all(cluster, &left).await?;
+        delete_all(cluster, &left, Motive::Unwanted).await?;
         left = look();
         if left.volumes.is_empty() {
             cluster.refresh();
@@ -427,14 +432,30 @@ pub(crate) async fn delete(
     Err(Problem::new(Code::Conflict, message))
 }
 
-async fn delete_all(cluster: &Cluster, deletions: &Deletions) -> Result<(), Problem> {
+/// Why volumes are deleted. A restore brings back only the lost ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Motive {
+    Lost,
+    Unwanted,
+}
+
+async fn delete_all(
+    cluster: &Cluster,
+    deletions: &Deletions,
+    motive: Motive,
+) -> Result<(), Problem> {
     if deletions.may_hold_objects {
         record_data_loss(cluster).await?;
     }
     for volumes in deletions.volumes.chunks(DELETED_AT_ONCE) {
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
         tracing::info!("deleting {} at an operator's request", named(ids));
-        cluster.log.propose(Command::DeleteVolumes { volumes: volumes.to_vec() }).await?;
+        let volumes = volumes.to_vec();
+        if motive == Motive::Unwanted && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES {
+            cluster.log.propose_desired(DesiredChange::DiscardVolumes { volumes }).await?;
+        } else {
+            cluster.log.propose(Command::DeleteVolumes { volumes }).await?;
+        }
     }
     Ok(())
 }

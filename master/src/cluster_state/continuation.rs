@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ClusterState, Command,
-    desired::{Proposal, ReplicatedState},
+    desired::{DesiredChange, Proposal, ReplicatedState},
     ids_above,
 };
 
@@ -54,7 +54,7 @@ pub(crate) fn changes_volumes(proposal: &Proposal) -> bool {
                 | Command::ChangeVolumes { .. }
                 | Command::RecodeVolume(_)
                 | Command::DeleteVolumes { .. }
-        )
+        ) | Proposal::Desired(DesiredChange::DiscardVolumes { .. })
     )
 }
 

@@ -14,12 +14,12 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, VolumeId},
-    wire::{ErasureCode, FeatureLevel, Timeline, VolumeConfig},
+    wire::{ErasureCode, FeatureLevel, RestoredSetting, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ClusterState, Command, Outcome, Recovery,
+    ClusterState, Command, DeletedIds, Deletion, Outcome, Recovery,
     continuation::{self, Continuation},
     lowering::{Lowering, lower},
     roster::{Roster, RosterEntry},
@@ -56,6 +56,12 @@ pub(crate) struct DesiredState {
     /// Identifies the database file of the only voter, so that a restored copy of it is noticed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sole_database: Option<u64>,
+    /// The deleted volumes that an operator asked to delete. A restore leaves them out.
+    #[serde(skip_serializing_if = "DeletedIds::is_empty")]
+    pub(crate) discarded: DeletedIds,
+    /// The replication and the code of a backup's volumes, until they arrive.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    restoring: BTreeMap<VolumeId, (ReplicaPlacement, Option<ErasureCode>)>,
 }
 
 /// The replication of an upload that names none.
@@ -114,6 +120,13 @@ pub(crate) enum DesiredChange {
     ReleaseInherited,
     RecordDatabase {
         identity: Option<u64>,
+    },
+    /// Deletes volumes as [`Command::DeleteVolumes`] does, at an operator's request.
+    DiscardVolumes {
+        volumes: Vec<Deletion>,
+    },
+    RestoreSettings {
+        settings: Vec<RestoredSetting>,
     },
 }
 
@@ -209,8 +222,43 @@ impl DesiredState {
             }
             DesiredChange::RecordDatabase { identity } => self.sole_database = *identity,
             DesiredChange::ReleaseInherited => self.last_inherited = None,
+            DesiredChange::DiscardVolumes { volumes } => {
+                let outcome = state.apply(&Command::DeleteVolumes { volumes: volumes.clone() });
+                if let Outcome::Deleted { ids } = &outcome {
+                    ids.iter().for_each(|id| self.discarded.insert(*id));
+                }
+                return outcome;
+            }
+            DesiredChange::RestoreSettings { settings } => {
+                settings.iter().for_each(|setting| self.restore(state, setting));
+            }
         }
         Outcome::Changed { ids }
+    }
+
+    /// The default of a backup never lowers the cluster's own.
+    fn restore(&mut self, state: &mut ClusterState, setting: &RestoredSetting) {
+        let own = self.default_replication.map_or(0, |own| own.placement.copies());
+        match *setting {
+            RestoredSetting::Default(placement) if placement.copies() >= own.max(2) => {
+                self.record(state, DefaultReplication { placement, is_implicit: true }, false);
+            }
+            RestoredSetting::Collection(ref collection, placement) => {
+                state.place_collection(collection, placement);
+            }
+            RestoredSetting::Volume(id, placement, code) if state.volume(id).is_none() => {
+                self.restoring.insert(id, (placement, code));
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes note of a volume's arrival, and returns its replication if it is of a backup.
+    fn receive(&mut self, id: VolumeId) -> Option<ReplicaPlacement> {
+        self.discarded.remove(id);
+        let (placement, code) = self.restoring.remove(&id)?;
+        self.wanted_codes.extend(code.map(|code| (id, code)));
+        Some(placement)
     }
 
     fn record(&mut self, state: &ClusterState, default: DefaultReplication, is_pinned: bool) {
@@ -248,6 +296,16 @@ pub(crate) enum Proposal {
 impl ReplicatedState {
     pub(crate) fn apply(&mut self, proposal: &Proposal) -> Outcome {
         match proposal {
+            Proposal::Cluster(admission @ Command::AdmitVolume { id, .. })
+                if self.desired.restoring.contains_key(id) =>
+            {
+                let mut admission = admission.clone();
+                if let Command::AdmitVolume { placement, .. } = &mut admission {
+                    *placement =
+                        Arc::make_mut(&mut self.desired).receive(*id).unwrap_or(*placement);
+                }
+                self.cluster.apply(&admission)
+            }
             Proposal::Cluster(command) => {
                 self.follow(command);
                 self.cluster.apply(command)
@@ -266,6 +324,9 @@ impl ReplicatedState {
             {
                 let desired = Arc::make_mut(&mut self.desired);
                 Arc::make_mut(&mut desired.roster).servers.remove(server);
+            }
+            Command::RestoreVolume(restored) => {
+                Arc::make_mut(&mut self.desired).receive(restored.volume.id);
             }
             Command::RaiseFeatureLevel { level }
                 if self.cluster.feature_level < FeatureLevel::ROSTER

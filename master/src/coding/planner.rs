@@ -196,7 +196,8 @@ fn needs_no_code(
     is_empty(cluster_view, config)
         || (config.coding.is_none()
             && (policy == ErasurePolicy::Off
-                || reports.any(|(_, report)| report.condition == Condition::Writable)))
+                || (!config.closed
+                    && reports.any(|(_, report)| report.condition == Condition::Writable))))
 }
 
 /// Whether a volume could have `code`, and has not settled on it or a wider one.

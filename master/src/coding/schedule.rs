@@ -201,6 +201,8 @@ fn widening(
             let is_narrower = coding.active()?.code.total_shards() < code.total_shards();
             is_narrower && coding.stage == CodingStage::Coded && survey.view(config).is_settled()
         }
+        // A closed volume never fills.
+        None if config.closed => true,
         // One that a vacuum has made writable again takes uploads first.
         None => cluster_view
             .topology

@@ -34,7 +34,12 @@ pub(crate) async fn record_default(cluster: &Cluster, peers: &PeerClient) {
     }
     let is_agreed = have_all_responded && dissenters.is_empty();
     *cluster.convergence.dissenters.lock() = dissenters;
-    if is_agreed && is_due(cluster, flags) {
+    if !is_agreed || !is_due(cluster, flags) {
+        return;
+    }
+    // A restore may be recording its backup's default, which implicit flags must not replace.
+    let _alone = cluster.decisions.lock().await;
+    if is_due(cluster, flags) {
         match cluster.log.propose_desired(DesiredChange::RecordReplication { default: flags }).await
         {
             Ok(_) => cluster.refresh(),

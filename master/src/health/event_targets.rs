@@ -14,6 +14,8 @@ use crate::{
 
 /// Longer than a failover or the restart of a consumer.
 const LATE_SECS: u64 = 15 * 60;
+/// Scans are a day apart, and one of a large bucket takes days.
+const OLD_SCAN_SECS: u64 = 7 * 24 * 60 * 60;
 
 #[derive(Deserialize)]
 struct Published {
@@ -51,7 +53,7 @@ fn finding(code: FindingCode, sentence: String, target: &str) -> Finding {
 }
 
 fn replication_findings(target: &EventTargetStatus) -> Vec<Finding> {
-    let EventTargetStatus { name, state, lag_secs, dropped, .. } = target;
+    let EventTargetStatus { name, state, lag_secs, dropped, unreadable, .. } = target;
     let resume = format!("run `dulse s3 target resume {name}`");
     let mut findings = Vec::new();
     let mut add = |code, text: String| {
@@ -72,9 +74,18 @@ fn replication_findings(target: &EventTargetStatus) -> Vec<Finding> {
     }
     if *dropped > 0 {
         let text = format!(
-            "could not copy {dropped} versions: see `dulse s3 replication check`, then {resume}"
+            "could not copy {dropped} versions or their attributes: see `dulse s3 replication check`, then {resume}"
         );
         add(FindingCode::S3ReplicationDropped, text);
+    }
+    if *unreadable > 0 {
+        let text = format!(
+            "is unverified for {unreadable} keys: let its access key read the destination, then {resume}"
+        );
+        add(FindingCode::S3ReplicationUnverified, text);
+    } else if target.last_scan_age_secs.is_some_and(|age_secs| age_secs >= OLD_SCAN_SECS) {
+        let text = format!("was last verified {}: see `dulse s3 target list`", target.last_scan());
+        add(FindingCode::S3ReplicationUnverified, text);
     }
     findings
 }

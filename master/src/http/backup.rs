@@ -8,24 +8,27 @@ use axum::{
     extract::{State, rejection::JsonRejection},
     routing::post,
 };
+use dulse_shared::id::VolumeId;
 use dulse_shared::wire::{
-    ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget, RestoreVolume,
-    mirror::MirrorReport,
+    ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget,
+    RestoreVolume, RestoredSetting, mirror::MirrorReport,
 };
 
 use super::{cluster::parsed, state::HttpState};
 use crate::{
     cluster::{Cluster, rollback::unknown_volumes},
-    cluster_state::{Command, Outcome, Recovery, RestoredVolume},
+    cluster_state::{Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange},
     health::mirrors,
     plan::restore::{RestorePlan, plan_restore},
 };
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
+        .route("/admin/intent", post(intent))
         .route("/admin/inventory", post(inventory))
         .route("/admin/mirror", post(report_mirror))
         .route("/admin/reserve-ids", post(reserve_ids))
+        .route("/admin/restore-settings", post(restore_settings))
         .route("/admin/restore-volume", post(restore_volume))
 }
 
@@ -44,6 +47,46 @@ async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Pro
         let unknown = unknown_volumes(state, topology).into_iter().collect();
         Inventory { cluster, settings, volumes: created.map(Into::into).collect(), unknown }
     })))
+}
+
+async fn intent(
+    State(http): State<HttpState>,
+    body: Result<Json<Vec<VolumeId>>, JsonRejection>,
+) -> Result<Json<ClusterIntent>, Problem> {
+    let (retained, cluster) = (parsed(body, "list of volumes")?, &*http.cluster);
+    cluster.log.require_leadership()?;
+    let (desired, mut intent) = (cluster.log.desired(), ClusterIntent::default());
+    intent.default_replication = Some(http.default_replication());
+    intent.deleted = retained.into_iter().filter(|id| desired.discarded.contains(*id)).collect();
+    intent.codes = cluster.log.read(|state| {
+        let codes = state.configs().filter_map(|config| {
+            let active = config.coding.as_deref().and_then(|coding| coding.active());
+            let code = desired.wanted_codes.get(&config.id).copied().or(active.map(|it| it.code));
+            Some((config.id, code.filter(|_| !state.replicated.contains(&config.id))?))
+        });
+        codes.collect()
+    });
+    Ok(Json(intent))
+}
+
+async fn restore_settings(
+    State(http): State<HttpState>,
+    body: Result<Json<Vec<RestoredSetting>>, JsonRejection>,
+) -> Result<Json<()>, Problem> {
+    let (settings, cluster) = (parsed(body, "list of settings")?, &*http.cluster);
+    if settings.len() > RestoredSetting::MAX_PER_REQUEST {
+        let message = format!("a request can have {} settings", RestoredSetting::MAX_PER_REQUEST);
+        return Err(Problem::new(Code::BadRequest, message));
+    }
+    cluster.log.require_leadership()?;
+    if cluster.feature_level() < FeatureLevel::VERIFIED_COPIES {
+        let message = "a restore needs feature level 4: run `dulse cluster finalize-upgrade` first";
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    let _alone = cluster.decisions.lock().await;
+    cluster.log.propose_desired(DesiredChange::RestoreSettings { settings }).await?;
+    cluster.refresh();
+    Ok(Json(()))
 }
 
 async fn report_mirror(

@@ -5,30 +5,17 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::text_file;
+pub(super) use dulse_shared::net::server_verifier::Verification;
+use dulse_shared::{net::server_verifier::ServerVerifier, text_file};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
-    },
-    crypto::{self, WebPkiSupportedAlgorithms},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
-    server::ParsedCertificate,
+    ClientConfig, crypto,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// The value of `sslrootcert` that names the operating system's certificates.
 const SYSTEM_ROOTS: &str = "system";
-
-/// What is checked of the server's certificate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verification {
-    None,
-    Chain,
-    ChainAndName,
-}
 
 #[derive(Clone)]
 pub(super) struct TlsSettings {
@@ -69,8 +56,7 @@ impl TlsSettings {
             (Some(path), _) => read_certificates("sslrootcert", path)?,
             (None, _) => rustls_native_certs::load_native_certs().certs,
         };
-        let verifier =
-            Verifier::new(self.verification, trusted, provider.signature_verification_algorithms);
+        let verifier = ServerVerifier::new(self.verification, trusted);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
@@ -117,118 +103,4 @@ fn read_certificates(parameter: &str, path: &Path) -> Result<Vec<CertificateDer<
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     PrivateKeyDer::from_pem_slice(read("sslkey", path)?.as_bytes())
         .map_err(|_| format!("sslkey {} is not an unencrypted private key in PEM", path.display()))
-}
-
-#[derive(Debug)]
-struct Verifier {
-    verification: Verification,
-    trusted: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl Verifier {
-    fn new(
-        verification: Verification,
-        trusted: Vec<CertificateDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
-    ) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        Self { verification, trusted, roots, algorithms }
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.verification == Verification::None {
-            return Ok(ServerCertVerified::assertion());
-        }
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        // A self-signed certificate is usually a CA, which rustls does not accept as the end of a chain.
-        if !self.trusted.contains(certificate) {
-            let (roots, algorithms) = (&self.roots, self.algorithms.all);
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                algorithms,
-            )?;
-        }
-        if self.verification == Verification::ChainAndName {
-            verify_server_name(&parsed, name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-
-    use super::*;
-
-    fn params(is_ca: bool) -> CertificateParams {
-        let mut params = CertificateParams::new(["db.example".to_owned()]).unwrap();
-        if is_ca {
-            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        }
-        params
-    }
-
-    #[test]
-    fn each_mode_checks_what_libpq_does() {
-        let [key, other_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
-        let (ca, stranger) = (
-            params(true).self_signed(&key).unwrap(),
-            params(false).self_signed(&other_key).unwrap(),
-        );
-        let issued = params(false).signed_by(&other_key, &Issuer::new(params(true), key)).unwrap();
-        let accepts = |verification, certificate: &rcgen::Certificate, name: &'static str| {
-            let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
-            let verifier = Verifier::new(verification, vec![ca.der().clone()], algorithms);
-            let name = ServerName::try_from(name).unwrap();
-            verifier.verify_server_cert(certificate.der(), &[], &name, &[], UnixTime::now()).is_ok()
-        };
-        for (certificate, name, expected) in [
-            (&issued, "db.example", [true, true, true]),
-            (&issued, "other.example", [true, true, false]),
-            (&ca, "db.example", [true, true, true]),
-            (&ca, "other.example", [true, true, false]),
-            (&stranger, "db.example", [true, false, false]),
-        ] {
-            let modes = [Verification::None, Verification::Chain, Verification::ChainAndName];
-            assert_eq!(modes.map(|mode| accepts(mode, certificate, name)), expected, "{name}");
-        }
-    }
 }

@@ -9,13 +9,16 @@ use super::{
     response::xml_document::{NAMESPACE, element, optional, respond},
     xml_body::{malformed, text_of},
 };
-use crate::metadata::{
-    replication::{
-        configuration,
-        rules::{REPLICA_HEADER, Replication, ReplicationRule},
+use crate::{
+    metadata::{
+        replication::{
+            configuration,
+            rules::{REPLICA_HEADER, Replication, ReplicationRule},
+        },
+        rows::{Bucket, Object, ReplicationStatus},
+        xml::Element,
     },
-    rows::{Bucket, Object, ReplicationStatus},
-    xml::Element,
+    workers::replication::remote_bucket::would_loop,
 };
 
 const ROOT: &str = "ReplicationConfiguration";
@@ -93,6 +96,12 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     let mut replication = read(root.ok_or_else(|| malformed(format!("it must be a {ROOT}")))?)?;
     for rule in replication.rules.iter_mut().filter(|rule| rule.id.is_empty()) {
         rule.id = format!("{:016x}", cx.store().random());
+    }
+    if Box::pin(would_loop(cx.store(), &cx.head.bucket, &replication.target)).await {
+        return Err(s3_error!(
+            InvalidBucketState,
+            "the destination has a replication configuration of its own, so both would stop: delete that one first"
+        ));
     }
     configuration::put(cx.store(), &cx.head.bucket, replication).await?;
     Ok(Response::default())

@@ -93,15 +93,11 @@ fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Re
         }
         _ => {}
     }
-    match declared.versioning {
-        Some(true) => bucket.versioning = Some(Versioning::Enabled),
-        Some(false) if object_lock::is_enabled(bucket) => {
-            return Err(Error::InvalidBucketState("object lock requires versioning"));
-        }
-        Some(false) => bucket.versioning = bucket.versioning.map(|_| Versioning::Suspended),
-        None => {}
+    match (declared.versioning, bucket.versioning) {
+        (Some(true), _) => buckets::change_versioning(bucket, Versioning::Enabled),
+        (Some(false), Some(_)) => buckets::change_versioning(bucket, Versioning::Suspended),
+        (Some(false), None) | (None, _) => Ok(()),
     }
-    Ok(())
 }
 
 fn policy_of(declared: &DeclaredBucket) -> Option<&str> {

@@ -43,20 +43,15 @@ pub(super) async fn plan(
     changes.extend((wanted.rights != stored.rights).then_some("set permissions"));
     changes.extend((wanted.policies != stored.policies).then_some("set policies"));
 
-    let mut undeclared = Vec::new();
+    let keys = accounts::keys_of(store, name).await?;
+    let (declared_keys, others): (Vec<_>, Vec<_>) =
+        keys.iter().partition(|(id, _)| key.as_ref().is_some_and(|key| key.access_key == *id));
     if let Some(key) = key {
         check_form(key)?;
-        let is_changed = stage_key(store, &mut store.begin(), name, key).await?;
-        let keys = accounts::keys_of(store, name).await?;
-        let exists = keys.iter().any(|(id, _)| *id == key.access_key);
-        changes.extend(is_changed.then_some(if exists {
-            "set secret key"
-        } else {
-            "create access key"
-        }));
-        let others = keys.into_iter().map(|(id, _)| id);
-        undeclared.extend(others.filter(|id| *id != key.access_key).map(|id| format!("key {id}")));
+        let change = if declared_keys.is_empty() { "create access key" } else { "set secret key" };
+        changes.extend(stage_key(store, &mut store.begin(), name, key).await?.then_some(change));
     }
+    let mut undeclared: Vec<_> = others.iter().map(|(id, _)| format!("key {id}")).collect();
     undeclared
         .extend((permissions.is_none() && stored.rights.is_some()).then(|| "permissions".into()));
     undeclared

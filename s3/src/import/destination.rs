@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use dulse_catalog::FeatureLevel;
+
 use super::{
     failure::{Failure, Outcome},
     job::Job,
@@ -26,6 +28,7 @@ pub(super) async fn prepare(job: &mut Job<'_>, identities: &Identities) -> Outco
     check_bucket_name(job.bucket).map_err(Failure::Refused)?;
     let settings = job.retry(async |_| SourceSettings::fetch(job).await).await?;
     let bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
+    job.is_same_source |= bucket.accepted_source_ms == Some(job.created_ms);
     let confined = job.store().confined_to(job.bucket, &bucket, None);
     job.storage = Arc::new(job.storage.with_store(confined));
 
@@ -60,7 +63,9 @@ async fn find_or_create(
     }
     let bucket = buckets::find(store, job.bucket).await?;
     check_owner(job, &bucket.owner).await?;
-    check_earlier_source(job).await?;
+    if bucket.accepted_source_ms != Some(job.created_ms) {
+        check_earlier_source(job).await?;
+    }
     settings.check_essentials(&bucket)?;
     Ok(bucket)
 }
@@ -68,6 +73,9 @@ async fn find_or_create(
 async fn configure(job: &Job<'_>, settings: &SourceSettings) -> Outcome<Bucket> {
     let change = |bucket: &mut Bucket| {
         settings.apply(bucket);
+        if job.is_same_source && job.store().has_level(FeatureLevel::VERIFIED_COPIES) {
+            bucket.accepted_source_ms = Some(job.created_ms);
+        }
         Ok(())
     };
     buckets::edit(job.store(), job.bucket, change).await?;

@@ -1,6 +1,6 @@
 //! Both ends' versions, one whole key at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_catalog::Item;
 
@@ -8,6 +8,7 @@ use super::{
     failure::{Failure, Outcome},
     job::Job,
     plan::{Local, oldest_first},
+    report::Subject,
 };
 use crate::{
     error::Result,
@@ -24,6 +25,9 @@ use crate::{
 
 /// All versions of a key are in memory together.
 const MAX_VERSIONS_PER_KEY: usize = 250_000;
+const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a has any version, so such keys are \
+    not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/s3-import.md shows";
+const STORAGE_CLASSES: &str = "storage classes are not copied";
 
 pub(super) struct SourceKeys<'a> {
     job: &'a Job<'a>,
@@ -32,11 +36,18 @@ pub(super) struct SourceKeys<'a> {
     fetched: BTreeMap<String, Vec<Listed>>,
     /// The key that the next page may continue.
     unfinished: Option<(String, Vec<Listed>)>,
+    warned: BTreeSet<&'static str>,
 }
 
 impl<'a> SourceKeys<'a> {
     pub(super) fn new(job: &'a Job<'a>) -> Self {
-        Self { job, cursor: Some(Cursor::default()), fetched: BTreeMap::new(), unfinished: None }
+        Self {
+            job,
+            cursor: Some(Cursor::default()),
+            fetched: BTreeMap::new(),
+            unfinished: None,
+            warned: BTreeSet::new(),
+        }
     }
 
     /// A key and its versions, oldest first. Keys ascend only as far as the source's pages do.
@@ -54,6 +65,14 @@ impl<'a> SourceKeys<'a> {
         let page = job
             .retry(async |_| Ok(job.source.list_versions(job.bucket, "", cursor).await?))
             .await?;
+        let may_hide_keys = page.may_hide_keys && !page.versions.is_empty();
+        for (applies, warning) in
+            [(may_hide_keys, HIDDEN_KEYS), (page.has_storage_classes, STORAGE_CLASSES)]
+        {
+            if applies && self.warned.insert(warning) {
+                job.warn(Subject::Bucket, warning);
+            }
+        }
         self.fetched.extend(self.unfinished.take());
         for version in page.versions {
             self.fetched.entry(version.key.clone()).or_default().push(version);

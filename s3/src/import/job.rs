@@ -28,6 +28,8 @@ pub(super) struct Job<'a> {
     pub(super) bucket: &'a str,
     /// When the source's bucket was created.
     pub(super) created_ms: u64,
+    /// Whether an operator has said so, now or for the same date before.
+    pub(super) is_same_source: bool,
     pub(super) has_default_encryption: bool,
     /// MinIO has none, which saves a request for each version.
     pub(super) source_has_acls: bool,
@@ -47,7 +49,7 @@ impl Job<'_> {
     }
 
     pub(super) fn check_source(&self, origin: &Origin) -> Outcome<()> {
-        if origin.bucket_created_ms == self.created_ms || self.options.is_same_source {
+        if origin.bucket_created_ms == self.created_ms || self.is_same_source {
             return Ok(());
         }
         let text = "it was imported from a bucket with another creation date: check the URL, and pass \

@@ -105,6 +105,7 @@ impl Import {
             storage: self.gateway.storage.clone(),
             bucket: name,
             created_ms,
+            is_same_source: self.options.is_same_source,
             has_default_encryption: false,
             source_has_acls: false,
         };

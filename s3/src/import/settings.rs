@@ -25,7 +25,7 @@ const COPIED: [(&str, &str); 5] = [
     ("tagging", "Tagging"),
 ];
 /// These name the source's users, targets or features.
-const REPORTED: [&str; 8] = [
+const REPORTED: [&str; 15] = [
     "acl",
     "policy",
     "publicAccessBlock",
@@ -34,7 +34,16 @@ const REPORTED: [&str; 8] = [
     "replication",
     "website",
     "logging",
+    "accelerate",
+    "requestPayment",
+    "analytics",
+    "intelligent-tiering",
+    "inventory",
+    "metrics",
+    "uploads",
 ];
+/// The members of an encryption rule that dulse has. AWS adds others to every new bucket.
+const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];
 /// Without these, objects would be less protected than in the source.
 const ESSENTIAL: [&str; 2] = [object_lock::SETTING, bucket_default::SETTING];
 /// An operator adapts these, so a repeated run leaves them alone.
@@ -57,10 +66,16 @@ impl SourceSettings {
         settings.set_versioning(&versioning.unwrap_or_default());
         for (name, root) in COPIED {
             let admitted = match job.source.setting(job.bucket, name, root).await {
-                Ok(Some(document)) if !document.children.is_empty() => {
+                Ok(Some(mut document)) => {
+                    if root == bucket_default::SETTING {
+                        settings.drop_encryption_options(&mut document);
+                    }
+                    if document.children.is_empty() {
+                        continue;
+                    }
                     admit_setting(job.store(), adapted(document))
                 }
-                Ok(_) => continue,
+                Ok(None) => continue,
                 Err(error) if error.is_transient() => return Err(error.into()),
                 Err(error) => Err(Failure::from(error).to_string()),
             };
@@ -92,16 +107,30 @@ impl SourceSettings {
         }
     }
 
+    /// None of them changes how the objects are stored.
+    fn drop_encryption_options(&mut self, document: &mut Element) {
+        for rule in &mut document.children {
+            for option in
+                rule.children.extract_if(.., |it| !ENCRYPTION_OPTIONS.contains(&&*it.name))
+            {
+                self.warnings.push(format!("the encryption option {} is not copied", option.name));
+            }
+        }
+        document.children.retain(|rule| rule.child(ENCRYPTION_OPTIONS[0]).is_some());
+    }
+
     fn note(&mut self, name: &str, body: &[u8]) {
         let is_set = match Element::parse(body) {
             Ok(acl) if name == "acl" => {
                 self.has_acls = !owner_of(&acl).is_empty();
                 grants_to_others(&acl)
             }
-            Ok(document) => !document.children.is_empty(),
+            Ok(document) => is_set(name, &document),
             Err(_) => !body.is_empty(),
         };
-        if is_set {
+        if is_set && name == "uploads" {
+            self.warnings.push("unfinished multipart uploads are not copied".to_owned());
+        } else if is_set {
             self.warnings.push(format!("the {name} setting is not copied"));
         }
     }
@@ -152,6 +181,18 @@ impl SourceSettings {
             });
         }
         found
+    }
+}
+
+/// Whether a subresource differs from that of a new bucket.
+fn is_set(name: &str, document: &Element) -> bool {
+    match name {
+        // A store that does not know the subresource may list the bucket.
+        _ if document.name == "ListBucketResult" => false,
+        "accelerate" => document.text_of("Status") == Some("Enabled"),
+        "requestPayment" => document.text_of("Payer") == Some("Requester"),
+        "uploads" => document.child("Upload").is_some(),
+        _ => document.children.iter().any(|child| child.name != "IsTruncated"),
     }
 }
 

@@ -122,21 +122,19 @@ pub(crate) async fn set_versioning(
     name: &str,
     versioning: Versioning,
 ) -> Result<()> {
-    let change = |bucket: &mut Bucket| {
-        if versioning == Versioning::Suspended && object_lock::is_enabled(bucket) {
-            return Err(Error::InvalidBucketState(
-                "object lock requires versioning to stay enabled",
-            ));
-        }
-        if versioning == Versioning::Suspended && bucket.replication.is_some() {
-            return Err(Error::InvalidBucketState(
-                "replication requires versioning to stay enabled",
-            ));
-        }
-        bucket.versioning = Some(versioning);
-        Ok(())
-    };
-    edit(store, name, change).await
+    edit(store, name, |bucket| change_versioning(bucket, versioning)).await
+}
+
+/// Every change of an existing bucket's versioning goes through these rules.
+pub(crate) fn change_versioning(bucket: &mut Bucket, versioning: Versioning) -> Result<()> {
+    if versioning == Versioning::Suspended && object_lock::is_enabled(bucket) {
+        return Err(Error::InvalidBucketState("object lock requires versioning to stay enabled"));
+    }
+    if versioning == Versioning::Suspended && bucket.replication.is_some() {
+        return Err(Error::InvalidBucketState("replication requires versioning to stay enabled"));
+    }
+    bucket.versioning = Some(versioning);
+    Ok(())
 }
 
 /// Stores or removes one XML configuration.

@@ -2,6 +2,7 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod acl;
+pub(crate) mod backup_series;
 pub(crate) mod batches;
 pub(crate) mod bucket_policies;
 pub(crate) mod bucket_scope;

@@ -61,6 +61,9 @@ pub(crate) struct Bucket {
     /// Format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication: Option<Box<Replication>>,
+    /// The creation date of an import's source, which an operator has accepted in place of an earlier one. Format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) accepted_source_ms: Option<u64>,
 }
 
 /// The state of a bucket's usage counter.
@@ -162,7 +165,7 @@ pub(crate) enum ReplicationStatus {
     /// It has no copy yet, or its tags or locks have changed since.
     Pending,
     Completed,
-    /// It can never be copied.
+    /// It can never be copied, or its copy lacks an attribute that the destination refused.
     Failed,
     /// A delete marker of a lifecycle rule, or a version that is older than a copied one.
     Skipped,
@@ -265,9 +268,12 @@ pub(crate) struct Part {
 }
 
 impl RowValue for Bucket {
-    const NEWEST_FORMAT: u32 = 3;
+    const NEWEST_FORMAT: u32 = 4;
 
     fn format(&self) -> u32 {
+        if self.accepted_source_ms.is_some() {
+            return 4;
+        }
         if !self.notifications.is_empty()
             || !self.listeners.is_empty()
             || self.replication.is_some()

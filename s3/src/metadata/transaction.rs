@@ -46,6 +46,11 @@ impl Writes {
         self.0.get(key).and_then(Option::as_ref).map(|text| codec::decode(key, text)).transpose()
     }
 
+    /// Whether a row is to be written or deleted.
+    pub(crate) fn changes(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// Of all keys and values.
     pub(crate) fn bytes(&self) -> usize {
         self.0.iter().map(|(key, value)| key.len() + value.as_deref().map_or(0, str::len)).sum()

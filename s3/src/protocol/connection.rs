@@ -3,6 +3,7 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use axum::body::HttpBody;
+use dulse_shared::net::server_verifier::{ServerVerifier, Verification};
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
@@ -43,23 +44,30 @@ pub(crate) fn tls_config(
     certificates: Option<&str>,
     needs_roots: bool,
 ) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    if let Some(pem) = certificates {
-        let invalid = |cause: &dyn Error| format!("invalid certificate in the CA file: {cause}");
-        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-            roots.add(certificate.map_err(|it| invalid(&it))?).map_err(|it| invalid(&it))?;
-        }
-        if roots.is_empty() || pem.contains("PRIVATE KEY") {
-            return Err("the CA file must contain PEM certificates, and no private key".to_owned());
-        }
-    } else if needs_roots {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
+    let trusted = match certificates {
+        Some(pem) => parse_certificates(pem)?,
+        None if needs_roots => rustls_native_certs::load_native_certs().certs,
+        None => Vec::new(),
+    };
+    let verifier = Arc::new(ServerVerifier::new(Verification::ChainAndName, trusted));
     let builder =
         ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder =
         builder.with_safe_default_protocol_versions().map_err(|error| describe(&error))?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let invalid = |cause: &dyn Error| format!("invalid certificate in the CA file: {cause}");
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let certificates = certificates.map_err(|it| invalid(&it))?;
+    for certificate in &certificates {
+        RootCertStore::empty().add(certificate.clone()).map_err(|it| invalid(&it))?;
+    }
+    if certificates.is_empty() || pem.contains("PRIVATE KEY") {
+        return Err("the CA file must contain PEM certificates, and no private key".to_owned());
+    }
+    Ok(certificates)
 }
 
 /// A client for `url` that keeps connections alive. It follows no redirect and uses no proxy.

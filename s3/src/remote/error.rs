@@ -9,6 +9,16 @@ const MAX_QUOTED_CHARS: usize = 300;
 /// Passing conditions that do not come with a status of 500 or above.
 const TRANSIENT_CODES: [&str; 5] =
     ["IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout", "SlowDown"];
+/// With which AWS and MinIO refuse a version's metadata, tags or headers.
+const ATTRIBUTE_CODES: [&str; 7] = [
+    "BadRequest",
+    "InvalidArgument",
+    "InvalidRedirectLocation",
+    "InvalidTag",
+    "MalformedDate",
+    "MetadataTooLarge",
+    "RequestHeaderSectionTooLarge",
+];
 
 pub(crate) type RemoteResult<T> = Result<T, RemoteError>;
 
@@ -17,23 +27,33 @@ pub(crate) enum RemoteError {
     /// No complete response arrived, so the request may have been applied.
     #[error("{0}")]
     Connection(String),
-    /// `code` is S3's, and empty if the response has no error document.
     #[error("{text}")]
-    Refused { status: StatusCode, code: String, text: String },
+    Refused {
+        status: StatusCode,
+        /// S3's. Empty if the response has no error document.
+        code: String,
+        text: String,
+        /// The version id of the delete marker that a read has met.
+        delete_marker: Option<String>,
+    },
     /// The request cannot be expressed, or the response is not S3's.
     #[error("{0}")]
     Invalid(String),
 }
 
 impl RemoteError {
-    pub(crate) fn refused(status: StatusCode, document: &Element) -> Self {
+    pub(crate) fn refused(
+        status: StatusCode,
+        document: &Element,
+        delete_marker: Option<String>,
+    ) -> Self {
         let [code, message] =
             ["Code", "Message"].map(|name| printable(document.text_of(name).unwrap_or_default()));
         let text = match code.is_empty() {
             true => status.to_string(),
             false => format!("{} {code}: {message}", status.as_u16()),
         };
-        Self::Refused { status, code, text }
+        Self::Refused { status, code, text, delete_marker }
     }
 
     pub(crate) fn invalid_response(cause: impl std::fmt::Display) -> Self {
@@ -49,6 +69,18 @@ impl RemoteError {
             }
             Self::Invalid(_) => false,
         }
+    }
+
+    /// Whether the request itself is at fault, so that others can still succeed.
+    pub(crate) fn is_rejection(&self) -> bool {
+        let status = self.status().map(|status| status.as_u16());
+        matches!(self, Self::Invalid(_))
+            || (matches!(status, Some(400 | 431 | 501)) && !self.is_transient())
+    }
+
+    pub(crate) fn refuses_attribute(&self) -> bool {
+        self.status() == Some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
+            || ATTRIBUTE_CODES.iter().any(|code| self.has_code(code))
     }
 
     pub(crate) fn status(&self) -> Option<StatusCode> {

@@ -1,4 +1,4 @@
-//! Listing another store's buckets and versions.
+//! Listing another store's buckets, keys and versions.
 
 use std::collections::BTreeMap;
 
@@ -47,9 +47,46 @@ pub(crate) struct Page {
     /// In the order of the document: for S3, by key and then newest first.
     pub(crate) versions: Vec<Listed>,
     pub(crate) next: Option<Cursor>,
+    /// Whether a version has another than `STANDARD`.
+    pub(crate) has_storage_classes: bool,
+    /// MinIO does not list a key such as `a/b` while `a` has any version.
+    pub(crate) may_hide_keys: bool,
+}
+
+/// Keys that have a current version.
+pub(crate) struct KeyPage {
+    pub(crate) keys: Vec<String>,
+    /// The token of the next page.
+    pub(crate) next: Option<String>,
 }
 
 impl Remote {
+    pub(crate) async fn list_keys(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        token: Option<&str>,
+    ) -> RemoteResult<KeyPage> {
+        let mut request = Request::bucket(Method::GET, bucket)
+            .query("list-type", 2)
+            .query("encoding-type", "url")
+            .query("prefix", prefix);
+        if let Some(token) = token {
+            request = request.query("continuation-token", token);
+        }
+        let document = self.send(request).await?.document("ListBucketResult").await?;
+        let entries = document.children.iter().filter(|it| it.name == "Contents");
+        let keys = entries.map(|entry| decode_key(&document, required(entry, "Key")?));
+        let next = match required(&document, "IsTruncated")? {
+            "false" => None,
+            _ => Some(required(&document, "NextContinuationToken")?),
+        };
+        if next.is_some_and(|next| next.is_empty() || Some(next) == token) {
+            return Err(RemoteError::invalid_response("a truncated listing does not advance"));
+        }
+        Ok(KeyPage { keys: keys.collect::<RemoteResult<_>>()?, next: next.map(str::to_owned) })
+    }
+
     /// When each bucket was created, in milliseconds since 1970.
     pub(crate) async fn list_buckets(&self) -> RemoteResult<BTreeMap<String, u64>> {
         let response = self.send(Request::bucket(Method::GET, "")).await?;
@@ -81,7 +118,9 @@ impl Remote {
         for (name, value) in parameters.into_iter().filter(|(_, value)| !value.is_empty()) {
             request = request.query(name, value);
         }
-        let page = parse_page(&self.send(request).await?.document("ListVersionsResult").await?)?;
+        let response = self.send(request).await?;
+        let may_hide_keys = response.header("server").is_some_and(|it| it.starts_with("MinIO"));
+        let page = parse_page(&response.document("ListVersionsResult").await?, may_hide_keys)?;
         if page.next.as_ref().is_some_and(|next| next == cursor || next.key.is_empty()) {
             return Err(RemoteError::invalid_response("a truncated listing does not advance"));
         }
@@ -89,13 +128,16 @@ impl Remote {
     }
 }
 
-fn parse_page(document: &Element) -> RemoteResult<Page> {
-    let is_encoded = document.text_of("EncodingType") == Some("url");
-    let decode = |text: &str| match is_encoded {
+fn decode_key(document: &Element, text: &str) -> RemoteResult<String> {
+    match document.text_of("EncodingType") == Some("url") {
         true => String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect())
             .map_err(|_| RemoteError::invalid_response(format!("the key {text} is not UTF-8"))),
         false => Ok(text.to_owned()),
-    };
+    }
+}
+
+fn parse_page(document: &Element, may_hide_keys: bool) -> RemoteResult<Page> {
+    let decode = |text: &str| decode_key(document, text);
     let mut versions = Vec::new();
     for entry in
         document.children.iter().filter(|it| it.name == "Version" || it.name == "DeleteMarker")
@@ -109,7 +151,9 @@ fn parse_page(document: &Element) -> RemoteResult<Page> {
             version_id: document.text_of("NextVersionIdMarker").unwrap_or_default().to_owned(),
         }),
     };
-    Ok(Page { versions, next })
+    let mut classes = document.children.iter().filter_map(|entry| entry.text_of("StorageClass"));
+    let has_storage_classes = classes.any(|class| !["", "STANDARD"].contains(&class));
+    Ok(Page { versions, next, has_storage_classes, may_hide_keys })
 }
 
 fn parse_version(entry: &Element, key: String) -> RemoteResult<Listed> {

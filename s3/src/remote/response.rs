@@ -34,8 +34,10 @@ impl Response {
         if head.status.is_success() {
             return Ok(response);
         }
+        let is_marker = response.header("x-amz-delete-marker") == Some("true");
+        let marker = response.header("x-amz-version-id").filter(|_| is_marker).map(str::to_owned);
         let document = Element::parse(&response.bytes().await?).unwrap_or_default();
-        Err(RemoteError::refused(head.status, &document))
+        Err(RemoteError::refused(head.status, &document, marker))
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
@@ -69,7 +71,7 @@ impl Response {
             Element::parse(&self.bytes().await?).map_err(RemoteError::invalid_response)?;
         match document.name.as_str() {
             name if name == root => Ok(document),
-            "Error" => Err(RemoteError::refused(status, &document)),
+            "Error" => Err(RemoteError::refused(status, &document, None)),
             name => Err(RemoteError::invalid_response(format!("expected {root}, found {name}"))),
         }
     }

@@ -118,8 +118,8 @@ impl RemoteKey<'_> {
         self.remote.send(self.edit(version, "tagging", &document)).await.map(drop)
     }
 
-    pub(crate) async fn set_legal_hold(self, version: &str, is_on: bool) -> RemoteResult<()> {
-        let document = parent("LegalHold", [leaf("Status", if is_on { "ON" } else { "OFF" })]);
+    pub(crate) async fn place_legal_hold(self, version: &str) -> RemoteResult<()> {
+        let document = parent("LegalHold", [leaf("Status", "ON")]);
         self.remote.send(self.edit(version, "legal-hold", &document)).await.map(drop)
     }
 

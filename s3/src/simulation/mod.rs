@@ -8,6 +8,7 @@ mod invariants;
 mod ledger;
 mod model;
 mod rebuilds;
+mod replication;
 mod requests;
 mod runs;
 mod scenarios;

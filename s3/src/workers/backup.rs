@@ -12,15 +12,15 @@ use dulse_shared::{
     id::Fid,
     wire::{Code, Problem, behind_all},
 };
-use serde::{Deserialize, Serialize};
 
 pub use crate::metadata::restore::RESTORE_KEY;
 use crate::{
     error::Result,
     metadata::{
         access_keys::AccessKey,
+        backup_series,
         clock::ClockRow,
-        codec::{self, RowValue},
+        codec,
         encryption::{envelope::Envelope, key_file::KeyVersion},
         events::targets::{Pause, Target, Token},
         garbage::{Garbage, QUEUES},
@@ -123,14 +123,6 @@ fn lost() -> Problem {
     )
 }
 
-/// The number of the latest run of one backup directory.
-#[derive(Serialize, Deserialize)]
-struct Series {
-    run: u64,
-}
-
-impl RowValue for Series {}
-
 /// Records the run that follows `previous_run` in a series of backups, and returns its number. The first
 /// follows 0. None if the catalog does not descend from the one that the previous run exported.
 pub async fn continue_series(
@@ -138,19 +130,7 @@ pub async fn continue_series(
     series: u64,
     previous_run: u64,
 ) -> Result<Option<u64>, Problem> {
-    let key = Table::BackupSeries.key(format_args!("{series:016x}"));
-    let mut txn = Transaction::new(catalog);
-    loop {
-        let latest = txn.get::<Series>(key.clone()).await?.map_or(0, |row| row.value.run);
-        if latest < previous_run {
-            return Ok(None);
-        }
-        let run = latest.saturating_add(1);
-        txn.writes.put(key.clone(), &Series { run })?;
-        if txn.commit().await? {
-            return Ok(Some(run));
-        }
-    }
+    Ok(backup_series::next_run(catalog, series, previous_run).await?)
 }
 
 /// Whether the catalog is older than the volumes, and awaits a rebuild.

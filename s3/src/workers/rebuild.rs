@@ -20,6 +20,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
+        events::targets,
         garbage::{Garbage, QUEUES},
         keys::{self, Table},
         outdated::{self, Marker},
@@ -179,6 +180,11 @@ impl RebuildRun {
         // A salvage may have dropped rows that the counters include.
         recount::mark(store, |_| true).await?;
         report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
+        #[cfg(test)]
+        if crate::flaw::Flaw::RebuildBypassesReplication.is_active() {
+            return Ok(report);
+        }
+        targets::restart_scans(store).await?;
         Ok(report)
     }
 

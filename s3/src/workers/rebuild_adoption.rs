@@ -29,12 +29,15 @@ use crate::{
             activation, digests,
             envelope::{self, DataKey},
         },
+        events::kind::Kind,
         garbage::Garbage,
         history::History,
         keys::{self, ObjectPath},
         object_lock::{self, Governance},
         objects::{Purpose, read_history},
+        replication::queueing,
         rows::{Bucket, Object, Piece, fids},
+        store::Store,
         transaction::Transaction,
     },
 };
@@ -288,6 +291,7 @@ impl<'a> Candidate<'a> {
                 object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
                 retained::stage(storage, &mut txn.writes, Garbage::of_object(replaced)).await?;
             }
+            queue_copy(store, &mut txn, &history, &self.object).await?;
             upload_row.iter().for_each(|row| txn.claim(row));
             self.needles.values().chain(self.amendments.last()).for_each(|row| txn.claim(row));
             retained::stage_rows(&mut txn, &self.copies)?;
@@ -377,6 +381,20 @@ impl<'a> Candidate<'a> {
             Ok(history)
         })
     }
+}
+
+/// A restored version is replicated like a new one, but causes no event.
+async fn queue_copy(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    version: &Object,
+) -> Result<()> {
+    #[cfg(test)]
+    if crate::flaw::Flaw::RebuildBypassesReplication.is_active() {
+        return Ok(());
+    }
+    queueing::stage(store, &mut txn.writes, Kind::Put, history.path, &history.bucket, version).await
 }
 
 fn amended(object: &Object, amendment: &Quarantined) -> Object {

@@ -8,7 +8,7 @@ use crate::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
     metadata::{
-        buckets,
+        backup_series, buckets,
         codec::Stored,
         events::targets,
         garbage::{Garbage, QUEUES},
@@ -93,16 +93,12 @@ pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
     Ok(changed)
 }
 
-/// Removes the marker, unless it was written again since it was read. Earlier backups have what a rebuild
-/// cannot restore, so their series end.
+/// Removes the marker, unless it was written again since it was read.
 pub(super) async fn remove_marker(store: &Store, marker: &Stored<Marker>) -> Result<()> {
-    let (mut series, mut txn) = (store.walk(Table::BackupSeries.prefix()), store.begin());
-    while let Some((key, _)) = series.next_row().await? {
-        txn.writes.delete(key.to_string());
-        txn.commit().await?;
-    }
+    backup_series::begin_generation(store.catalog()).await?;
     // No gateway may have been running to do so.
     targets::pause_outdated(store).await?;
+    let mut txn = store.begin();
     txn.claim(marker);
     txn.commit().await.map(drop)
 }

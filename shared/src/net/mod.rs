@@ -27,6 +27,7 @@ pub mod range;
 pub mod reply;
 mod secure_transport;
 pub mod server;
+pub mod server_verifier;
 mod socket_memory;
 pub mod table;
 pub mod tasks;

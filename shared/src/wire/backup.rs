@@ -1,10 +1,10 @@
 //! What backup and restore ask of masters and volume servers, on their cluster ports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DiskType, FeatureLevel, VolumeConfig};
+use super::{DiskType, ErasureCode, FeatureLevel, VolumeConfig};
 use crate::id::{ClusterId, Collection, ReplicaPlacement, Ttl, VolumeId};
 
 /// The response to `POST /admin/inventory` on the leader: what a backup needs of the cluster state.
@@ -26,6 +26,36 @@ pub struct ClusterSettings {
     pub next_ids: NextIds,
     /// The replication of the collections that have their own.
     pub replication: BTreeMap<Collection, ReplicaPlacement>,
+}
+
+/// The response to `POST /admin/intent` on the leader, from feature level 4 on: what a restored cluster converges
+/// to besides the [`ClusterSettings`]. The request lists the volumes that only the backup has.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ClusterIntent {
+    pub default_replication: Option<ReplicaPlacement>,
+    /// The erasure codes that volumes have, or wait to return to.
+    pub codes: BTreeMap<VolumeId, ErasureCode>,
+    /// Those of the listed volumes that an operator has deleted. One that was given up with its server is not.
+    pub deleted: BTreeSet<VolumeId>,
+}
+
+/// `POST /admin/restore-settings` on the leader takes a list of these, before the volumes arrive. The cluster need not
+/// have the servers for them yet. Raft stores them, so their serialized form is fixed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RestoredSetting {
+    Default(ReplicaPlacement),
+    Collection(Collection, ReplicaPlacement),
+    /// It takes the place of the replication in the volume's superblock.
+    Volume(VolumeId, ReplicaPlacement, Option<ErasureCode>),
+}
+
+impl RestoredSetting {
+    /// The most in one request, which becomes one Raft command.
+    pub const MAX_PER_REQUEST: usize = 1_024;
 }
 
 /// The lowest unused ids. After `POST /admin/reserve-ids` on the leader, no lower one is handed out.

@@ -28,4 +28,27 @@ pub struct EventTargetStatus {
     pub failures: u64,
     /// Events that found the queue full, since the target was last resumed.
     pub dropped: u64,
+    /// The time since a scan last finished comparing the replicated bucket with its destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_scan_age_secs: Option<u64>,
+    /// The keys that the latest scan was not allowed to read at the destination.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unreadable: u64,
+}
+
+impl EventTargetStatus {
+    /// [`Self::last_scan_age_secs`] for a table.
+    pub fn last_scan(&self) -> String {
+        match self.last_scan_age_secs {
+            _ if !self.is_replication => "-".to_owned(),
+            _ if self.state == "unknown" => "unknown".to_owned(),
+            None => "none".to_owned(),
+            Some(secs @ ..7_200) => format!("{} min ago", secs / 60),
+            Some(secs) => format!("{} h ago", secs / 3_600),
+        }
+    }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

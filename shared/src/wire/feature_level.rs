@@ -26,6 +26,8 @@ impl FeatureLevel {
     pub const BLOCK_CHECKSUMS: Self = Self(3);
     /// The masters keep a roster of volume servers, and replication can be lowered.
     pub const ROSTER: Self = Self(4);
+    /// Replication records its scans, and backups record what a restore converges to.
+    pub const VERIFIED_COPIES: Self = Self(4);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::ROSTER;
 

@@ -37,8 +37,8 @@ mod watch;
 
 pub use assign::AssignResponse;
 pub use backup::{
-    ClusterSettings, FileDigest, Inventory, NextIds, RestoreTarget, RestoreVolume, VolumeSpec,
-    VolumeUpload,
+    ClusterIntent, ClusterSettings, FileDigest, Inventory, NextIds, RestoreTarget, RestoreVolume,
+    RestoredSetting, VolumeSpec, VolumeUpload,
 };
 pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
 pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};

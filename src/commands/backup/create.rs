@@ -44,17 +44,15 @@ impl BackupArgs {
         if inventory(&client).await.map_err(failed)?.is_none() {
             return self.volumes_only(writer).await;
         }
-        let mut rounds = Rounds::new(catalog, &self.losses);
+        let mut rounds = Rounds::new(catalog, &self.losses, true);
         rounds.begin(&mut writer).await?;
         let published = rounds.finish(writer).await?;
-        let outcome =
-            report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
+        report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
         published.master_keys().iter().for_each(remind_of_master_key);
         if published.is_outdated {
             eprintln!("{OUTDATED}");
-            return Ok(Outcome::Partial);
         }
-        Ok(outcome)
+        Ok(if published.shortfall().is_none() { Outcome::Done } else { Outcome::Partial })
     }
 
     async fn volumes_only(&self, mut writer: BackupWriter) -> Result<Outcome, Exit> {

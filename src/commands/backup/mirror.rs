@@ -108,7 +108,7 @@ impl MirrorArgs {
             args: self,
             name: self.name.clone().map_or_else(|| self.default_name(), Ok)?,
             client: self.admin.cluster.connect()?,
-            rounds: Rounds::new(self.admin.catalog()?, &self.losses),
+            rounds: Rounds::new(self.admin.catalog()?, &self.losses, self.once),
             has_published: false,
             logged_keys: BTreeSet::new(),
         };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, io, path::Path};
 
-use dulse_client::backup::{CatalogRows, ReferenceSpool, VolumeEntry};
+use dulse_client::backup::{CatalogRows, NeedleSet, ReferenceSpool, VolumeEntry};
 use dulse_s3::{KeyVersion, backup::References};
 use dulse_shared::id::{Fid, VolumeId};
 
@@ -10,10 +10,14 @@ use super::needles::{IndexedNeedles, ScannedNeedles};
 
 /// Missing needles that are named; the others are counted.
 const MAX_EXAMPLES: usize = 5;
+/// The manifest lists them.
+const MAX_ACCEPTED: u64 = 1_000_000;
 
 pub(super) struct ReferenceCheck {
     spool: ReferenceSpool,
     unchecked: BTreeSet<VolumeId>,
+    accepted: NeedleSet,
+    accepts_more: bool,
     report: ReferenceReport,
 }
 
@@ -21,13 +25,17 @@ pub(super) struct ReferenceCheck {
 pub(super) struct ReferenceReport {
     pub(super) references: u64,
     pub(super) missing: u64,
+    /// Those of them whose loss had not been accepted before.
+    pub(super) newly_missing: u64,
+    /// Those whose loss is accepted from now on.
+    pub(super) accepted: NeedleSet,
     pub(super) master_keys: Vec<KeyVersion>,
     examples: Vec<String>,
 }
 
 impl ReferenceCheck {
     /// Collects the references of an export, in a temporary file in `scratch`.
-    pub(super) fn new(rows: CatalogRows, scratch: &Path) -> io::Result<Self> {
+    pub(super) fn new(rows: CatalogRows, scratch: &Path, accepted: NeedleSet) -> io::Result<Self> {
         let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
         for row in rows {
             let (key, value) = row?;
@@ -38,7 +46,17 @@ impl ReferenceCheck {
         let report =
             ReferenceReport { master_keys: references.master_keys(), ..ReferenceReport::default() };
         spool.add(references.finish())?;
-        Ok(Self { unchecked: spool.volumes().collect(), spool, report })
+        Ok(Self {
+            unchecked: spool.volumes().collect(),
+            spool,
+            accepted,
+            accepts_more: false,
+            report,
+        })
+    }
+
+    pub(super) fn accept_all_missing(&mut self) {
+        self.accepts_more = true;
     }
 
     /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.
@@ -73,7 +91,16 @@ impl ReferenceCheck {
             for fid in fids {
                 self.report.references += 1;
                 if !contains(fid)? {
-                    self.report.add_missing(fid);
+                    let key = fid.key.as_u64();
+                    let is_known =
+                        self.accepted.get(&volume).is_some_and(|keys| keys.contains(&key));
+                    if is_known || (self.accepts_more && self.report.missing < MAX_ACCEPTED) {
+                        self.report.accepted.entry(volume).or_default().insert(key);
+                    }
+                    self.report.missing += 1;
+                    if !is_known {
+                        self.report.add_newly_missing(fid);
+                    }
                 }
             }
         }
@@ -90,8 +117,8 @@ impl ReferenceCheck {
 }
 
 impl ReferenceReport {
-    fn add_missing(&mut self, fid: Fid) {
-        self.missing += 1;
+    fn add_newly_missing(&mut self, fid: Fid) {
+        self.newly_missing += 1;
         if self.examples.len() < MAX_EXAMPLES {
             // Without the cookie, which is a secret.
             self.examples.push(format!("needle {} of volume {}", fid.key, fid.volume));
@@ -102,7 +129,7 @@ impl ReferenceReport {
 impl fmt::Display for ReferenceReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (missing, references, examples) =
-            (self.missing, self.references, self.examples.join(", "));
+            (self.newly_missing, self.references, self.examples.join(", "));
         write!(
             f,
             "{missing} of {references} needles that the S3 catalog references are missing or corrupt, such as {examples}"

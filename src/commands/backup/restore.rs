@@ -1,4 +1,4 @@
-//! `dulse cluster restore`: claim an empty cluster → volumes → settings → catalog → quarantine.
+//! `dulse cluster restore`: claim an empty cluster → settings → volumes → catalog → quarantine.
 //!
 //! Every step can be repeated, so an interrupted restore resumes when it is run again.
 
@@ -13,9 +13,7 @@ use super::{
     verify::open_backup,
 };
 use crate::{
-    admin::{
-        ImportState, Restore, await_served, check_files, damaged, failed, gaps, quarantine_orphans,
-    },
+    admin::{Contents, ImportState, Restore, await_served, damaged, failed, quarantine_orphans},
     flags::{S3AdminArgs, TokenArgs, parse_replication},
     process::Exit,
 };
@@ -42,10 +40,14 @@ pub(crate) struct RestoreArgs {
 
 impl RestoreArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
-        let (dir, manifest) = open_backup(&self.dir)?;
-        check_files(&manifest, dir.path()).map_err(damaged)?;
-        let restore = Restore::new(&self.admin, manifest, dir.path())?;
-        let mut gaps = gaps(&restore.manifest);
+        let (dir, _) = open_backup(&self.dir)?;
+        let mut contents = Contents::of(&dir).map_err(failed)?;
+        contents.check_files(dir.path()).map_err(damaged)?;
+        let (gaps, deleted) = (contents.gaps(), contents.deleted_note());
+        if self.replication.is_some() {
+            contents.forget_replication();
+        }
+        let restore = Restore::new(&self.admin, contents, dir.path())?;
         if restore.import().state().await? == ImportState::Finished {
             let message = "nothing was restored: this cluster was already restored from this backup. To \
                            return to it, restore into a new cluster; for a lost volume, use `dulse volume \
@@ -60,13 +62,10 @@ impl RestoreArgs {
         for request in &requests {
             await_served(&restore.client, request.volume.id).await?;
         }
-        if self.replication.is_none() {
-            gaps.extend(restore.apply_replication().await);
-        }
-        let deleted = restore.import().complete().await?;
-        if deleted > 0 {
+        let own_keys = restore.import().complete().await?;
+        if own_keys > 0 {
             println!(
-                "the backup's access keys replace {deleted} of this cluster: see `dulse s3 keys`"
+                "the backup's access keys replace {own_keys} of this cluster: see `dulse s3 keys`"
             );
         }
         if restore.manifest.catalog.is_some() {
@@ -78,6 +77,9 @@ impl RestoreArgs {
             dir.path().display(),
             restore.manifest.volumes.len()
         );
+        if let Some(note) = deleted {
+            println!("{note}: `dulse volume restore ID --from DIR` brings one back");
+        }
         gaps.iter().for_each(|gap| eprintln!("{gap}"));
         Ok(if gaps.is_empty() { Outcome::Done } else { Outcome::Partial })
     }

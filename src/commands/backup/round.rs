@@ -2,7 +2,7 @@
 //!
 //! The hold precedes the export, so every needle that the export references outlives the copying.
 
-use std::{io::ErrorKind, sync::Arc, time::Duration};
+use std::{io::ErrorKind, str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_catalog::Catalog;
@@ -33,15 +33,32 @@ pub(super) const OUTDATED: &str =
 /// The losses of the cluster that a round may pass on to the backup.
 #[derive(Debug, Args)]
 pub(super) struct LossArgs {
-    /// Replace the previous backup even if the data of some S3 objects is missing.
+    /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
     #[arg(long)]
     allow_missing: bool,
-    /// Copy these volumes in full, even if they have lost writes that the backup has.
+    /// Replace these volumes, or with `catalog` the S3 catalog, even if they have lost writes that the backup has.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
-    accept: Vec<VolumeId>,
+    accept: Vec<Accepted>,
     /// Drop the volumes that the cluster no longer has.
     #[arg(long)]
     prune: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Accepted {
+    Volume(VolumeId),
+    Catalog,
+}
+
+impl FromStr for Accepted {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "catalog" => Ok(Self::Catalog),
+            _ => text.parse().map(Self::Volume).map_err(|_| "expected a volume id, or `catalog`"),
+        }
+    }
 }
 
 impl LossArgs {
@@ -52,7 +69,10 @@ impl LossArgs {
     pub(super) fn copy_options(&self) -> CopyOptions {
         let mut options = CopyOptions::default();
         options.index_tail = Some(index_tail);
-        options.accept.extend(&self.accept);
+        options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
+            Accepted::Volume(id) => Some(*id),
+            Accepted::Catalog => None,
+        }));
         options.prune = self.prune;
         options
     }
@@ -63,6 +83,12 @@ pub(super) struct Rounds {
     catalog: Arc<dyn Catalog>,
     options: CopyOptions,
     allow_missing: bool,
+    /// A service must not accept a loss that nobody has looked at.
+    is_attended: bool,
+    /// It holds for the catalog that the command first meets.
+    may_accept_catalog: bool,
+    /// The series that began with that acceptance.
+    accepted_series: Option<Series>,
     /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
     new_series: Series,
     /// How long the last round paused garbage collection.
@@ -77,25 +103,29 @@ pub(super) struct Published {
 }
 
 impl Rounds {
-    pub(super) fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs) -> Self {
+    pub(super) fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs, is_attended: bool) -> Self {
         Self {
             catalog,
             options: losses.copy_options(),
             allow_missing: losses.allow_missing,
+            is_attended,
+            may_accept_catalog: losses.accept.contains(&Accepted::Catalog),
+            accepted_series: None,
             new_series: Series { id: rand::random(), run: 0 },
             held: Duration::ZERO,
         }
     }
 
-    pub(super) async fn begin(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
+    pub(super) async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.set_options(self.options.clone());
         refuse_unfinished_restore(&*self.catalog).await?;
         release_abandoned(&*self.catalog, &writer.staging()).await?;
-        self.continue_series(writer).await
+        self.continue_series(writer).await?;
+        writer.prune_early(self.allow_missing).await.map_err(failed)
     }
 
     /// Copies the volumes without a hold, so that little is left to copy with one.
-    pub(super) async fn prefetch(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
+    pub(super) async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
         // That may have taken days, and a rollback to any of them must be noticed.
         self.continue_series(writer).await
@@ -107,8 +137,10 @@ impl Rounds {
         self.held = Clock::System.since(begun);
         let (export, summary) = staged?;
         let is_outdated = check_current(&writer, catalog).await?;
-        let report = check_references(&writer, export).await?;
-        if report.missing > 0 {
+        let mut report =
+            check_references(&writer, export, self.allow_missing && self.is_attended).await?;
+        writer.accept_missing(std::mem::take(&mut report.accepted));
+        if report.newly_missing > 0 {
             if writer.previous().is_some() {
                 self.check_may_replace(&writer, &report)?;
             }
@@ -134,8 +166,8 @@ impl Rounds {
         });
         let message = match no_space {
             Some((id, error)) => format!(
-                "volume {id} does not fit, so the previous backup is kept: enlarge its disk, or use a new \
-                 directory on another ({error})"
+                "volume {id} does not fit, so the previous backup is kept: enlarge its disk, pass --prune \
+                 to drop the volumes that the cluster no longer has, or use a new directory ({error})"
             ),
             None if self.allow_missing => return Ok(()),
             None => format!(
@@ -147,13 +179,21 @@ impl Rounds {
     }
 
     /// Refuses unless the cluster's catalog descends from the previous backup's.
-    async fn continue_series(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
-        check_current(writer, &*self.catalog).await?;
+    async fn continue_series(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         let previous = writer.previous().and_then(|previous| previous.series);
-        let Series { id, run } = previous.unwrap_or(self.new_series);
+        let mut next =
+            self.run_after(self.accepted_series.or(previous).unwrap_or(self.new_series)).await?;
+        if std::mem::take(&mut self.may_accept_catalog) && next.is_none() {
+            next = self.run_after(self.new_series).await?;
+            self.accepted_series = next;
+        }
+        writer.set_series(next.ok_or_else(lost_state)?);
+        check_current(writer, &*self.catalog).await.map(drop)
+    }
+
+    async fn run_after(&self, Series { id, run }: Series) -> Result<Option<Series>, Exit> {
         let run = continue_series(&*self.catalog, id, run).await.map_err(failed)?;
-        writer.set_series(Series { id, run: run.ok_or_else(lost_state)? });
-        Ok(())
+        Ok(run.map(|run| Series { id, run }))
     }
 }
 
@@ -170,7 +210,7 @@ impl Published {
             Some(format!(
                 "{volumes} could not be copied, such as volume {first}: see the mirror's log"
             ))
-        } else if self.report.missing > 0 {
+        } else if self.report.newly_missing > 0 {
             Some(self.report.to_string())
         } else {
             self.is_outdated.then(|| OUTDATED.to_owned())
@@ -185,12 +225,16 @@ pub(super) fn remind_of_master_key(version: &KeyVersion) {
 /// Returns whether the catalog is outdated, which only a first backup accepts.
 async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<bool, Exit> {
     let is_outdated = is_catalog_outdated(catalog).await.map_err(failed)?;
-    if is_outdated && writer.previous().is_some() { Err(lost_state()) } else { Ok(is_outdated) }
+    if is_outdated && writer.previous().is_some() {
+        return Err(Exit::Failed(format!("the previous backup is kept, because {OUTDATED}")));
+    }
+    Ok(is_outdated)
 }
 
 fn lost_state() -> Exit {
     let message = "the previous backup is kept: the catalog has lost state that it may still contain; \
-                   restore it with `dulse cluster restore`, or back up into a new directory";
+                   restore it with `dulse cluster restore`, back up into a new directory, or give that \
+                   state up by one run with `--accept catalog`";
     Exit::Failed(message.to_owned())
 }
 
@@ -206,10 +250,16 @@ async fn stage(
 async fn check_references(
     writer: &BackupWriter,
     export: CatalogEntry,
+    accepts_missing: bool,
 ) -> Result<ReferenceReport, Exit> {
+    let accepted = writer.accepted_missing();
     let (staging, volumes) = (writer.staging(), writer.volumes().cloned().collect::<Vec<_>>());
     let checked = spawn_blocking(move || {
-        let mut check = ReferenceCheck::new(CatalogRows::open(&staging, &export)?, &staging)?;
+        let mut check =
+            ReferenceCheck::new(CatalogRows::open(&staging, &export)?, &staging, accepted)?;
+        if accepts_missing {
+            check.accept_all_missing();
+        }
         for (volume, dir) in &volumes {
             check.check_copied(volume, dir)?;
         }

@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use dulse_client::{
-    backup::{BackupDir, CatalogRows, Manifest, VolumeEntry},
+    backup::{BackupDir, CatalogRows, Manifest, NeedleSet, VolumeEntry},
     command::{Bar, Outcome},
 };
 use serde::Serialize;
@@ -38,6 +38,8 @@ struct Report {
     /// None without a catalog.
     catalog_rows: Option<u64>,
     references: u64,
+    /// Referenced needles whose loss an operator has accepted.
+    accepted_missing: u64,
     findings: Vec<String>,
 }
 
@@ -58,7 +60,8 @@ pub(super) fn open_backup(path: &Path) -> Result<(BackupDir, Manifest), Exit> {
 impl VerifyArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let (dir, manifest) = open_backup(&self.dir)?;
-        let report = spawn_blocking(move || Report::of(&manifest, dir.path())).await;
+        let accepted = dir.decisions().map_err(failed)?.accepted_missing;
+        let report = spawn_blocking(move || Report::of(&manifest, dir.path(), accepted)).await;
         let report = report.map_err(failed)?.map_err(failed)?;
         if self.output.json {
             println!("{}", serde_json::to_string(&report).map_err(failed)?);
@@ -70,7 +73,7 @@ impl VerifyArgs {
 }
 
 impl Report {
-    fn of(manifest: &Manifest, dir: &Path) -> io::Result<Self> {
+    fn of(manifest: &Manifest, dir: &Path, accepted: NeedleSet) -> io::Result<Self> {
         let not_copied =
             |id| format!("volume {id} could not be copied: it is absent, older or corrupt");
         let mut report = Self {
@@ -83,7 +86,8 @@ impl Report {
         };
         let rows =
             manifest.catalog.and_then(|catalog| report.record(CatalogRows::open(dir, &catalog)));
-        let mut check = rows.map(|rows| ReferenceCheck::new(rows, &env::temp_dir())).transpose()?;
+        let mut check =
+            rows.map(|rows| ReferenceCheck::new(rows, &env::temp_dir(), accepted)).transpose()?;
         let size = |volume: &VolumeEntry| volume.files[0].bytes;
         let (bar, mut done) =
             (Bar::new("verifying", Some(manifest.volumes.iter().map(size).sum())), 0);
@@ -97,7 +101,8 @@ impl Report {
         bar.clear();
         let references = check.map(ReferenceCheck::finish).transpose()?.unwrap_or_default();
         report.references = references.references;
-        report.findings.extend((references.missing > 0).then(|| references.to_string()));
+        report.accepted_missing = references.missing - references.newly_missing;
+        report.findings.extend((references.newly_missing > 0).then(|| references.to_string()));
         Ok(report)
     }
 
@@ -118,6 +123,9 @@ impl Report {
         let Self { volumes, needles, references, findings, .. } = self;
         for finding in findings {
             println!("{finding}");
+        }
+        if self.accepted_missing > 0 {
+            println!("{} needles are missing, whose loss was accepted", self.accepted_missing);
         }
         let catalog = self.catalog_rows.map_or("no S3 catalog".to_owned(), |rows| {
             format!("{rows} catalog rows, {references} references")

@@ -95,6 +95,7 @@ impl ImportArgs {
         let counts = import.counts();
         print_line(&if is_json { json!(counts).to_string() } else { summary(counts) });
         result.map_err(Exit::Failed)?;
+        eprintln!("note: S3 does not show users, access keys or quotas, so they are not copied");
         if counts.failures == 0 { Ok(()) } else { Err(Exit::Reported) }
     }
 

@@ -314,7 +314,7 @@ fn print_lost_settings(report: &RebuildReport) {
     if report.was_outdated {
         print_line(
             "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
-             lost: review them, then back up into a new directory",
+             lost: review them before the next backup",
         );
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use dulse_s3::{ReplicationReport, TargetAdmin};
+use dulse_shared::plural::counted;
 use serde_json::json;
 
 use super::output::print_line;
@@ -20,7 +21,8 @@ pub(crate) enum ReplicationCommand {
 
 /// Compare each replicated key's current version with the destination's, from this machine.
 ///
-/// Exit code 1 if a key differs and is not queued again. Keys that await replication are only counted.
+/// Exit code 1 if a key differs and is not queued again. Keys that await replication, that no rule covers or that
+/// only the destination has are counted.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 replication check photos\n  \
@@ -47,16 +49,29 @@ pub(super) async fn run(ReplicationCommand::Check(args): ReplicationCommand) -> 
         false => print_line(&format!("{}: {cause}", key.escape_debug())),
     };
     let report = admin.check_replication(&bucket, repair, show).await.map_err(request_failed)?;
-    let ReplicationReport { equal, pending, different, requeued, .. } = report;
     print_line(&match output.json {
         true => json!(report).to_string(),
-        false => format!(
-            "{equal} keys equal, {pending} pending, {different} different, {requeued} queued again"
-        ),
+        false => summary(report),
     });
-    if different > 0 {
+    if report.unlisted > 0 {
+        eprintln!(
+            "warning: the destination does not list {}: a failback by import would miss them",
+            counted(report.unlisted, "key")
+        );
+    }
+    if report.different > 0 {
         let advice = if repair { "" } else { ": pass --repair to send those keys again" };
         return Err(Exit::Failed(format!("the destination of bucket {bucket} differs{advice}")));
     }
     Ok(())
+}
+
+fn summary(report: ReplicationReport) -> String {
+    let ReplicationReport { equal, pending, different, requeued, not_replicated, .. } = report;
+    let only_there =
+        report.only_at_destination.map_or("an unknown number".to_owned(), |it| it.to_string());
+    format!(
+        "{equal} keys equal, {pending} pending, {different} different, {requeued} queued again, \
+         {not_replicated} not replicated, {only_there} only at the destination"
+    )
 }

@@ -1,8 +1,6 @@
 //! The commands for the targets of events and of replication.
 
 use std::{
-    fs::File,
-    io::Read,
     num::NonZeroU64,
     path::{Path, PathBuf},
 };
@@ -10,6 +8,7 @@ use std::{
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use dulse_client::command::add_table;
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
+use dulse_shared::text_file;
 
 use super::output::print_line;
 use crate::{
@@ -17,9 +16,6 @@ use crate::{
     flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes},
     process::Exit,
 };
-
-/// More than a token or a CA file may have, so a file that is cut here is still refused.
-const MAX_READ_BYTES: u64 = 64 << 10;
 
 /// Manage the webhooks and NATS streams that get events, and the S3 stores that get replicas.
 #[derive(Debug, Subcommand)]
@@ -94,7 +90,7 @@ pub(crate) struct AddArgs {
     /// Log in as this NATS user, with the token as the password.
     #[arg(long, value_name = "NAME", conflicts_with = "webhook", requires = "token_file")]
     nats_user: Option<String>,
-    /// File with the webhook's bearer token, or the NATS token.
+    /// File with the NATS token, or the webhook's: a bearer token, or a scheme and its credentials.
     #[arg(long, value_name = "PATH")]
     token_file: Option<PathBuf>,
     /// PEM certificates to trust for the target, instead of the operating system's.
@@ -225,8 +221,8 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
 }
 
 fn read_text(path: &Path) -> Result<String, Exit> {
-    let text = File::open(path).and_then(|file| std::io::read_to_string(file.take(MAX_READ_BYTES)));
-    text.map_err(|error| Exit::Usage(format!("cannot read {}: {error}", path.display())))
+    text_file::read(path)
+        .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", path.display())))
 }
 
 async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
@@ -247,10 +243,12 @@ async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
             status.dropped.to_string(),
             if users.is_empty() { "-".to_owned() } else { users.join(" ") },
             url.clone(),
+            status.last_scan(),
         ]
     };
     let mut text = String::new();
-    let head = ["TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED", "USERS", "URL"];
+    let head =
+        ["TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED", "USERS", "URL", "LAST SCAN"];
     add_table(&mut text, head, targets.iter().map(row).collect());
     print_line(if text.is_empty() { "no targets" } else { text.trim() });
     for TargetInfo { status, last_error, .. } in &targets {

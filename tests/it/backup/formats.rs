@@ -1,7 +1,8 @@
 //! Backups of every format restore, and one of format 1 is continued in place.
 //!
 //! Each fixture holds the object `/photos/cat`, uploaded as `meow` with a public ACL and then made private.
-//! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run.
+//! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run. Format 4 has
+//! a collection that was deleted.
 
 use std::{fs, path::Path};
 
@@ -64,6 +65,13 @@ fn a_backup_of_format_3_restores_once() {
 }
 
 #[test]
+fn a_backup_of_format_4_restores_once() {
+    restores_once(4);
+    let (dir, server) = (fixture(4), Server::builder().start());
+    assert!(succeeds(&server, "cluster restore", dir.path()).contains("leaves out 1 volume"));
+}
+
+#[test]
 fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
@@ -71,6 +79,7 @@ fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
     edit_manifest(dir.path(), |manifest| {
         manifest["format"] = json!(2);
         manifest["backup"].as_object_mut().unwrap().remove("cursors").unwrap();
+        manifest["backup"].as_object_mut().unwrap().remove("decisions").unwrap();
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     assert!(succeeds(&server, "cluster backup", dir.path()).contains(" 0 of them copied"));
@@ -108,7 +117,7 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
-    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(4));
-    assert_failure(verify(dir.path()), "format 4 is unknown");
-    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 4 is unknown");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(5));
+    assert_failure(verify(dir.path()), "format 5 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 5 is unknown");
 }

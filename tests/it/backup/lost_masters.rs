@@ -55,7 +55,8 @@ fn an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     fails(&server, "cluster backup", dir.path(), "into a new directory");
     assert_eq!(catalog(), before);
     assert_intact(dir.path());
-    succeeds(&server, "cluster backup", back_up(&server).path());
+    succeeds(&server, "cluster backup --accept catalog", dir.path());
+    succeeds(&server, "cluster backup", dir.path());
 }
 
 #[test]
@@ -130,6 +131,6 @@ fn a_server_without_s3_volumes_reports_a_rollback_only_once() {
     fs::write(&file, &position).unwrap();
     server.restart();
     eventually("a new position", LIMIT, || (fs::read(&file).unwrap() != position).then_some(()));
-    assert!(administer(&server, "s3 rebuild").contains("back up into a new directory"));
+    assert!(administer(&server, "s3 rebuild").contains("before the next backup"));
     administer(&server, "s3 purge --yes");
 }

@@ -76,6 +76,8 @@ fn a_declaration_is_applied_once_and_follows_its_file() {
     });
     assert_eq!(renewed.send(Method::PUT, "/backups/app/b", &[], Vec::new()).status, 403);
     assert_eq!([app.get("/photos/public/a").status, get(&public).status], [403; 2]);
+    let keyless = site.apply("s3.json", r#"{"users": [{"name": "app"}]}"#, &[]).unwrap();
+    assert!(keyless.contains("undeclared, and kept: key app"), "{keyless}");
 }
 
 #[test]

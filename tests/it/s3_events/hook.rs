@@ -1,4 +1,5 @@
-//! A webhook that records what it accepts.
+//! A webhook that records what it accepts. It never responds for keys that begin with `silent`, and asks for a
+//! pause for those that begin with `busy`.
 
 use std::{
     collections::HashSet,
@@ -21,6 +22,8 @@ struct State {
     /// The head and the body of each request.
     accepted: Vec<(String, Value)>,
     redirected_prefix: Option<&'static str>,
+    /// The keys of all events that were posted.
+    attempts: Vec<String>,
 }
 
 pub(super) struct Hook {
@@ -33,16 +36,18 @@ impl Hook {
         Self::listen(None)
     }
 
-    /// Writes the certificate to trust.
+    /// Writes the certificate to trust. It is its own CA, like those of `openssl req -x509`.
     pub(super) fn with_tls(ca_file: &str) -> Self {
-        let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let certificate = identity.cert.der().clone();
+        let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = parameters.self_signed(&key).unwrap().der().clone();
         let pem = format!(
             "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
             BASE64.encode(&certificate)
         );
         std::fs::write(ca_file, pem).unwrap();
-        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         let config =
             ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key);
         Self::listen(Some(Arc::new(config.unwrap())))
@@ -73,6 +78,10 @@ impl Hook {
     /// Answers the events of keys with this prefix with a redirect to a path that would accept them.
     pub(super) fn redirect(&self, prefix: Option<&'static str>) {
         self.state.lock().redirected_prefix = prefix;
+    }
+
+    pub(super) fn attempts(&self) -> Vec<String> {
+        self.state.lock().attempts.clone()
     }
 
     pub(super) fn accepted(&self) -> Vec<(String, Value)> {
@@ -115,7 +124,12 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
         let message: Value = serde_json::from_slice(&body)?;
         let (key, mut state) =
             (object_of(&message)["key"].as_str().unwrap_or_default(), state.lock());
+        state.attempts.push(key.to_owned());
         let response = match state.redirected_prefix {
+            _ if key.starts_with("silent") => "",
+            _ if key.starts_with("busy") => {
+                "HTTP/1.1 429 Too Many Requests\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n"
+            }
             Some(prefix) if key.starts_with(prefix) && head.starts_with("POST / ") => {
                 "HTTP/1.1 307 Moved\r\nlocation: /elsewhere\r\ncontent-length: 0\r\n\r\n"
             }

@@ -6,6 +6,8 @@ use std::{
     net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
+    thread,
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
@@ -23,9 +25,16 @@ struct Broker(Child, u16);
 
 impl Broker {
     fn start(dir: &Path, port: u16) -> Self {
+        Self::with_password(dir, port, "secret")
+    }
+
+    /// Logs to `log` in its directory.
+    fn with_password(dir: &Path, port: u16, password: &str) -> Self {
         let mut command = Command::new("nats-server");
         command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");
-        command.args(["-js", "-a", "127.0.0.1", "--user", "dulse", "--pass", "secret"]);
+        command
+            .args(["-js", "-a", "127.0.0.1", "--user", "dulse", "--pass", password, "-l"])
+            .arg(dir.join("log"));
         command.args(["-p", &port.to_string(), "-sd"]).arg(dir).stderr(Stdio::null());
         let broker = Self(command.spawn().expect("install nats-server"), port);
         eventually("the broker", LIMIT, || TcpStream::connect(("127.0.0.1", port)).ok());
@@ -102,4 +111,54 @@ fn a_stream_gets_each_event_once_despite_outages_and_repetitions() {
     administer(&restored, "s3 target resume sink");
     await_sink(&restored, "delivered", 2);
     assert_eq!(broker.keys(), ["first", "second"]);
+}
+
+/// Subscribes with the right password.
+fn subscribe_to(store: &Store, brokers: &[Broker], dir: &Path) {
+    for broker in brokers {
+        broker.call("STREAM.CREATE.events", &json!({"name": "events", "subjects": ["s3.events"]}));
+    }
+    let urls: Vec<_> =
+        brokers.iter().map(|broker| format!("nats://127.0.0.1:{}", broker.1)).collect();
+    let password = dir.join("password");
+    fs::write(&password, "secret").unwrap();
+    let login = format!("--nats-user dulse --token-file {}", password.display());
+    subscribe(store, &format!("--nats {} --subject s3.events {login}", urls.join(",")));
+    store.ok("PUT /bucket/first", &[], "");
+    await_sink(&store.server, "delivered", 1);
+}
+
+#[test]
+#[ignore = "needs nats-server"]
+fn a_frozen_server_is_left_for_another() {
+    let (store, dirs) = (Store::start(), [(); 3].map(|()| tempfile::tempdir().unwrap()));
+    let brokers = dirs.each_ref().map(|dir| Broker::start(dir.path(), free_port()));
+    subscribe_to(&store, &brokers, dirs[0].path());
+    let in_use = brokers.iter().find(|broker| !broker.keys().is_empty()).unwrap();
+    let process = rustix::process::Pid::from_child(&in_use.0);
+    rustix::process::kill_process(process, rustix::process::Signal::STOP).unwrap();
+    store.ok("PUT /bucket/second", &[], "");
+    await_sink(&store.server, "delivered", 2);
+}
+
+#[test]
+#[ignore = "needs nats-server"]
+fn a_refused_login_is_reported_and_ends_with_its_target() {
+    let (store, dir, port) = (Store::start(), tempfile::tempdir().unwrap(), free_port());
+    subscribe_to(&store, &[Broker::start(dir.path(), port)], dir.path());
+    let _broker = Broker::with_password(dir.path(), port, "changed");
+    store.ok("PUT /bucket/second", &[], "");
+    eventually("the refusal", LIMIT, || {
+        super::sink(&store.server)["last_error"].as_str()?.contains("authorization").then_some(())
+    });
+    administer(&store.server, "s3 target remove sink --force");
+    let logins = || {
+        fs::read_to_string(dir.path().join("log")).unwrap().matches("authentication error").count()
+    };
+    eventually("silence", LIMIT, || {
+        let before = logins();
+        // The client library retries at most four seconds apart.
+        thread::sleep(Duration::from_secs(6));
+        (before > 0 && logins() == before).then_some(())
+    });
 }

@@ -5,15 +5,19 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, header};
 use dulse_shared::id::{Collection, VolumeId};
+use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
 
 /// Longer than a server waits for a volume's primary.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// Bounds how long an unavailable volume delays the others.
+/// Bounds the requests for a volume that is unavailable.
 const SERVERS_PER_REQUEST: usize = 3;
+/// While a request waits, the masters are asked so often whether its server is still alive.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The list of a million volumes.
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
@@ -53,56 +57,99 @@ pub(super) enum FeedError {
 pub(super) struct Feed<'a> {
     client: &'a Client,
     token: &'a str,
-    /// The addresses that have not failed yet. The last is in use.
-    servers: Vec<String>,
+    servers: Mutex<Servers>,
+}
+
+#[derive(Default)]
+struct Servers {
+    /// The addresses of those that are alive. The first is in use, and one that fails goes to the end.
+    alive: Vec<String>,
+    asked_at: Option<Instant>,
     /// Whether some server has accepted the token. Refusals are then the fault of the others.
     was_admitted: bool,
 }
 
 impl<'a> Feed<'a> {
     pub(super) fn new(client: &'a Client, token: &'a str) -> Self {
-        Self { client, token, servers: Vec::new(), was_admitted: false }
+        Self { client, token, servers: Mutex::default() }
     }
 
-    pub(super) async fn volumes(&mut self) -> Result<Vec<ListedVolume>, FeedError> {
+    pub(super) async fn volumes(&self) -> Result<Vec<ListedVolume>, FeedError> {
+        if self.servers.lock().alive.is_empty() {
+            self.find_servers().await?;
+        }
         self.fetch::<VolumeList>("/changes").await.map(|list| list.volumes)
     }
 
-    pub(super) async fn page(&mut self, volume: VolumeId, cursor: &str) -> Result<Page, FeedError> {
+    pub(super) async fn page(&self, volume: VolumeId, cursor: &str) -> Result<Page, FeedError> {
         self.fetch(&format!("/changes?volume={volume}&cursor={cursor}")).await
     }
 
-    async fn fetch<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, FeedError> {
-        if self.servers.is_empty() {
-            self.find_servers().await?;
+    async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, FeedError> {
+        let mut candidates = self.servers.lock().alive.clone();
+        // One server may lack the token, its replica, or a way to the masters.
+        if self.servers.lock().was_admitted {
+            candidates.truncate(SERVERS_PER_REQUEST);
         }
         let mut failure = FeedError::Unavailable("no volume server is connected".to_owned());
-        // One server may lack the token, its replica, or a way to the masters.
-        for _ in 0..SERVERS_PER_REQUEST {
-            let Some(server) = self.servers.last() else { break };
-            let result = match tokio::time::timeout(CALL_LIMIT, self.call(server, path)).await {
-                Ok(Ok((status, body))) => interpret(status, &body),
-                Ok(Err(error)) => Err(FeedError::Unavailable(error.to_string())),
-                Err(_) => Err(FeedError::Unavailable(format!("the request to {server} timed out"))),
-            };
-            self.was_admitted |= result.is_ok();
+        for server in &candidates {
+            let result = self.fetch_from(server, path).await;
+            let mut servers = self.servers.lock();
+            servers.was_admitted |= result.is_ok();
             failure = match result {
                 Ok(_) | Err(FeedError::Missed(_)) => return result,
-                Err(FeedError::Refused(message)) if self.was_admitted || self.servers.len() > 1 => {
+                Err(FeedError::Refused(message)) if servers.was_admitted => {
                     FeedError::Unavailable(message)
                 }
                 Err(error) => error,
             };
-            self.servers.pop();
+            servers.alive.sort_by_key(|other| other == server);
         }
+        self.refresh_servers().await;
         Err(failure)
     }
 
-    async fn find_servers(&mut self) -> Result<(), FeedError> {
+    async fn fetch_from<T: DeserializeOwned>(
+        &self,
+        server: &str,
+        path: &str,
+    ) -> Result<T, FeedError> {
+        let cause = tokio::select! {
+            response = timeout(CALL_LIMIT, self.call(server, path)) => match response {
+                Ok(Ok((status, body))) => return interpret(status, &body),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => format!("the request to {server} timed out"),
+            },
+            () = self.await_death(server) => format!("volume server {server} is unreachable"),
+        };
+        Err(FeedError::Unavailable(cause))
+    }
+
+    async fn await_death(&self, server: &str) {
+        while self.servers.lock().alive.iter().any(|other| other == server) {
+            sleep(REFRESH_INTERVAL).await;
+            self.refresh_servers().await;
+        }
+    }
+
+    /// Without a response of the masters, the known servers stay.
+    async fn refresh_servers(&self) {
+        if self.servers.lock().asked_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
+            drop(self.find_servers().await);
+        }
+    }
+
+    async fn find_servers(&self) -> Result<(), FeedError> {
+        self.servers.lock().asked_at = Some(Instant::now());
         let health = self.client.health().await;
         let health = health.map_err(|error| FeedError::Unavailable(error.to_string()))?;
         let alive = health.servers.into_iter().filter(|server| server.state == "alive");
-        self.servers = alive.map(|server| server.public_url).collect();
+        let mut alive: Vec<String> = alive.map(|server| server.public_url).collect();
+        let mut servers = self.servers.lock();
+        alive.sort_by_cached_key(|server| {
+            servers.alive.iter().position(|known| known == server).unwrap_or(usize::MAX)
+        });
+        servers.alive = alive;
         Ok(())
     }
 

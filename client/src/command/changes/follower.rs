@@ -2,9 +2,12 @@
 //!
 //! A cursor is saved only after its lines were written. A volume is saved before its first line, and each
 //! listing begins with a `reset`, so that whatever an interrupted run printed is superseded.
+//!
+//! Volumes are read concurrently, each one page at a time. A round does not wait for a request that hangs: a later
+//! round takes its response.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fs::File,
     io::{self, Write},
     os::{fd::AsFd, unix::fs::FileExt},
@@ -13,12 +16,13 @@ use std::{
 };
 
 use dulse_shared::id::VolumeId;
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{
     cursor_file::{CursorFile, Cursors},
-    feed::{Feed, FeedError, ListedVolume},
+    feed::{Feed, FeedError, ListedVolume, Page},
 };
 use crate::client::Client;
 
@@ -26,6 +30,11 @@ use crate::client::Client;
 const PAGES_PER_ROUND: usize = 20;
 /// With `once`, a volume that makes no progress for this long is an error. A failover takes less.
 const PATIENCE: Duration = Duration::from_secs(30);
+const CONCURRENT_REQUESTS: usize = 16;
+/// With those that hang.
+const MAX_REQUESTS: usize = 256;
+/// After so long without any response, the open requests count as hanging.
+const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 /// What [`changes`] follows, and for how long.
 #[derive(Clone, Default)]
@@ -46,23 +55,27 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
     let about_file = |error| io::Error::other(format!("cannot use the cursor file: {error}"));
     let file =
         request.cursor_file.as_deref().map(CursorFile::open).transpose().map_err(about_file)?;
+    let feed = Feed::new(client, &request.token);
     let mut follower = Follower {
-        feed: Feed::new(client, &request.token),
+        feed: &feed,
         cursors: file.as_ref().map(|file| file.saved.clone()).unwrap_or_default(),
         file,
         output: open_output()?,
         finished: BTreeSet::new(),
+        requests: FuturesUnordered::new(),
+        requested: BTreeSet::new(),
+        reasons: BTreeMap::new(),
     };
-    let (mut progress_at, mut reported) = (Instant::now(), None);
+    let (mut progress_at, mut reported, mut pause) = (Instant::now(), None, Duration::ZERO);
     loop {
-        let round = follower.round().await;
+        let round = follower.round(pause).await;
         follower.save()?;
-        let Round { has_backlog, failure } = round?;
+        let Round { has_backlog, failure, .. } = round?;
         if has_backlog {
             progress_at = Instant::now();
         }
         match &failure {
-            None if request.once && !has_backlog => return Ok(()),
+            None if request.once && !has_backlog && follower.requests.is_empty() => return Ok(()),
             Some(failure) if request.once && progress_at.elapsed() >= PATIENCE => {
                 return Err(io::Error::other(failure.clone()));
             }
@@ -73,9 +86,7 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
         if !request.once {
             follower.finished.clear();
         }
-        if !has_backlog {
-            sleep(request.interval).await;
-        }
+        pause = if has_backlog { Duration::ZERO } else { request.interval };
     }
 }
 
@@ -96,16 +107,34 @@ fn open_output() -> io::Result<File> {
 }
 
 struct Follower<'a> {
-    feed: Feed<'a>,
+    feed: &'a Feed<'a>,
     cursors: Cursors,
     file: Option<CursorFile>,
     output: File,
     /// The volumes that were read to their end.
     finished: BTreeSet<VolumeId>,
+    requests: FuturesUnordered<BoxFuture<'a, Response>>,
+    /// The volumes of those requests.
+    requested: BTreeSet<VolumeId>,
+    /// Why volumes have to be listed again.
+    reasons: BTreeMap<VolumeId, String>,
+}
+
+struct Reading {
+    volume: ListedVolume,
+    /// In this round.
+    pages: usize,
+}
+
+struct Response {
+    reading: Reading,
+    cursor: String,
+    page: Result<Page, FeedError>,
 }
 
 #[derive(Default)]
 struct Round {
+    waiting: VecDeque<Reading>,
     has_backlog: bool,
     /// Why a volume could not be read. The others go on.
     failure: Option<String>,
@@ -116,7 +145,8 @@ impl Round {
         match error {
             FeedError::Refused(message) => return Err(io::Error::other(message)),
             FeedError::Missed(message) | FeedError::Unavailable(message) => {
-                self.failure = Some(message)
+                // The order of responses must not make the same failures seem new.
+                self.failure = self.failure.take().max(Some(message));
             }
         }
         Ok(())
@@ -124,19 +154,55 @@ impl Round {
 }
 
 impl Follower<'_> {
-    async fn round(&mut self) -> io::Result<Round> {
-        let mut round = Round::default();
+    /// Begins after `pause`.
+    async fn round(&mut self, pause: Duration) -> io::Result<Round> {
+        let (mut round, start) = (Round::default(), Instant::now() + pause);
+        while let Ok(Some(response)) = timeout_at(start, self.requests.next()).await {
+            self.receive(response, &mut round)?;
+        }
+        sleep_until(start).await;
         let volumes = match self.feed.volumes().await {
             Ok(volumes) => volumes,
             Err(error) => return round.note(error).map(|()| round),
         };
         self.track(&volumes.iter().map(|volume| volume.id).collect())?;
-        for volume in &volumes {
-            if !self.finished.contains(&volume.id) {
-                self.follow(volume, &mut round).await?;
+        let is_due = |id| !self.finished.contains(&id) && !self.requested.contains(&id);
+        let due = volumes.into_iter().filter(|volume| is_due(volume.id));
+        round.waiting = due.map(|volume| Reading { volume, pages: 0 }).collect();
+        self.read_all(&mut round).await?;
+        Ok(round)
+    }
+
+    async fn read_all(&mut self, round: &mut Round) -> io::Result<()> {
+        let mut awaited = BTreeSet::new();
+        loop {
+            while awaited.len() < CONCURRENT_REQUESTS
+                && self.requests.len() < MAX_REQUESTS
+                && let Some(reading) = round.waiting.pop_front()
+            {
+                awaited.insert(reading.volume.id);
+                self.request(reading);
+            }
+            if awaited.is_empty() && round.waiting.is_empty() {
+                return Ok(());
+            }
+            match timeout(SILENCE_LIMIT, self.requests.next()).await {
+                Ok(Some(response)) => {
+                    awaited.remove(&response.reading.volume.id);
+                    self.receive(response, round)?;
+                }
+                _ => awaited.clear(),
             }
         }
-        Ok(round)
+    }
+
+    fn request(&mut self, reading: Reading) {
+        let (feed, id) = (self.feed, reading.volume.id);
+        let Some(cursor) = self.cursors.get(&id).cloned() else { return };
+        self.requested.insert(id);
+        let response =
+            async move { Response { page: feed.page(id, &cursor).await, reading, cursor } };
+        self.requests.push(response.boxed());
     }
 
     /// Drops the deleted volumes, and saves the new ones.
@@ -160,39 +226,54 @@ impl Follower<'_> {
         self.save()
     }
 
-    async fn follow(&mut self, volume: &ListedVolume, round: &mut Round) -> io::Result<()> {
-        let (id, mut reason) = (volume.id, "start".to_owned());
-        for _ in 0..PAGES_PER_ROUND {
-            let cursor = self.cursors.get(&id).cloned().unwrap_or_default();
-            let page = match self.feed.page(id, &cursor).await {
-                Ok(page) => page,
-                Err(FeedError::Missed(why)) => {
-                    eprintln!(
-                        "warning: changes of volume {id} were missed ({why}): listing its files again"
-                    );
-                    reason = why;
-                    self.restart(id)?;
-                    continue;
-                }
-                Err(error) => return round.note(error),
-            };
-            let lines = page.changes.into_iter().map(|mut change| {
-                change.insert("volume".to_owned(), json!(id));
-                change.insert("collection".to_owned(), json!(volume.collection));
-                Value::Object(change)
-            });
-            self.print(cursor.is_empty().then(|| reset(id, &reason)).into_iter().chain(lines))?;
-            let has_advanced = page.cursor != cursor;
-            self.cursors.insert(id, page.cursor);
-            if !page.more {
-                self.finished.insert(id);
-                return Ok(());
-            }
-            if !has_advanced {
-                return round.note(FeedError::Unavailable(format!("volume {id} is failing over")));
-            }
+    fn receive(&mut self, response: Response, round: &mut Round) -> io::Result<()> {
+        let Response { reading: Reading { volume, pages }, cursor, page } = response;
+        let id = volume.id;
+        self.requested.remove(&id);
+        // The volume was deleted meanwhile.
+        if self.cursors.get(&id) != Some(&cursor) {
+            return Ok(());
         }
-        round.has_backlog = true;
+        match page {
+            Ok(page) => {
+                let (is_last, has_advanced) = (!page.more, page.cursor != cursor);
+                self.print_page(&volume, page, cursor.is_empty())?;
+                if is_last {
+                    self.finished.insert(id);
+                    return Ok(());
+                }
+                if !has_advanced {
+                    let message = format!("volume {id} is failing over");
+                    return round.note(FeedError::Unavailable(message));
+                }
+            }
+            Err(FeedError::Missed(why)) => {
+                eprintln!(
+                    "warning: changes of volume {id} were missed ({why}): listing its files again"
+                );
+                self.reasons.insert(id, why);
+                self.restart(id)?;
+            }
+            Err(error) => return round.note(error),
+        }
+        match pages + 1 {
+            PAGES_PER_ROUND.. => round.has_backlog = true,
+            pages => round.waiting.push_back(Reading { volume, pages }),
+        }
+        Ok(())
+    }
+
+    fn print_page(&mut self, volume: &ListedVolume, page: Page, is_first: bool) -> io::Result<()> {
+        let id = volume.id;
+        let reason = self.reasons.remove(&id);
+        let start = is_first.then(|| reset(id, reason.as_deref().unwrap_or("start")));
+        let lines = page.changes.into_iter().map(|mut change| {
+            change.insert("volume".to_owned(), json!(id));
+            change.insert("collection".to_owned(), json!(volume.collection));
+            Value::Object(change)
+        });
+        self.print(start.into_iter().chain(lines))?;
+        self.cursors.insert(id, page.cursor);
         Ok(())
     }
 

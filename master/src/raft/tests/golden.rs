@@ -475,4 +475,15 @@ fn the_desired_state_of_level_4_keeps_its_format() {
     assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
     apply(&mut state, r#"{"do":"release_inherited"}"#);
     assert_eq!(state.desired.last_inherited, None);
+
+    let config = state.cluster.configs().next().unwrap().clone();
+    let deletion = format!(r#"{{"id":{},"epoch":{}}}"#, config.id, config.epoch.0);
+    apply(&mut state, &format!(r#"{{"do":"discard_volumes","volumes":[{deletion}]}}"#));
+    let settings = r#"[{"default":"001"},{"collection":["a","010"]},{"volume":[77,"001","4+2"]}]"#;
+    apply(&mut state, &format!(r#"{{"do":"restore_settings","settings":{settings}}}"#));
+    let text = serde_json::to_string(&state.desired).unwrap();
+    let added =
+        format!(r#""discarded":[[{0},{0}]],"restoring":{{"77":["001","4+2"]}}}}"#, config.id);
+    assert!(text.ends_with(&added), "{text}");
+    assert_eq!(serde_json::from_str::<DesiredState>(&text).unwrap(), *state.desired);
 }

@@ -256,6 +256,7 @@ async fn invalid_rules_are_refused_and_change_nothing() {
         (rules(&[(AWS, &filtered("infix", "a"))]), "one prefix"),
         (rules(&[(AWS, &filtered("prefix", &"a".repeat(1_025)))]), "1024 bytes"),
         (rules(&[(MINIO, &filtered("prefix", "a*"))]), "wildcard"),
+        (rules(&[(AWS, &filtered("suffix", "*.jpg"))]), "wildcard"),
         (rules(&[("arn:minio:sqs::minio:nats", CREATED)]), MINIO),
         (rules(&five.each_ref().map(|arn| (&**arn, CREATED))), "4 targets"),
         (rules(&[(AWS, CREATED); 51]), "at most 50"),
@@ -427,7 +428,17 @@ async fn the_stored_fixture_gives_the_same_messages_and_goes_on() {
     let rows = fixture.rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
     let _ = cluster.catalog.commit(&Commit { rows, ..Commit::default() }).await.unwrap();
     for (name, messages) in &fixture.messages {
-        assert_eq!(cluster.take_messages(name).await, *messages);
+        // Changes without a request have since got the identity of a lifecycle rule.
+        let mut messages = messages.clone();
+        for record in messages.iter_mut().map(|message| &mut message["Records"][0]) {
+            if record["eventSource"] == "aws:s3"
+                && record["requestParameters"]["sourceIPAddress"] == ""
+            {
+                record["requestParameters"]["sourceIPAddress"] = "s3.amazonaws.com".into();
+                record["userIdentity"]["principalId"] = "s3.amazonaws.com".into();
+            }
+        }
+        assert_eq!(cluster.take_messages(name).await, messages);
         assert_eq!(Counts::read(store, name).await.unwrap().queued, 0);
     }
     cluster.as_root(&format!("DELETE {FIXTURE_OBJECT}"), "").await;

@@ -16,6 +16,6 @@ mod policies;
 mod quotas;
 mod recreation;
 mod replication;
-mod replication_order;
+mod replication_scans;
 mod responses;
 mod work_limit;

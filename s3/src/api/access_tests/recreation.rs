@@ -147,6 +147,8 @@ impl Scene {
         let in_body = (!case.body.is_empty()).then_some(Moment::BeforeLastByte);
         let mut count = 0;
         for moment in in_body.into_iter().chain((1..).map(Moment::BeforeCall)) {
+            // What an earlier request has spawned must not run during this one.
+            tokio::task::yield_now().await;
             install(&self.cluster.catalog, before).await;
             let (catalog, rows) = (self.cluster.catalog.clone(), after.clone());
             let replacement = Arc::new(Replacement { catalog, rows, installed: Mutex::default() });
@@ -157,7 +159,7 @@ impl Scene {
                 break;
             };
             let label = format!("{} at {moment:?}: {answer:?}", case.request);
-            assert!(bucket_rows(&self.cluster.catalog) == installed, "changed by {label}");
+            assert_eq!(bucket_rows(&self.cluster.catalog), installed, "changed by {label}");
             assert!(!label.contains(SECRET), "revealed by {label}");
             assert!(answer.status < 500, "{label}");
             let mut others = self.cluster.catalog.snapshot();

@@ -1,9 +1,14 @@
 //! Replication rules, and which versions they send to a destination in memory.
 
-use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use dulse_catalog::{Catalog, Commit};
-use parking_lot::Mutex;
+use tokio::net::TcpSocket;
 
 use super::{
     cluster::{Cluster, VERSIONING, tagging},
@@ -20,12 +25,11 @@ use crate::{
             subscriptions, targets,
         },
         keys::{ObjectPath, Table},
-        replication::scan,
-        rows::Object,
+        objects,
     },
     workers::{
         lifecycle,
-        replication::copier::{self, CopyError, Destination},
+        replication::{copier, memory_bucket::MemoryBucket, scan},
     },
 };
 
@@ -55,75 +59,46 @@ pub(super) fn everything() -> String {
     rules(&[&format!("<Filter/>{MARKERS}")])
 }
 
-/// Keys and versions in the order of their arrival. A copy's id is its position.
-#[derive(Default)]
-pub(super) struct Copies(pub(super) Mutex<Vec<(String, Object)>>);
-
-impl Destination for Copies {
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<String, CopyError> {
-        let mut copies = self.0.lock();
-        copies.push((path.key.to_owned(), version.clone()));
-        Ok((copies.len() - 1).to_string())
-    }
-
-    async fn update(&self, _: &str, copy: &str, version: &Object) -> Result<bool, CopyError> {
-        let mut copies = self.0.lock();
-        let copy = copies.get_mut(copy.parse::<usize>().unwrap());
-        Ok(copy.map(|(_, copy)| copy.metadata = version.metadata.clone()).is_some())
-    }
-}
-
-impl Copies {
-    /// Each as its key and its size or `-`, then the values of its tags.
-    fn outline(&self) -> String {
-        let mut copies = self.0.lock().clone();
-        copies.sort_by(|one, other| one.0.cmp(&other.0));
-        let outline = |(key, version): (String, Object)| {
-            let size = if version.is_marker { "-".to_owned() } else { version.size.to_string() };
-            [key, size].into_iter().chain(version.metadata.tags.into_values()).collect()
-        };
-        copies.into_iter().map(outline).collect::<Vec<String>>().join(" ")
-    }
-}
+/// It never listens, so its port refuses connections.
+static NO_STORE: LazyLock<TcpSocket> = LazyLock::new(|| {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
+});
 
 impl Cluster {
-    /// No worker runs here, so nothing is sent to it.
     pub(super) async fn add_s3_target(&self) {
-        let [source_bucket, url, bucket, access_key] =
-            ["bucket", "http://store.invalid", "copy", "key"].map(str::to_owned);
+        let [source_bucket, bucket, access_key] = ["bucket", "copy", "key"].map(str::to_owned);
+        let url = format!("http://{}", NO_STORE.local_addr().unwrap());
         let (region, rate) = (Some("eu-west-1".to_owned()), 1_000_000.try_into().ok());
         let endpoint = S3Endpoint { source_bucket, url, bucket, access_key, region, rate };
         let settings = TargetSettings::new(TargetEndpoint::S3(endpoint));
         targets::put(self.gateway.store(), TARGET, &settings, Some("secret"), true).await.unwrap();
     }
 
-    async fn with_s3_target() -> Self {
+    pub(super) async fn with_s3_target() -> Self {
         let cluster = Self::new().await;
         cluster.enable_versioning().await;
         cluster.add_s3_target().await;
         cluster
     }
 
-    pub(super) async fn queued_versions(&self) -> Vec<Queued> {
+    async fn queued_versions(&self) -> Vec<Queued> {
         queue::page(self.gateway.store(), TARGET, None, PAGE_ENTRIES).await.unwrap().entries
     }
 
-    pub(super) async fn copy(
-        &self,
-        queued: &Queued,
-        to: &impl Destination,
-    ) -> Result<(), CopyError> {
-        let entry = codec::decode(&queued.key, &queued.value).unwrap();
-        copier::replicate(self.gateway.store(), TARGET, &entry, to).await
-    }
-
     /// Returns what the destination then has.
-    pub(super) async fn replicate_all(&self, copies: &Copies) -> String {
+    pub(super) async fn replicate_all(&self, copies: &MemoryBucket) -> String {
         let store = self.gateway.store();
-        while scan::step(store, TARGET).await.unwrap() {}
+        let is_scanning = async || {
+            let target = targets::find(&mut store.begin(), TARGET).await.unwrap();
+            target.value.link.unwrap().scan.is_some()
+        };
+        while scan::step(store, TARGET, copies).await.unwrap() || is_scanning().await {}
         while let entries @ [_, ..] = self.queued_versions().await.as_slice() {
             for queued in entries {
-                self.copy(queued, copies).await.unwrap();
+                let entry = codec::decode(&queued.key, &queued.value).unwrap();
+                copier::replicate(store, TARGET, &entry, copies).await.unwrap();
             }
             queue::acknowledge(store, TARGET, entries).await.unwrap();
         }
@@ -139,7 +114,7 @@ impl Cluster {
         put_object(&self.gateway.storage, path, payload, &metadata, &conditions).await.unwrap();
     }
 
-    async fn replication_status(&self, key: &str) -> String {
+    pub(super) async fn replication_status(&self, key: &str) -> String {
         let headers = self.as_root(&format!("HEAD /bucket/{key}"), "").await.headers;
         headers.get("x-amz-replication-status").map_or("", |it| it.to_str().unwrap()).to_owned()
     }
@@ -202,7 +177,7 @@ async fn no_other_bucket_can_use_a_target_even_under_the_same_name() {
 
 #[tokio::test]
 async fn rules_select_versions_and_none_follows_a_newer_one() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
+    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
     cluster.as_root("PUT /bucket/a", "1").await;
     let wide = format!("<Filter><Prefix>a</Prefix></Filter>{ONLY_NEW}");
     let narrow = format!("<Priority>1</Priority><Filter><Prefix>ab</Prefix></Filter>{MARKERS}");
@@ -220,7 +195,7 @@ async fn rules_select_versions_and_none_follows_a_newer_one() {
 
 #[tokio::test]
 async fn the_same_target_continues_after_a_gap_and_a_new_one_starts_over() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
+    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
     cluster.as_root(CONFIGURE, &everything()).await;
     cluster.as_root("PUT /bucket/a", "1").await;
     assert_eq!(cluster.replicate_all(&copies).await, "a1");
@@ -239,7 +214,7 @@ async fn the_same_target_continues_after_a_gap_and_a_new_one_starts_over() {
     cluster.add_s3_target().await;
     assert_eq!(cluster.replication_status("a").await, "");
     cluster.as_root(CONFIGURE, &everything()).await;
-    assert_eq!(cluster.replicate_all(&Copies::default()).await, "a1x b1");
+    assert_eq!(cluster.replicate_all(&MemoryBucket::default()).await, "a1x b1");
 }
 
 #[tokio::test]
@@ -248,15 +223,15 @@ async fn neither_a_customers_key_nor_a_lost_copy_blocks_a_key() {
     cluster.as_root(CONFIGURE, &everything()).await;
     cluster.put_with_customer_key("a").await;
     cluster.as_root("PUT /bucket/a", "22").await;
-    assert_eq!(cluster.replicate_all(&Copies::default()).await, "a2");
+    assert_eq!(cluster.replicate_all(&MemoryBucket::default()).await, "a2");
     assert_eq!(Counts::read(cluster.gateway.store(), TARGET).await.unwrap().dropped, 1);
     cluster.as_root("PUT /bucket/a?tagging", &tagging("k", "x")).await;
-    assert_eq!(cluster.replicate_all(&Copies::default()).await, "a2x");
+    assert_eq!(cluster.replicate_all(&MemoryBucket::default()).await, "a2x");
 }
 
 #[tokio::test]
 async fn lifecycle_rules_keep_pending_versions_and_their_markers_are_not_copied() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
+    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
     cluster.as_root("PUT /bucket/a", "1").await;
     cluster.as_root(CONFIGURE, &everything()).await;
     cluster.as_root("PUT /bucket/a", "22").await;
@@ -272,7 +247,7 @@ async fn lifecycle_rules_keep_pending_versions_and_their_markers_are_not_copied(
 
 #[tokio::test]
 async fn the_scan_and_its_acknowledgements_fit_commits_with_the_longest_names() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
+    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
     for number in 0..=PAGE_ENTRIES {
         let padding = if number % 8 == 0 { "%01".repeat(1_021) } else { String::new() };
         cluster.as_root(&format!("PUT /bucket/{padding}{number}"), "").await;
@@ -288,27 +263,32 @@ async fn the_scan_and_its_acknowledgements_fit_commits_with_the_longest_names() 
         Box::pin(async {})
     });
     cluster.gateway_through(route).replicate_all(&copies).await;
-    assert_eq!(copies.0.lock().len(), PAGE_ENTRIES + 1);
+    assert_eq!(copies.copies.lock().len(), PAGE_ENTRIES + 1);
 }
 
 #[tokio::test]
 async fn the_stored_fixture_goes_on() {
     let rows: BTreeMap<String, Arc<str>> =
         serde_json::from_slice(&fs::read(FIXTURE).unwrap()).unwrap();
-    let (cluster, copies) = (Cluster::empty(), Copies::default());
+    let (cluster, copies) = (Cluster::empty(), MemoryBucket::default());
     let rows = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
     let _ = cluster.catalog.commit(&Commit { rows, ..Commit::default() }).await.unwrap();
     for (key, status) in [("done", "COMPLETED"), ("edited", "PENDING"), ("old", "PENDING")] {
         assert_eq!(cluster.replication_status(key).await, status);
     }
-    copies.0.lock().push(("edited".to_owned(), Object::default()));
-    assert_eq!(cluster.replicate_all(&copies).await, "edited0x new1 new- old1");
+    for key in ["edited", "done"] {
+        let path = ObjectPath { bucket: "bucket", key };
+        let mut copy = objects::find(cluster.gateway.store(), path, None).await.unwrap().value;
+        copy.metadata.tags.clear();
+        copies.copies.lock().push((key.to_owned(), copy));
+    }
+    assert_eq!(cluster.replicate_all(&copies).await, "done1 edited0x new1 new- old1");
 }
 
 #[tokio::test]
 #[ignore = "writes the fixture of a new format, and never replaces one"]
 async fn write_the_fixture() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
+    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
     cluster.as_root("PUT /bucket/old", "1").await;
     cluster.as_root(CONFIGURE, &rules(&[ONLY_NEW])).await;
     cluster.as_root("PUT /bucket/edited", "").await;

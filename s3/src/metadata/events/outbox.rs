@@ -61,7 +61,14 @@ impl<'a> Change<'a> {
 
     fn rules(self) -> Vec<&'a Rule> {
         let rules = self.bucket.notifications.iter().chain(&self.bucket.listeners);
-        rules.filter(|rule| rule.matches(self.kind, self.path.key)).collect()
+        let mut matching: Vec<&Rule> = Vec::new();
+        for rule in rules.filter(|rule| rule.matches(self.kind, self.path.key)) {
+            // Rules of an earlier release can overlap once they are decoded.
+            if matching.iter().all(|earlier| earlier.queue != rule.queue) {
+                matching.push(rule);
+            }
+        }
+        matching
     }
 
     fn entry(self, rule: &Rule, mut by: Requester, time_ms: u64) -> Entry {
@@ -97,8 +104,7 @@ pub(crate) async fn stage(
     change: Change<'_>,
 ) -> Result<()> {
     let Change { kind, path, bucket, version } = change;
-    let may_promote = bucket.versioning.is_some() && matches!(kind, Kind::Delete | Kind::Expiry);
-    if bucket.replication.is_some() || version.replication.is_some() || may_promote {
+    if bucket.replication.is_some() || version.replication.is_some() {
         Box::pin(queueing::stage(store, &mut txn.writes, kind, path, bucket, version)).await?;
     }
     let rules = change.rules();

@@ -1,9 +1,10 @@
 //! The rules in a bucket's row that say which changes go into which queue. Pure.
 //!
-//! At most one rule of a queue matches a change, so a commit adds at most one entry to each.
+//! Two rules of a queue must not match one change, because a commit adds at most one entry to each.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 
 use super::kind::{self, Dialect, Kind};
@@ -39,7 +40,17 @@ pub(crate) struct Rule {
 
 impl Rule {
     pub(crate) fn matches(&self, kind: Kind, key: &str) -> bool {
-        key.starts_with(&self.prefix) && key.ends_with(&self.suffix) && self.selects(kind)
+        self.readings(&self.prefix).any(|prefix| key.starts_with(&*prefix))
+            && self.readings(&self.suffix).any(|suffix| key.ends_with(&*suffix))
+            && self.selects(kind)
+    }
+
+    /// AWS's filters are URL-encoded. They match literally too, as stored rules may rely on that.
+    fn readings<'a>(&self, filter: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
+        let is_encoded = self.dialect == Dialect::Aws && filter.contains(['%', '+']);
+        let decode =
+            || percent_decode_str(&filter.replace('+', " ")).decode_utf8_lossy().into_owned();
+        std::iter::once(filter.into()).chain(is_encoded.then(decode).map(Cow::Owned))
     }
 
     fn selects(&self, kind: Kind) -> bool {
@@ -47,9 +58,13 @@ impl Rule {
     }
 
     fn overlaps(&self, other: &Self) -> bool {
+        let nest = |ours: &str, theirs: &str, has: fn(&str, &str) -> bool| {
+            let fits = |a: Cow<'_, str>| other.readings(theirs).any(|b| has(&a, &b) || has(&b, &a));
+            self.readings(ours).any(fits)
+        };
         self.queue == other.queue
-            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
-            && (self.suffix.ends_with(&other.suffix) || other.suffix.ends_with(&self.suffix))
+            && nest(&self.prefix, &other.prefix, |text, part| text.starts_with(part))
+            && nest(&self.suffix, &other.suffix, |text, part| text.ends_with(part))
             && Kind::ALL.into_iter().any(|kind| self.selects(kind) && other.selects(kind))
     }
 
@@ -73,8 +88,11 @@ impl Rule {
                     "a prefix or suffix can have at most {MAX_FILTER_BYTES} bytes"
                 ));
             }
-            if self.dialect == Dialect::Minio && filter.contains('*') {
-                return Err("a prefix or suffix cannot contain the wildcard *".to_owned());
+            if filter.contains('*') {
+                return Err(
+                    "a prefix or suffix cannot contain the wildcard *: write .jpg for *.jpg"
+                        .to_owned(),
+                );
             }
         }
         Ok(())

@@ -95,9 +95,22 @@ pub(crate) struct Link {
     pub(crate) destination: u64,
     /// When the bucket was created. A later one of the same name may be another tenant's.
     pub(crate) bucket_ms: u64,
-    /// The row at which the scan for existing versions goes on. None once it has ended.
+    /// The row at which the scan goes on. None once it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) scan: Option<String>,
+    /// Format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scans: Option<Scans>,
+}
+
+/// What the scans have found since the last change that voids them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Scans {
+    /// When the last complete one ended.
+    pub(crate) ended_ms: Option<u64>,
+    /// The keys that the latest one was not allowed to read at the destination.
+    pub(crate) unreadable: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -136,22 +149,28 @@ pub(crate) enum Pause {
 }
 
 impl RowValue for Target {
-    const NEWEST_FORMAT: u32 = 3;
+    const NEWEST_FORMAT: u32 = 4;
 
     fn format(&self) -> u32 {
-        3
+        if self.scans().is_some() { 4 } else { 3 }
     }
 }
 
 impl Target {
     pub(crate) fn restart_scan(&mut self) {
         if let Some(link) = &mut self.link {
-            link.scan = Some(Table::Objects.prefix());
+            (link.scan, link.scans) = (Some(Table::Objects.prefix()), None);
         }
     }
 
+    pub(crate) fn scans(&self) -> Option<Scans> {
+        self.link.as_ref()?.scans
+    }
+
+    /// A periodic scan does not count: nothing is known to be missing then.
     pub(crate) fn is_scanning(&self) -> bool {
         self.link.as_ref().is_some_and(|link| link.scan.is_some())
+            && self.scans().is_none_or(|scans| scans.ended_ms.is_none())
     }
 }
 
@@ -272,7 +291,8 @@ pub(crate) async fn put(
             Some(text) => Some(Token::new(&mut txn, &store.keyring, name, text).await?),
             None => None,
         };
-        let target = Target {
+        let is_replacement = existing.is_some();
+        let mut target = Target {
             settings: settings.clone(),
             token,
             link: link_for(store, settings, existing.as_ref().map(|it| &it.value)).await?,
@@ -281,6 +301,9 @@ pub(crate) async fn put(
             last_error: None,
             subscribed: 0,
         };
+        if is_replacement {
+            target.restart_scan();
+        }
         txn.writes.put(Table::Targets.key(name), &target)?;
         if txn.commit().await? {
             return Ok(());
@@ -308,7 +331,7 @@ async fn link_for(
     let bucket_ms = source.ok_or_else(absent)?.value.created_ms;
     Ok(Some(match replaced.and_then(|replaced| replaced.link.clone()) {
         Some(link) => Link { bucket_ms, ..link },
-        None => Link { destination: store.random(), bucket_ms, scan: None },
+        None => Link { destination: store.random(), bucket_ms, scan: None, scans: None },
     }))
 }
 
@@ -330,6 +353,23 @@ pub(crate) async fn pause_outdated(store: &Store) -> Result<()> {
     for target in all(store).await? {
         if target.value.paused_by.is_none() {
             pause(store, keys::name_of(&target.key), Pause::OutdatedCatalog).await?;
+        }
+    }
+    Ok(())
+}
+
+/// For a change of the catalog that no entry announces.
+pub(crate) async fn restart_scans(store: &Store) -> Result<()> {
+    for target in all(store).await?.into_iter().filter(|target| target.value.link.is_some()) {
+        let mut txn = store.begin();
+        while let Some(Stored { key, mut value, .. }) =
+            txn.get::<Target>(target.key.clone()).await?
+        {
+            value.restart_scan();
+            txn.writes.put(key, &value)?;
+            if txn.commit().await? {
+                break;
+            }
         }
     }
     Ok(())

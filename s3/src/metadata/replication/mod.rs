@@ -4,5 +4,4 @@ pub(crate) mod configuration;
 pub(crate) mod progress;
 pub(crate) mod queueing;
 pub(crate) mod rules;
-pub(crate) mod scan;
 pub(crate) mod state;

@@ -7,7 +7,7 @@ use crate::{
         codec,
         events::queue::Counts,
         history::StoredVersion,
-        keys::{self, ObjectPath},
+        keys::{self, ObjectPath, Table},
         rows::{Object, ReplicationStatus},
         store::Store,
     },
@@ -36,6 +36,11 @@ impl ReplicatedKey<'_> {
             None => self.store.walk(keys::versions(self.path)).page_size(1).next().await,
             current => Ok(current),
         }
+    }
+
+    pub(crate) async fn is_newest(self, row: &StoredVersion) -> Result<bool> {
+        Ok(Table::Objects.contains(&row.key)
+            || (row.value.is_marker && self.newest().await?.is_some_and(|it| it.key == row.key)))
     }
 
     /// The stamps of the pending versions that are newer than every copied one, oldest first, and the stamp of
@@ -86,8 +91,8 @@ impl ReplicatedKey<'_> {
         while let Some(version) = found.filter(is_open) {
             let is_edited = version.value.metadata != sent.value.metadata;
             let status = if is_edited { ReplicationStatus::Pending } else { status };
-            // An import can queue a version beneath one that was sent.
-            let is_late = version.value.origin.is_some() && version.value.replication.is_some();
+            // An import, a rebuild or an edit can queue a version beneath one that was sent.
+            let is_late = !version.value.is_marker && self.replication.has_state(&version.value);
             if status == ReplicationStatus::Failed
                 || (status == ReplicationStatus::Skipped && is_late)
             {
@@ -105,14 +110,22 @@ impl ReplicatedKey<'_> {
         Ok(())
     }
 
-    /// Queues a version again: for the tags and locks of `copy`, or else for a new copy. Returns false if
-    /// the version has changed.
-    pub(crate) async fn requeue(self, version: &StoredVersion, copy: Option<&str>) -> Result<bool> {
+    /// A pending version is queued: for the tags and locks of `copy`, or else for a new copy. Returns false if the
+    /// version has changed.
+    pub(crate) async fn set_state(
+        self,
+        version: &StoredVersion,
+        status: ReplicationStatus,
+        copy: Option<&str>,
+    ) -> Result<bool> {
         let mut txn = self.store.begin();
         txn.require(version);
-        let state = self.replication.state(ReplicationStatus::Pending, copy);
+        let state = self.replication.state(status, copy);
         txn.writes.put(version.key.clone(), &version.value.with_replication(state))?;
-        enqueue(self.store, &mut txn.writes, self.replication, self.path, &version.value).await?;
+        if status == ReplicationStatus::Pending {
+            enqueue(self.store, &mut txn.writes, self.replication, self.path, &version.value)
+                .await?;
+        }
         txn.commit().await
     }
 }

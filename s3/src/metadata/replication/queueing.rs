@@ -2,6 +2,8 @@
 //!
 //! Every pending version has an entry in its target's queue, or lies ahead of the scan. An entry only names its
 //! version: the version's row says what is left to do. So a surplus entry is harmless, and entries need no order.
+//!
+//! A permanent deletion leaves no row to say so. Its entry asks for a comparison of the key with the destination.
 
 use super::rules::Replication;
 use crate::{
@@ -19,6 +21,9 @@ use crate::{
     },
 };
 
+/// The kind of an entry that names no version.
+pub(crate) const COMPARISON: Kind = Kind::Delete;
+
 /// `writes` must have the change's own rows already.
 pub(crate) async fn stage(
     store: &Store,
@@ -29,46 +34,23 @@ pub(crate) async fn stage(
     version: &Object,
 ) -> Result<()> {
     let replication = bucket.replication.as_deref();
-    let changed = if matches!(kind, Kind::Delete | Kind::Expiry) {
-        // A version that becomes current moves to a row that the scan may have passed.
-        let Some(mut promoted) = writes.staged::<Object>(&keys::object(path))? else {
-            return Ok(());
-        };
-        if let Some(state) = promoted_state(replication, version, &promoted) {
-            promoted = promoted.with_replication(state);
-            writes.put(keys::object(path), &promoted)?;
-        }
-        Some(promoted)
-    } else if let Some(state) = next_state(replication, kind, path.key, version) {
-        let noncurrent = keys::version(path, version.stamp);
-        let is_noncurrent = writes.staged::<Object>(&noncurrent)?.is_some();
-        let version = version.with_replication(state);
-        writes.put(if is_noncurrent { noncurrent } else { keys::object(path) }, &version)?;
-        Some(version)
-    } else {
-        None
-    };
-    match replication.zip(changed) {
-        Some((replication, version)) if replication.is_pending(path.key, &version) => {
-            enqueue(store, writes, replication, path, &version).await
-        }
-        _ => Ok(()),
+    if let Some(replication) = replication.filter(|it| it.rule_for(path.key).is_some())
+        && kind == Kind::Delete
+        // The destination would never learn of a pending marker.
+        && (writes.changes(&keys::object(path))
+            || (version.is_marker && replication.is_pending(path.key, version)))
+    {
+        return enqueue_comparison(store, writes, replication, path).await;
     }
-}
-
-/// A version that becomes current is sent again. At the destination it may be hidden by the copy of any newer
-/// version, even one that was deleted here long ago.
-fn promoted_state(
-    replication: Option<&Replication>,
-    deleted: &Object,
-    promoted: &Object,
-) -> Option<ReplicationState> {
-    let destination = match replication.filter(|it| it.copy_of(deleted).is_some()) {
-        Some(replication) => replication.destination,
-        // Even without a configuration, so that a later one finds the change.
-        None => promoted.replication.as_ref()?.destination,
-    };
-    Some(ReplicationState { destination, status: ReplicationStatus::Pending, copy: None })
+    let Some(state) = next_state(replication, kind, path.key, version) else { return Ok(()) };
+    let (noncurrent, version) =
+        (keys::version(path, version.stamp), version.with_replication(state));
+    let is_noncurrent = writes.staged::<Object>(&noncurrent)?.is_some();
+    writes.put(if is_noncurrent { noncurrent } else { keys::object(path) }, &version)?;
+    match replication.filter(|it| it.is_pending(path.key, &version)) {
+        Some(replication) => enqueue(store, writes, replication, path, &version).await,
+        None => Ok(()),
+    }
 }
 
 /// None if the change leaves the version's state as it is.
@@ -78,7 +60,7 @@ fn next_state(
     key: &str,
     version: &Object,
 ) -> Option<ReplicationState> {
-    use ReplicationStatus::{Completed, Pending, Skipped};
+    use ReplicationStatus::{Failed, Pending, Skipped};
     match kind {
         Kind::Put | Kind::Post | Kind::Copy | Kind::Multipart | Kind::Marker => {
             let replication = replication?;
@@ -87,31 +69,51 @@ fn next_state(
         Kind::ExpiryMarker => Some(replication?.state(Skipped, None)),
         // Even without a rule, so that a later one finds the edit.
         Kind::PutTags | Kind::DeleteTags | Kind::Retention | Kind::LegalHold => {
-            let state = version.replication.as_deref().filter(|it| it.status == Completed)?;
+            let state = version.replication.as_deref().filter(|it| it.status != Pending);
+            let state = state.filter(|it| it.status != Failed || it.copy.is_some())?;
             Some(ReplicationState { status: Pending, ..state.clone() })
         }
         Kind::Acl | Kind::Delete | Kind::Expiry => None,
     }
 }
 
-pub(super) async fn enqueue(
+pub(crate) async fn enqueue(
     store: &Store,
     writes: &mut Writes,
     replication: &Replication,
     path: ObjectPath<'_>,
     version: &Object,
 ) -> Result<()> {
+    add_entry(store, writes, replication, path, Some(version)).await
+}
+
+pub(crate) async fn enqueue_comparison(
+    store: &Store,
+    writes: &mut Writes,
+    replication: &Replication,
+    path: ObjectPath<'_>,
+) -> Result<()> {
+    add_entry(store, writes, replication, path, None).await
+}
+
+async fn add_entry(
+    store: &Store,
+    writes: &mut Writes,
+    replication: &Replication,
+    path: ObjectPath<'_>,
+    version: Option<&Object>,
+) -> Result<()> {
     let (now, queue) = (store.now().await?, &replication.target);
     let entry = Entry {
-        kind: if version.is_marker { Kind::Marker } else { Kind::Put },
+        kind: version.map_or(COMPARISON, |it| if it.is_marker { Kind::Marker } else { Kind::Put }),
         dialect: Dialect::Aws,
         rule: String::new(),
         time_ms: now.latest_ms(),
         bucket: path.bucket.to_owned(),
         owner: String::new(),
         key: path.key.to_owned(),
-        version: Some(version.version()),
-        size: version.size,
+        version: version.map(Object::version),
+        size: version.map_or(0, |it| it.size),
         etag: String::new(),
         metadata: None,
         by: Requester::default(),

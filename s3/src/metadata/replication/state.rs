@@ -19,6 +19,18 @@ impl Replication {
         }
     }
 
+    /// Whether the destination should read as the source does while this version is the newest.
+    pub(crate) fn covers(&self, key: &str, version: &Object) -> bool {
+        self.rule_of(key, version).is_some()
+            && self
+                .status(key, version)
+                .is_some_and(|status| !(version.is_marker && status == ReplicationStatus::Skipped))
+    }
+
+    pub(crate) fn has_state(&self, version: &Object) -> bool {
+        self.state_of(version).is_some()
+    }
+
     pub(crate) fn is_pending(&self, key: &str, version: &Object) -> bool {
         self.status(key, version) == Some(ReplicationStatus::Pending)
     }
@@ -48,6 +60,11 @@ impl Bucket {
 }
 
 impl Object {
+    /// Only its customer can decrypt it, so it cannot be copied.
+    pub(crate) fn needs_customer_key(&self) -> bool {
+        self.encryption.as_ref().is_some_and(|it| it.master_key().is_none())
+    }
+
     pub(super) fn with_replication(&self, state: ReplicationState) -> Self {
         Self { replication: Some(Box::new(state)), ..self.clone() }
     }

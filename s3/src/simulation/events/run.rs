@@ -43,6 +43,7 @@ use crate::{
     },
     workers::{
         events::{
+            failure::Fault,
             message::{Event, Recipient},
             sender::{Chain, Outcome, Sender},
         },
@@ -348,7 +349,8 @@ impl<'a> Courier<'a> {
                 let (is_processed, is_reply_lost) = (!goes_wrong(), goes_wrong());
                 self.database.0.lock().oracle.receive(self.name, &message, is_processed);
                 if !is_processed || is_reply_lost {
-                    failure = Some((position, "simulated failure".to_owned()));
+                    let fault = if is_processed { Fault::TimedOut } else { Fault::Unavailable };
+                    failure = Some((position, fault.because("simulated failure")));
                     break;
                 }
             }

@@ -312,7 +312,7 @@ fn a_restore_on_a_clock_that_is_far_ahead_ends_no_retention() {
 }
 
 #[test]
-fn a_series_of_backups_ends_with_a_rollback_or_its_rebuild() {
+fn a_series_of_backups_goes_on_after_a_rebuild_only_from_a_run_that_the_catalog_descends_from() {
     let mut cluster = Simulation::new(UNVERSIONED);
     let catalog = cluster.network.clone();
     let after = |run| finish(backup::continue_series(&*catalog, 7, run)).unwrap();
@@ -323,7 +323,9 @@ fn a_series_of_backups_ends_with_a_rollback_or_its_rebuild() {
     assert_eq!([after(2), after(2)], [None, None]);
     cluster.mark_outdated();
     cluster.rebuild(OnConflict::Keep);
-    assert_eq!(after(1), None);
+    let continued = after(1).unwrap();
+    assert_eq!(after(continued), Some(continued + 1));
+    assert_eq!(after(2), None, "a copy of the directory has gone on, but this one is still ahead");
 }
 
 #[test]

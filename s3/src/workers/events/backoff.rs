@@ -1,10 +1,16 @@
 //! When the failed events of a target are tried again. Pure.
 //!
-//! One failing key delays no other. Many in a row mean that the target is down, and slow all attempts.
+//! One failing key delays no other. Many in a row mean that the target is down, and slow all attempts, unless
+//! it has rejected them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use dulse_shared::clock::BootTime;
+
+use super::{failure::Fault, window::Lane};
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(60);
@@ -19,9 +25,12 @@ pub(super) struct Backoff {
     failing: BTreeMap<u64, Failure>,
     /// The keys that began to fail since the last success.
     streak: usize,
+    /// The keys that may enter the retry lane in this sweep.
+    turn: BTreeSet<u64>,
 }
 
 struct Failure {
+    lane: Lane,
     delay: Duration,
     retry_at: BootTime,
 }
@@ -29,9 +38,26 @@ struct Failure {
 impl Backoff {
     pub(super) fn is_due(&self, hash: u64, at: BootTime) -> bool {
         match self.failing.get(&hash) {
+            Some(Failure { lane: Lane::Retry, retry_at, .. }) => {
+                *retry_at <= at && self.turn.contains(&hash)
+            }
             Some(failure) => failure.retry_at <= at,
             None => self.failing.len() < MAX_FAILING_KEYS,
         }
+    }
+
+    pub(super) fn lane(&self, hash: u64) -> Lane {
+        self.failing.get(&hash).map_or(Lane::First, |failure| failure.lane)
+    }
+
+    /// Fills the retry lane up to `capacity` keys, with those that have been due for the longest.
+    pub(super) fn begin_sweep(&mut self, capacity: usize, is_in_flight: impl Fn(u64) -> bool) {
+        let of_lane = self.failing.iter().filter(|(_, failure)| failure.lane == Lane::Retry);
+        let (in_flight, mut waiting): (Vec<_>, Vec<_>) =
+            of_lane.map(|(hash, it)| (it.retry_at, *hash)).partition(|it| is_in_flight(it.1));
+        waiting.sort_unstable();
+        waiting.truncate(capacity.saturating_sub(in_flight.len()));
+        self.turn = waiting.into_iter().map(|(_, hash)| hash).collect();
     }
 
     pub(super) fn is_outage(&self) -> bool {
@@ -42,11 +68,12 @@ impl Backoff {
         !self.failing.is_empty()
     }
 
-    pub(super) fn fail(&mut self, hash: u64, now: BootTime) {
+    pub(super) fn fail(&mut self, hash: u64, fault: Fault, now: BootTime) {
         let earlier = self.failing.get(&hash).map(|failure| failure.delay);
-        self.streak += usize::from(earlier.is_none());
+        self.streak += usize::from(earlier.is_none() && fault.may_be_the_target());
+        let lane = if fault.may_be_the_event() { Lane::Retry } else { Lane::First };
         let delay = earlier.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2));
-        self.failing.insert(hash, Failure { delay, retry_at: now.plus(delay) });
+        self.failing.insert(hash, Failure { lane, delay, retry_at: now.plus(delay) });
     }
 
     /// Returns whether that ended an outage, which makes all keys due.
@@ -62,7 +89,12 @@ impl Backoff {
 
     /// Forgets the keys that were due for a whole sweep without being tried: another sender delivered them.
     pub(super) fn forget_untried(&mut self, sweep_start: BootTime, is_tried: impl Fn(u64) -> bool) {
-        self.failing.retain(|hash, failure| failure.retry_at > sweep_start || is_tried(*hash));
+        let hashes = self.failing.keys().copied();
+        let untried: Vec<u64> =
+            hashes.filter(|hash| self.is_due(*hash, sweep_start) && !is_tried(*hash)).collect();
+        for hash in untried {
+            self.failing.remove(&hash);
+        }
         self.streak = self.streak.min(self.failing.len());
     }
 }

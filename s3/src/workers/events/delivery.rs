@@ -1,24 +1,29 @@
 //! Runs one target's sender: when it polls, and how many events are under way at once.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use dulse_shared::clock::BootTime;
-use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{OptionFuture, join3},
+    stream::FuturesUnordered,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::{
         OnceCell,
         mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     },
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use super::{
+    failure::{Failure, Fault},
     message::{Event, Recipient},
     metrics::DeliveryCounters,
     sender::{Chain, Outcome, Sender},
     transport::Transport,
-    window::Window,
+    window::{Lane, Window},
 };
 use crate::{
     data::storage::Storage,
@@ -28,7 +33,7 @@ use crate::{
         targets::Target,
     },
     protocol::connection::RESPONSE_LIMIT,
-    workers::replication::{copier::CopyError, replicator::Replicator},
+    workers::replication::{destination::CopyError, replicator::Replicator},
 };
 
 /// Of a key in an error, which is stored.
@@ -58,7 +63,7 @@ pub(super) struct Delivery {
     /// Opened by the first event, so that a missing master key fails like any delivery.
     pub(super) transport: OnceCell<Transport>,
     /// Takes its place for an S3 target.
-    pub(super) replicator: OnceCell<Replicator>,
+    pub(super) replicator: Option<Replicator>,
 }
 
 impl Delivery {
@@ -66,7 +71,8 @@ impl Delivery {
     pub(super) async fn run(self) {
         let (chains, waiting) = unbounded_channel();
         let (finished, outcomes) = unbounded_channel();
-        join(self.feed(chains, outcomes), self.deliver_all(waiting, finished)).await;
+        let scan = OptionFuture::from(self.replicator.as_ref().map(Replicator::keep_scanning));
+        join3(self.feed(chains, outcomes), self.deliver_all(waiting, finished), scan).await;
     }
 
     async fn deliver_all(
@@ -74,18 +80,20 @@ impl Delivery {
         mut waiting: UnboundedReceiver<Chain>,
         finished: UnboundedSender<Outcome>,
     ) {
+        let clock = &self.storage.store.clock;
         let window = Mutex::new(match self.target.link {
-            Some(_) => Window::fixed(),
-            None => Window::new(RESPONSE_LIMIT),
+            Some(_) => Window::fixed(clock.boot()),
+            None => Window::new(RESPONSE_LIMIT, clock.boot()),
         });
-        let mut running = FuturesUnordered::new();
+        let (mut lanes, mut running) = (Lanes::default(), FuturesUnordered::new());
         loop {
-            let has_room = running.len() < window.lock().size();
+            while let Some(chain) = lanes.admit(&window, clock.boot()) {
+                running.push(self.deliver(chain, &window));
+            }
             tokio::select! {
-                Some(chain) = waiting.recv(), if has_room => {
-                    running.push(self.deliver(chain, &window));
-                }
+                Some(chain) = waiting.recv() => lanes.push(chain),
                 Some(outcome) = running.next() => drop(finished.send(outcome)),
+                () = sleep(BUSY_POLL), if !lanes.first.is_empty() => {}
                 else => return,
             }
         }
@@ -152,44 +160,84 @@ impl Delivery {
     }
 
     async fn deliver(&self, chain: Chain, window: &Mutex<Window>) -> Outcome {
+        let (clock, mut failure) = (&self.storage.store.clock, None);
+        let pause = || Some(window.lock().pause(clock.boot())).filter(|pause| !pause.is_zero());
         for (position, entry) in chain.entries.iter().enumerate() {
-            let sent_at = Instant::now();
-            let result = self.send(entry).await;
-            window.lock().record(sent_at.elapsed());
-            if let Err(error) = result {
+            while let Some(pause) = pause() {
+                sleep(pause).await;
+            }
+            let sent_at = clock.boot();
+            window.lock().begin(chain.hash, chain.lane, sent_at);
+            let error = self.send(entry).await.err();
+            let fault = error.as_ref().map(|error| error.fault);
+            let fault = window.lock().record(sent_at, fault, clock.boot());
+            if let Some((fault, error)) = fault.zip(error) {
                 self.counters.failures.inc();
-                return Outcome { chain, failure: Some((position, error)) };
+                failure = Some((position, fault.because(error.cause)));
+                break;
             }
             self.counters.deliveries.inc();
         }
-        Outcome { chain, failure: None }
+        window.lock().release(chain.hash);
+        Outcome { chain, failure }
     }
 
-    async fn replicate(&self, entry: &Queued) -> Result<(), CopyError> {
-        let open = || async { Replicator::open(&self.storage, &self.name, &self.target) };
-        self.replicator.get_or_try_init(open).await?.send(entry).await
-    }
-
-    async fn notify(&self, entry: &Queued) -> Result<(), String> {
+    async fn notify(&self, entry: &Queued) -> Result<(), Failure> {
         let open =
             || async { Transport::open(&self.storage.store.keyring, &self.name, &self.target) };
-        let transport = self.transport.get_or_try_init(open).await?;
+        let transport = self.transport.get_or_try_init(open).await;
+        let transport = transport.map_err(|cause| Fault::Unavailable.because(cause))?;
         let message =
             Event::decode(entry).and_then(|it| it.to_json(Recipient::Target, &self.cluster));
-        transport.send(&entry.key, message.map_err(|error| error.to_string())?).await
+        let message = message.map_err(|error| Fault::Rejected.because(error.to_string()))?;
+        transport.send(&entry.key, message).await
     }
 
-    async fn send(&self, entry: &Queued) -> Result<(), String> {
-        let sent = match self.target.link {
-            Some(_) => Box::pin(self.replicate(entry)).await.map_err(|CopyError(cause)| cause),
+    async fn send(&self, entry: &Queued) -> Result<(), Failure> {
+        let failure = |CopyError { cause, is_rejection }| match is_rejection {
+            true => Fault::Rejected.because(cause),
+            false => Fault::Unavailable.because(cause),
+        };
+        let sent = match &self.replicator {
+            Some(replicator) => Box::pin(replicator.send(entry)).await.map_err(failure),
             None => self.notify(entry).await,
         };
         sent.map_err(|error| match Event::decode(entry) {
             Ok(Event { entry, .. }) => {
                 let path = format!("{}/{:.MAX_QUOTED_CHARS$}", entry.bucket, entry.key);
-                format!("{error} (for {path:?})")
+                error.fault.because(format!("{} (for {path:?})", error.cause))
             }
             Err(_) => error,
         })
+    }
+}
+
+/// The chains that wait for the window.
+#[derive(Default)]
+struct Lanes {
+    first: VecDeque<Chain>,
+    retry: VecDeque<Chain>,
+}
+
+impl Lanes {
+    fn push(&mut self, chain: Chain) {
+        match chain.lane {
+            Lane::First => self.first.push_back(chain),
+            Lane::Retry => self.retry.push_back(chain),
+        }
+    }
+
+    /// The probe is the newest event, which is the least likely to be of a kind with those that hang.
+    fn admit(&mut self, window: &Mutex<Window>, now: BootTime) -> Option<Chain> {
+        let mut window = window.lock();
+        let chain = if !self.retry.is_empty() && window.has_room(Lane::Retry) {
+            self.retry.pop_front()
+        } else if self.first.is_empty() || window.has_room(Lane::First) {
+            self.first.pop_front()
+        } else {
+            self.first.pop_back_if(|_| window.is_probe_due(now))
+        }?;
+        window.begin(chain.hash, chain.lane, now);
+        Some(chain)
     }
 }

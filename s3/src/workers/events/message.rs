@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub(crate) const REGION: &str = "us-east-1";
-/// The principal and the address of a lifecycle rule's changes, by which consumers recognize them.
+/// The principal and the address of changes without a request, by which consumers recognize a lifecycle rule's.
 const AWS_LIFECYCLE: &str = "s3.amazonaws.com";
 /// The user agent that does the same at MinIO.
 const MINIO_LIFECYCLE: &str = "Internal: [ILM-Expiry]";
@@ -141,7 +141,7 @@ impl Event {
     fn aws_record<'a>(&'a self, address: &'a str) -> Record<'a> {
         let Entry { kind, rule, time_ms, key, version, size, etag, by, .. } = &self.entry;
         let (principal_id, address) = match &*by.user {
-            _ if kind.is_expiry() => (AWS_LIFECYCLE, AWS_LIFECYCLE),
+            _ if kind.is_expiry() || by.request_id.is_empty() => (AWS_LIFECYCLE, AWS_LIFECYCLE),
             "" => ("Anonymous", address),
             user => (user, address),
         };

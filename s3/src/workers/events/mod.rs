@@ -2,6 +2,7 @@
 
 mod backoff;
 pub(crate) mod delivery;
+pub(crate) mod failure;
 pub(crate) mod message;
 pub(crate) mod metrics;
 mod nats;

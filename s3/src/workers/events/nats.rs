@@ -1,18 +1,33 @@
 //! Publishes messages to NATS JetStream, and awaits the stream's acknowledgement of each.
+//!
+//! Left alone, the client would reconnect for ever, even after it was dropped, and tell nobody why it fails. So its
+//! attempts are bounded, and a client that is disconnected or silent is replaced by one whose error is reported.
+
+use std::{sync::Arc, time::Duration};
 
 use async_nats::{
     ConnectOptions, HeaderMap, ServerAddr,
     connection::State,
     header::NATS_MESSAGE_ID,
-    jetstream::{self, Context},
+    jetstream::{
+        self, Context,
+        context::{PublishError, PublishErrorKind},
+    },
 };
 use rustls::ClientConfig;
-use tokio::sync::OnceCell;
+use tokio::sync::Mutex;
 
+use super::failure::{Failure, Fault, within_limit};
 use crate::protocol::connection::{MAX_URL_BYTES, RESPONSE_LIMIT, describe, parse_url, tls_config};
 
 /// Of a subject or a user.
 const MAX_NAME_BYTES: usize = 255;
+/// For each server, so that a frozen one leaves time for the others.
+const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// The client leaves a server that misses two pings.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// Beyond one for each listed server. They reach the servers that a cluster has announced.
+const EXTRA_RECONNECTS: usize = 5;
 
 pub(crate) struct Nats {
     servers: Vec<ServerAddr>,
@@ -21,8 +36,13 @@ pub(crate) struct Nats {
     token: Option<String>,
     /// Requires TLS of every server. Without it, a server can still ask for TLS.
     tls: Option<ClientConfig>,
-    /// Once it has connected, the client reconnects by itself.
-    connection: OnceCell<(async_nats::Client, Context)>,
+    /// Held while connecting, so that concurrent events share one attempt's connection.
+    connection: Mutex<Option<Arc<Connection>>>,
+}
+
+struct Connection {
+    client: async_nats::Client,
+    stream: Context,
 }
 
 impl Nats {
@@ -53,40 +73,66 @@ impl Nats {
             user: user.map(str::to_owned),
             token: token.map(str::to_owned),
             tls: is_tls.then(|| tls_config(certificates, true)).transpose()?,
-            connection: OnceCell::new(),
+            connection: Mutex::default(),
         })
     }
 
-    pub(super) async fn publish(&self, id: &str, message: Vec<u8>) -> Result<(), String> {
-        let (client, stream) = self.connection.get_or_try_init(|| self.connect()).await?;
-        // The client would keep the message until it has reconnected, even beyond a pause.
-        if client.connection_state() == State::Disconnected {
-            return Err("the connection to the NATS server is lost".to_owned());
-        }
+    pub(super) async fn publish(&self, id: &str, message: Vec<u8>) -> Result<(), Failure> {
+        let connection = within_limit(self.connected()).await?;
         let mut headers = HeaderMap::new();
         headers.insert(NATS_MESSAGE_ID, id.replace('\0', "-"));
-        let published = async {
-            stream.publish_with_headers(self.subject.clone(), headers, message.into()).await?.await
-        };
-        published.await.map(drop).map_err(|error| describe(&error))
+        let (stream, subject) = (&connection.stream, self.subject.clone());
+        let published =
+            async { stream.publish_with_headers(subject, headers, message.into()).await?.await };
+        let result = within_limit(async { published.await.map(drop).map_err(failure_of) }).await;
+        if result.as_ref().is_err_and(|failure| failure.fault == Fault::TimedOut)
+            && let Ok(mut current) = self.connection.try_lock()
+        {
+            current.take_if(|current| Arc::ptr_eq(current, &connection));
+        }
+        result
     }
 
-    async fn connect(&self) -> Result<(async_nats::Client, Context), String> {
+    /// A disconnected client would keep a message until it has reconnected, even beyond a pause. It stays
+    /// until there is a new one, because it may reach a server that is not listed.
+    async fn connected(&self) -> Result<Arc<Connection>, Failure> {
+        let mut current = self.connection.lock().await;
+        match &*current {
+            Some(it) if it.client.connection_state() == State::Connected => Ok(it.clone()),
+            _ => Ok(current.insert(Arc::new(self.connect().await?)).clone()),
+        }
+    }
+
+    async fn connect(&self) -> Result<Connection, Failure> {
         let options = match (self.user.clone(), self.token.clone()) {
             (Some(user), Some(password)) => ConnectOptions::with_user_and_password(user, password),
             (None, Some(token)) => ConnectOptions::with_token(token),
             (_, None) => ConnectOptions::new(),
         };
-        let mut options = options.name("dulse");
+        let mut options = options
+            .name("dulse")
+            .connection_timeout(CONNECT_LIMIT)
+            .ping_interval(PING_INTERVAL)
+            .max_reconnects(self.servers.len() + EXTRA_RECONNECTS);
         if let Some(tls) = self.tls.clone() {
             options = options.tls_client_config(tls).require_tls(true);
         }
-        let client =
-            options.connect(self.servers.clone()).await.map_err(|error| describe(&error))?;
+        let client = options.connect(self.servers.clone()).await;
+        let client = client.map_err(|error| Fault::Unavailable.because(describe(&error)))?;
         let mut stream = jetstream::new(client.clone());
         stream.set_timeout(RESPONSE_LIMIT);
-        Ok((client, stream))
+        Ok(Connection { client, stream })
     }
+}
+
+fn failure_of(error: PublishError) -> Failure {
+    let fault = match error.kind() {
+        // The second is the stream's own refusal, such as of a message that is too large.
+        PublishErrorKind::MaxPayloadExceeded | PublishErrorKind::Other => Fault::Rejected,
+        PublishErrorKind::TimedOut => Fault::TimedOut,
+        _ => Fault::Unavailable,
+    };
+    fault.because(describe(&error))
 }
 
 fn check_subject(subject: &str) -> Result<(), String> {

@@ -7,7 +7,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::clock::BootTime;
 
-use super::backoff::{Backoff, OUTAGE_KEYS};
+use super::{
+    backoff::{Backoff, OUTAGE_KEYS},
+    failure::Failure,
+    window::Lane,
+};
 use crate::{
     error::Result,
     metadata::{
@@ -29,19 +33,20 @@ const FOLLOWING_PER_SKIPPED: Duration = Duration::from_micros(200);
 const MAX_FOLLOWING: Duration = Duration::from_secs(30);
 /// Most commits arrive within this time of taking their sequence number. The next sweep finds the others.
 const LOOKBACK_NS: u64 = 500_000_000;
-/// Bounds memory while the target is slow.
+/// Bounds memory while the target is slow. The retry lane has one more page, of one entry for each key.
 const MAX_PAGES_IN_FLIGHT: usize = 2;
 
 /// Entries of one key, to be sent one after the other until one fails.
 pub(crate) struct Chain {
-    hash: u64,
+    pub(super) hash: u64,
+    pub(super) lane: Lane,
     pub(crate) entries: Vec<Queued>,
 }
 
 pub(crate) struct Outcome {
     pub(crate) chain: Chain,
     /// The position of the entry that failed, and why. Those before it were delivered.
-    pub(crate) failure: Option<(usize, String)>,
+    pub(crate) failure: Option<(usize, Failure)>,
 }
 
 /// A key that is being sent.
@@ -70,6 +75,7 @@ pub(crate) struct Sender {
     is_behind: bool,
     /// By the hash of bucket and key.
     in_flight: BTreeMap<u64, InFlight>,
+    /// Without those of the retry lane.
     entries_in_flight: usize,
     backoff: Backoff,
     /// Whether the catalog was found current since it last failed, which a rollback would make it do.
@@ -143,8 +149,10 @@ impl Sender {
     }
 
     pub(crate) fn finish(&mut self, Outcome { chain, failure }: Outcome, now: BootTime) {
-        let Chain { hash, mut entries } = chain;
-        self.entries_in_flight -= entries.len();
+        let Chain { hash, lane, mut entries } = chain;
+        if lane == Lane::First {
+            self.entries_in_flight -= entries.len();
+        }
         let passed = self.in_flight.remove(&hash).and_then(|key| key.passed);
         entries.truncate(failure.as_ref().map_or(usize::MAX, |(position, _)| *position));
         if !entries.is_empty() && self.backoff.succeed(hash, now) {
@@ -153,10 +161,10 @@ impl Sender {
             self.cursor = self.cursor.take().min(passed);
         }
         self.unacknowledged.extend(entries);
-        if let Some((_, error)) = failure {
-            self.backoff.fail(hash, now);
+        if let Some((_, Failure { fault, cause })) = failure {
+            self.backoff.fail(hash, fault, now);
             self.unrecorded_failures += 1;
-            self.last_error = Some(error);
+            self.last_error = Some(cause);
         }
     }
 
@@ -189,6 +197,7 @@ impl Sender {
         let from = self.cursor.take().filter(|_| !is_over);
         if from.is_none() {
             (self.sweep_start, self.caught_up_at, self.skipped) = (now, None, 0);
+            self.backoff.begin_sweep(self.page_entries, |hash| self.in_flight.contains_key(&hash));
         }
         self.is_behind = false;
         let recent = store.now().await?.stamp().saturating_sub(LOOKBACK_NS);
@@ -197,11 +206,8 @@ impl Sender {
         if !entries.is_empty() && !self.may_send(store, &entries).await? {
             return Ok(Vec::new());
         }
-        self.entries_in_flight += entries.len();
-        for entry in &entries {
-            let (sequence, hash) = keys::event_of(&entry.key);
-            self.in_flight.insert(hash, InFlight { sequence, passed: None });
-        }
+        let mut chains = chains_of(entries, &self.backoff);
+        chains.iter_mut().for_each(|chain| self.hand_out(chain));
         if next.is_none() && self.caught_up_at.is_none() {
             self.caught_up_at = Some(now);
             self.backoff
@@ -209,14 +215,24 @@ impl Sender {
         }
         self.is_behind = next.is_some();
         self.cursor = next.or_else(|| Some(keys::event(&self.name, recent, 0)));
-        Ok(chains_of(entries))
+        Ok(chains)
+    }
+
+    fn hand_out(&mut self, chain: &mut Chain) {
+        let mut passed = None;
+        match chain.lane {
+            Lane::First => self.entries_in_flight += chain.entries.len(),
+            Lane::Retry => passed = chain.entries.drain(1..).next().map(|entry| entry.key),
+        }
+        let sequence = chain.entries.last().map_or(0, |entry| keys::event_of(&entry.key).0);
+        self.in_flight.insert(chain.hash, InFlight { sequence, passed });
     }
 
     fn is_sweep_over(&self, now: BootTime) -> bool {
         let following = (FOLLOWING_PER_SKIPPED * self.skipped).clamp(MIN_FOLLOWING, MAX_FOLLOWING);
         match self.caught_up_at {
             Some(caught_up_at) => now.since(caught_up_at) >= following,
-            // An outage may only be a long run of events that the target rejects.
+            // An outage may only be a long run of events that time out.
             None => !self.is_outage() && now.since(self.sweep_start) >= self.sweep_limit,
         }
     }
@@ -252,12 +268,12 @@ impl Sender {
 }
 
 /// In the order of their first entries.
-fn chains_of(entries: Vec<Queued>) -> Vec<Chain> {
+fn chains_of(entries: Vec<Queued>, backoff: &Backoff) -> Vec<Chain> {
     let (mut chains, mut positions) = (Vec::new(), BTreeMap::new());
     for entry in entries {
         let (_, hash) = keys::event_of(&entry.key);
         let position = *positions.entry(hash).or_insert_with(|| {
-            chains.push(Chain { hash, entries: Vec::new() });
+            chains.push(Chain { hash, lane: backoff.lane(hash), entries: Vec::new() });
             chains.len() - 1
         });
         chains[position].entries.push(entry);

@@ -45,6 +45,11 @@ pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<Ev
     status.is_replication = target.link.is_some();
     status.max_backlog = if status.is_replication { 0 } else { target.settings.max_backlog };
     status.lag_secs = oldest_ms.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms) / 1_000);
+    if let Some(scans) = target.scans().filter(|_| !is_unused) {
+        status.last_scan_age_secs =
+            scans.ended_ms.map(|ended_ms| now_ms.saturating_sub(ended_ms) / 1_000);
+        status.unreadable = scans.unreadable;
+    }
     [status.delivered, status.failures, status.dropped] =
         [counts.delivered, counts.failures, counts.dropped]
             .map(|count| count.max(0).unsigned_abs());

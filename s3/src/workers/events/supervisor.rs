@@ -14,7 +14,7 @@ use crate::{
         keys::{self, Table},
         outdated,
     },
-    workers::replication::replicator::keep_scanning,
+    workers::replication::replicator::Replicator,
 };
 
 /// How soon a new or resumed target gets its events.
@@ -66,9 +66,9 @@ impl Supervisor {
                 name: name.to_owned(),
                 cluster: store.cluster_name().await,
                 counters: metrics.counters_of(name, target.value.link.is_some()),
+                replicator: Replicator::new(storage, name, &target.value),
                 target: target.value,
                 transport: OnceCell::new(),
-                replicator: OnceCell::new(),
             };
             self.running.insert(id, spawn(delivery, tasks));
         }
@@ -79,10 +79,7 @@ impl Supervisor {
 fn spawn(delivery: Delivery, tasks: &Tasks) -> oneshot::Sender<()> {
     let (handle, dropped) = oneshot::channel();
     tasks.spawn_contained(async move {
-        let (storage, name) = (delivery.storage.clone(), delivery.name.clone());
-        let is_replication = delivery.target.link.is_some();
         tokio::select! {
-            () = keep_scanning(&storage.store, &name), if is_replication => {}
             _ = dropped => {}
             () = delivery.run() => {}
         }

@@ -8,6 +8,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::{
     backoff::OUTAGE_KEYS,
+    failure::Fault,
     sender::{Chain, Outcome, Sender},
 };
 use crate::metadata::{
@@ -49,17 +50,17 @@ impl Scene {
     }
 
     /// Returns the chains' sequence numbers.
-    fn finish(&mut self, chains: Vec<Chain>, result: Result<(), &str>) -> Vec<u64> {
+    fn finish(&mut self, chains: Vec<Chain>, result: Result<(), Fault>) -> Vec<u64> {
         let entries = chains.iter().flat_map(|chain| &chain.entries);
         let sequences = entries.map(|entry| keys::event_of(&entry.key).0).collect();
         for chain in chains {
-            let failure = result.err().map(|error| (0, error.to_owned()));
+            let failure = result.err().map(|fault| (0, fault.because("failed")));
             self.sender.finish(Outcome { chain, failure }, self.store.clock.boot());
         }
         sequences
     }
 
-    async fn round(&mut self, result: Result<(), &str>) -> Vec<u64> {
+    async fn round(&mut self, result: Result<(), Fault>) -> Vec<u64> {
         let chains = self.take().await;
         self.finish(chains, result)
     }
@@ -77,7 +78,7 @@ async fn a_slow_key_keeps_its_order_and_delays_no_other() {
 #[tokio::test]
 async fn a_new_entry_is_sent_at_once_and_a_late_or_failed_one_by_the_next_sweep() {
     let mut scene = Scene::new(10, [7]).await;
-    assert_eq!(scene.round(Err("rejected")).await, [0]);
+    assert_eq!(scene.round(Err(Fault::Unavailable)).await, [0]);
     for (sequence, hash) in [(1, 8), (NOW_NS, 7), (NOW_NS + 1, 9)] {
         scene.enqueue(sequence, hash).await;
     }
@@ -89,8 +90,8 @@ async fn a_new_entry_is_sent_at_once_and_a_late_or_failed_one_by_the_next_sweep(
 #[tokio::test]
 async fn a_dead_target_gets_few_attempts_and_one_success_retries_all() {
     let mut scene = Scene::new(100, 0..300).await;
-    assert_eq!(scene.round(Err("down")).await.len(), 100);
-    assert_eq!(scene.round(Err("down")).await.len(), OUTAGE_KEYS);
+    assert_eq!(scene.round(Err(Fault::Unavailable)).await.len(), 100);
+    assert_eq!(scene.round(Err(Fault::Unavailable)).await.len(), OUTAGE_KEYS);
     assert_eq!(scene.round(Ok(())).await.len(), OUTAGE_KEYS);
     assert_eq!(scene.round(Ok(())).await, Vec::from_iter(0..100));
 }
@@ -108,13 +109,35 @@ async fn a_target_that_hangs_holds_two_pages_and_a_paused_one_gets_none() {
 #[tokio::test]
 async fn a_long_run_of_rejected_events_does_not_hide_the_next_for_good() {
     // With and without an outage.
-    for rejected in [1_000, 30] {
+    for (rejected, fault) in [(1_000, Fault::TimedOut), (30, Fault::Rejected)] {
         let mut scene = Scene::new(rejected / 10, 0..=rejected as u64).await;
         let mut tried = Vec::new();
         for _ in 0..50 {
-            tried.extend(scene.round(Err("rejected")).await);
+            tried.extend(scene.round(Err(fault)).await);
             scene.store.clock.advance(100 * SECOND);
         }
         assert!(tried.contains(&(rejected as u64)), "after {rejected}");
     }
+}
+
+#[tokio::test]
+async fn rejected_events_are_no_outage_and_their_retries_take_turns_beside_new_keys() {
+    let mut scene = Scene::new(50, 0..150).await;
+    for _ in 0..3 {
+        assert_eq!(scene.round(Err(Fault::Rejected)).await.len(), 50);
+    }
+    assert!(scene.take().await.is_empty());
+    let mut retried = Vec::new();
+    for sweep in 0..3 {
+        scene.store.clock.advance(100 * SECOND);
+        scene.enqueue(1_000 + sweep, 1_000 + sweep).await;
+        let mut chains = Vec::new();
+        for _ in 0..5 {
+            chains.extend(scene.take().await);
+        }
+        let new = chains.split_off(50);
+        assert_eq!(scene.finish(new, Ok(())), [1_000 + sweep]);
+        retried.extend(scene.finish(chains, Err(Fault::Rejected)));
+    }
+    assert_eq!(retried, Vec::from_iter(0..150));
 }

@@ -1,13 +1,14 @@
-//! The connection to a target of any kind. An error is a sentence for the operator, without the token.
+//! The connection to a target of any kind. An error is a message for the operator, without the token.
 
-use tokio::time::timeout;
-
-use super::{nats::Nats, webhook::Webhook};
+use super::{
+    failure::{Failure, within_limit},
+    nats::Nats,
+    webhook::Webhook,
+};
 use crate::metadata::{
     encryption::keyring::Keyring,
     events::targets::{Target, TargetEndpoint, TargetSettings},
 };
-use crate::protocol::connection::RESPONSE_LIMIT;
 
 pub(crate) enum Transport {
     Webhook(Box<Webhook>),
@@ -35,14 +36,10 @@ impl Transport {
     }
 
     /// Succeeds once the target has acknowledged the message. A repetition must have the same `id`.
-    pub(crate) async fn send(&self, id: &str, message: Vec<u8>) -> Result<(), String> {
-        let sending = async {
-            match self {
-                Self::Webhook(webhook) => webhook.post(message).await,
-                Self::Nats(nats) => Box::pin(nats.publish(id, message)).await,
-            }
-        };
-        let late = |_| format!("no response within {} seconds", RESPONSE_LIMIT.as_secs());
-        timeout(RESPONSE_LIMIT, sending).await.map_err(late)?
+    pub(crate) async fn send(&self, id: &str, message: Vec<u8>) -> Result<(), Failure> {
+        match self {
+            Self::Webhook(webhook) => within_limit(webhook.post(message)).await,
+            Self::Nats(nats) => Box::pin(nats.publish(id, message)).await,
+        }
     }
 }

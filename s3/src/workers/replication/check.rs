@@ -1,20 +1,22 @@
-//! Compares the newest version of each replicated key with the current one at the destination.
+//! Compares the newest version of each key with the current one at the destination, for an operator.
 
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use super::{copier::CopyError, remote_bucket::RemoteBucket};
-use crate::{
-    metadata::{
-        buckets,
-        events::targets,
-        history::StoredVersion,
-        keys::{ObjectPath, Table},
-        replication::{progress::ReplicatedKey, rules::Replication},
-        rows::{Object, ReplicationStatus},
-        store::Store,
-    },
-    remote::description::Difference,
+use super::{
+    comparison::{Comparison, compare, is_editable},
+    destination::CopyError,
+    listing_check::ListingCheck,
+    remote_bucket::RemoteBucket,
+};
+use crate::metadata::{
+    buckets,
+    events::targets,
+    history::StoredVersion,
+    keys::{ObjectPath, Table},
+    replication::{progress::ReplicatedKey, rules::Replication},
+    rows::{Object, ReplicationStatus},
+    store::Store,
 };
 
 const CONCURRENT_KEYS: usize = 32;
@@ -33,6 +35,12 @@ pub struct ReplicationReport {
     pub different: u64,
     /// They differed, and were queued again.
     pub requeued: u64,
+    /// No rule covers their newest version, so they were not compared.
+    pub not_replicated: u64,
+    /// The destination serves them, and the source has no version of them. None if it may not be listed.
+    pub only_at_destination: Option<u64>,
+    /// The destination serves them, but omits them from its listing.
+    pub unlisted: u64,
 }
 
 enum Verdict {
@@ -43,16 +51,10 @@ enum Verdict {
     Requeued(String),
 }
 
-struct Mismatch {
-    cause: String,
-    /// The destination's version id, if only its tags or locks are wrong.
-    editable: Option<String>,
-}
-
 struct Check<'a> {
     store: &'a Store,
     replication: &'a Replication,
-    bucket: RemoteBucket,
+    bucket: &'a RemoteBucket,
     repairs: bool,
 }
 
@@ -63,44 +65,62 @@ pub(crate) async fn run(
     repairs: bool,
     mut on_difference: impl FnMut(&str, &str),
 ) -> Result<ReplicationReport, CopyError> {
-    let absent = || CopyError("it has no replication configuration".to_owned());
+    let absent = || CopyError::new("it has no replication configuration");
     let replication = &*buckets::find(store, name).await?.replication.ok_or_else(absent)?;
     let target = targets::find(&mut store.begin(), &replication.target).await?.value;
-    let bucket = RemoteBucket::open(store, &replication.target, &target)?;
+    let bucket = &RemoteBucket::open(store, &replication.target, &target)?;
     bucket.verify(store).await?;
     let check = Check { store, replication, bucket, repairs };
     let mut report = ReplicationReport::default();
     for table in [Table::Objects, Table::Versions] {
         let mut walk = store.walk(table.in_bucket(name));
         while let rows @ [_, ..] = walk.take::<Object>(CHUNK_ROWS).await?.as_slice() {
-            let rows = rows.iter().filter(|row| table == Table::Objects || row.value.is_marker);
-            let jobs: Vec<_> = rows.map(|row| check.examine(row)).collect();
+            let jobs: Vec<_> = rows.iter().map(|row| check.examine(row)).collect();
             let mut results = stream::iter(jobs).buffered(CONCURRENT_KEYS);
             while let Some((key, verdict)) = results.next().await.transpose()? {
-                if let Verdict::Different(cause) | Verdict::Requeued(cause) = &verdict {
+                if let Some(Verdict::Different(cause) | Verdict::Requeued(cause)) = &verdict {
                     on_difference(key, cause);
                 }
-                match verdict {
-                    Verdict::NotReplicated => {}
-                    Verdict::Equal => report.equal += 1,
-                    Verdict::Pending => report.pending += 1,
-                    Verdict::Different(_) => report.different += 1,
-                    Verdict::Requeued(_) => report.requeued += 1,
-                }
+                verdict.iter().for_each(|verdict| report.count(verdict));
             }
         }
     }
+    let on_unlisted = |key: &str| {
+        report.unlisted += 1;
+        on_difference(
+            key,
+            "the destination serves it but does not list it, so an import would miss it",
+        );
+    };
+    report.only_at_destination =
+        ListingCheck { store, replication, bucket }.run(on_unlisted).await?;
     Ok(report)
 }
 
+impl ReplicationReport {
+    fn count(&mut self, verdict: &Verdict) {
+        match verdict {
+            Verdict::NotReplicated => self.not_replicated += 1,
+            Verdict::Equal => self.equal += 1,
+            Verdict::Pending => self.pending += 1,
+            Verdict::Different(_) => self.different += 1,
+            Verdict::Requeued(_) => self.requeued += 1,
+        }
+    }
+}
+
 impl Check<'_> {
-    async fn examine<'a>(&self, row: &'a StoredVersion) -> Result<(&'a str, Verdict), CopyError> {
+    /// Only the newest row of a key has a verdict.
+    async fn examine<'a>(
+        &self,
+        row: &'a StoredVersion,
+    ) -> Result<(&'a str, Option<Verdict>), CopyError> {
         let path = ObjectPath::of_row(&row.key);
         let key = ReplicatedKey { store: self.store, replication: self.replication, path };
-        match self.judge(key, row).await {
-            Ok(verdict) => Ok((path.key, verdict)),
-            Err(CopyError(cause)) => Err(CopyError(format!("{path}: {cause}"))),
+        if !key.is_newest(row).await? {
+            return Ok((path.key, None));
         }
+        Ok((path.key, Some(self.judge(key, row).await.map_err(|error| error.about(path))?)))
     }
 
     async fn judge(
@@ -109,54 +129,38 @@ impl Check<'_> {
         row: &StoredVersion,
     ) -> Result<Verdict, CopyError> {
         let version = &row.value;
-        if self.replication.rule_of(key.path.key, version).is_none()
-            || (version.is_marker && key.newest().await?.is_none_or(|it| it.key != row.key))
-        {
+        if !self.replication.covers(key.path.key, version) {
             return Ok(Verdict::NotReplicated);
         }
-        match (self.replication.status(key.path.key, version), version.is_marker) {
-            (None, _) | (Some(ReplicationStatus::Skipped), true) => {
-                return Ok(Verdict::NotReplicated);
-            }
-            (Some(ReplicationStatus::Pending), _) => return Ok(Verdict::Pending),
-            (Some(ReplicationStatus::Failed), _) => {
-                return Ok(Verdict::Different("SSE-C objects cannot be copied".to_owned()));
-            }
-            (Some(ReplicationStatus::Completed | ReplicationStatus::Skipped), _) => {}
+        if key.is_pending(row) {
+            return Ok(Verdict::Pending);
         }
-        let Some(Mismatch { cause, editable }) = self.compare(key.path.key, version).await? else {
-            return Ok(Verdict::Equal);
+        if version.needs_customer_key() {
+            return Ok(Verdict::Different("SSE-C objects cannot be copied".to_owned()));
+        }
+        let found = self.bucket.find(key.path.key, None).await?;
+        let now_ms = self.store.now().await?.latest_ms();
+        let (cause, copy) = match compare(version, key.copy_of(row), found, now_ms) {
+            Comparison::Unknown => {
+                return Err(CopyError::new("403 Forbidden: the access key may not read it"));
+            }
+            Comparison::Deleted => return Ok(Verdict::Equal),
+            Comparison::Copy { gap, .. } if gap.differences.is_empty() => {
+                return Ok(Verdict::Equal);
+            }
+            Comparison::Copy { version_id, gap } => {
+                let may_stay = gap.differences.iter().copied().all(is_editable);
+                (gap.to_string(), may_stay.then_some(version_id))
+            }
+            Comparison::Stale(cause) => (cause, None),
         };
         if key.newest().await?.as_ref() != Some(row) {
             return Ok(Verdict::Pending);
         }
-        Ok(match self.repairs && key.requeue(row, editable.as_deref()).await? {
+        let requeue = key.set_state(row, ReplicationStatus::Pending, copy.as_deref());
+        Ok(match self.repairs && requeue.await? {
             true => Verdict::Requeued(cause),
             false => Verdict::Different(cause),
         })
-    }
-
-    async fn compare(&self, key: &str, version: &Object) -> Result<Option<Mismatch>, CopyError> {
-        let resend = |cause: &str| Ok(Some(Mismatch { cause: cause.to_owned(), editable: None }));
-        let replica = match (self.bucket.find(key, None).await?, version.is_marker) {
-            (None, true) => return Ok(None),
-            (None, false) => return resend("missing at the destination"),
-            (Some(_), true) => return resend("not deleted at the destination"),
-            (Some(replica), false) => replica,
-        };
-        let is_recorded = self.replication.copy_of(version) == Some(&replica.version_id);
-        // No ETag shows whether these have the same bytes.
-        if !is_recorded && (version.encryption.is_some() || replica.description.is_encrypted) {
-            return resend("another version is current at the destination");
-        }
-        let differences = replica.differences(version, self.store.now().await?.latest_ms());
-        let is_editable = differences.iter().all(|difference| {
-            matches!(difference, Difference::Tags | Difference::Retention | Difference::LegalHold)
-        });
-        let aspects: Vec<_> = differences.iter().map(Difference::to_string).collect();
-        Ok((!aspects.is_empty()).then(|| Mismatch {
-            cause: format!("differs in {}", aspects.join(", ")),
-            editable: (is_recorded && is_editable).then_some(replica.version_id),
-        }))
     }
 }

@@ -3,42 +3,25 @@
 //! A destination makes current whatever arrives last. So a key's versions go oldest first, each is recorded
 //! before the next is sent, and none follows a newer one.
 
-use crate::{
-    error::Error,
-    metadata::{
-        events::entry::Entry,
-        history::StoredVersion,
-        keys::ObjectPath,
-        objects,
-        replication::{configuration, progress::ReplicatedKey},
-        rows::{
-            Object,
-            ReplicationStatus::{Completed, Failed, Pending, Skipped},
-        },
-        store::Store,
+use super::{
+    comparison::Gap,
+    destination::{Added, CopyError, Destination, Found},
+    reconcile::{Outcome, reconcile},
+};
+use crate::metadata::{
+    events::entry::Entry,
+    history::StoredVersion,
+    keys::ObjectPath,
+    objects,
+    replication::{configuration, progress::ReplicatedKey, queueing::COMPARISON},
+    rows::{
+        Object,
+        ReplicationStatus::{Completed, Failed, Pending, Skipped},
     },
+    store::Store,
 };
 
-/// Why an attempt failed: a sentence for the operator.
-#[derive(Debug)]
-pub(crate) struct CopyError(pub(crate) String);
-
-impl From<Error> for CopyError {
-    fn from(error: Error) -> Self {
-        Self(error.to_string())
-    }
-}
-
-/// A bucket that takes copies.
-pub(crate) trait Destination {
-    /// Makes a version or delete marker the newest of its key, and returns its version id there.
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<String, CopyError>;
-
-    /// Gives a copy the version's tags and locks. Returns whether the copy still exists.
-    async fn update(&self, key: &str, copy: &str, version: &Object) -> Result<bool, CopyError>;
-}
-
-/// Succeeds once the entry's version is no longer pending.
+/// Succeeds once the entry's version is no longer pending, or the key that it asks to compare is reconciled.
 pub(crate) async fn replicate(
     store: &Store,
     target: &str,
@@ -50,17 +33,63 @@ pub(crate) async fn replicate(
     };
     let path = ObjectPath { bucket: &entry.bucket, key: &entry.key };
     let key = ReplicatedKey { store, replication, path };
+    if entry.kind == COMPARISON {
+        return Box::pin(reconcile_key(key, destination)).await;
+    }
     let id = entry.version.as_deref().unwrap_or_default();
-    let mut found = objects::find_version(store, path, id).await?;
+    settle(key, objects::find_version(store, path, id).await?, destination).await
+}
+
+async fn reconcile_key(
+    key: ReplicatedKey<'_>,
+    destination: &impl Destination,
+) -> Result<(), CopyError> {
+    loop {
+        let Some(newest) = key.newest().await? else { return hide(key, destination).await };
+        if key.replication.rule_of(key.path.key, &newest.value).is_none() {
+            return Ok(());
+        }
+        let is_done = match reconcile(key, &newest, destination).await? {
+            Outcome::Settled => true,
+            Outcome::Changed => false,
+            Outcome::Unreadable => key.set_state(&newest, Pending, None).await?,
+            Outcome::Pending => {
+                // An edit, unlike a new copy, does not make its version current.
+                let is_new = key.copy_of(&newest).is_none();
+                settle(key, Some(newest), destination).await?;
+                is_new
+            }
+        };
+        if is_done {
+            return Ok(());
+        }
+    }
+}
+
+/// For a key of which the source has no version left.
+async fn hide(key: ReplicatedKey<'_>, destination: &impl Destination) -> Result<(), CopyError> {
+    #[cfg(test)]
+    if crate::flaw::Flaw::PurgedKeyStaysVisible.is_active() {
+        return Ok(());
+    }
+    let marker = Object { is_marker: true, ..Object::default() };
+    if key.replication.rule_of(key.path.key, &marker).is_some()
+        && let Found::Version(_) | Found::Unknown = destination.find(key.path.key, None).await?
+    {
+        destination.add(key.path, &marker).await?;
+    }
+    Ok(())
+}
+
+/// Sends a version, or its edits, until it is no longer pending.
+async fn settle(
+    key: ReplicatedKey<'_>,
+    mut found: Option<StoredVersion>,
+    destination: &impl Destination,
+) -> Result<(), CopyError> {
     while let Some(version) = found.filter(|version| key.is_pending(version)) {
         match key.copy_of(&version) {
-            Some(copy) => {
-                if let Err(error) = update(key, &version, copy, destination).await {
-                    // The key's later entries wait for this one, but their versions need not.
-                    add_all(key, key.unsent().await?.0, destination).await?;
-                    return Err(error);
-                }
-            }
+            Some(copy) => update(key, &version, copy, destination).await?,
             None => add_unsent(key, &version, destination).await?,
         }
         found = key.version(version.value.stamp).await?;
@@ -82,22 +111,13 @@ async fn add_unsent(
     if newest_copied > Some(queued.value.stamp) {
         return Ok(key.record(queued, Skipped, None).await?);
     }
-    add_all(key, stamps, destination).await
-}
-
-/// Copies the versions with these stamps in turn, unless they have been sent meanwhile.
-async fn add_all(
-    key: ReplicatedKey<'_>,
-    stamps: Vec<u64>,
-    destination: &impl Destination,
-) -> Result<(), CopyError> {
     for stamp in stamps {
         let is_unsent = |it: &StoredVersion| key.is_pending(it) && key.copy_of(it).is_none();
         let Some(version) = key.version(stamp).await?.filter(is_unsent) else { continue };
         // The bucket may have lost its rules meanwhile, or its name to another owner.
         let current = configuration::find(key.store, key.path.bucket, &key.replication.target);
         if current.await?.as_ref() != Some(key.replication) {
-            return Err(CopyError("the replication configuration has changed".to_owned()));
+            return Err(CopyError::new("the replication configuration has changed"));
         }
         add(key, &version, destination).await?;
     }
@@ -109,32 +129,59 @@ async fn add(
     version: &StoredVersion,
     destination: &impl Destination,
 ) -> Result<(), CopyError> {
-    // Only its customer can decrypt it.
-    if version.value.encryption.as_ref().is_some_and(|it| it.master_key().is_none()) {
+    if version.value.needs_customer_key() {
         return Ok(key.record(version, Failed, None).await?);
     }
-    if is_durable(key, version).await? {
-        let with_id =
-            |CopyError(cause)| CopyError(format!("version {}: {cause}", version.value.version()));
-        let copy = destination.add(key.path, &version.value).await.map_err(with_id)?;
-        key.record(version, Completed, Some(&copy)).await?;
+    if !is_durable(key, version).await? {
+        return Ok(());
     }
-    Ok(())
+    let added = destination.add(key.path, &version.value).await;
+    let Added { version_id, refusal } =
+        added.map_err(|error| error.about(format!("version {}", version.value.version())))?;
+    conclude(key, version, &version_id, refusal).await
 }
 
+/// What the destination refuses is given up, so that it blocks nothing. The next scan tries it again.
 async fn update(
     key: ReplicatedKey<'_>,
     version: &StoredVersion,
     copy: &str,
     destination: &impl Destination,
 ) -> Result<(), CopyError> {
-    if is_durable(key, version).await? {
-        match destination.update(key.path.key, copy, &version.value).await? {
-            true => key.record(version, Completed, Some(copy)).await?,
-            false => key.record(version, Pending, None).await?,
+    if !is_durable(key, version).await? {
+        return Ok(());
+    }
+    let replica = match destination.find(key.path.key, Some(copy)).await? {
+        Found::Version(replica) => replica,
+        Found::Marker(_) | Found::Absent => return Ok(key.record(version, Pending, None).await?),
+        Found::Unknown => {
+            let refusal = "the access key may not read it".to_owned();
+            return conclude(key, version, copy, Some(refusal)).await;
+        }
+    };
+    let gap = Gap::of(&version.value, &replica, key.store.now().await?.latest_ms());
+    let mut refusal = gap.is_lasting().then(|| gap.to_string());
+    for edit in gap.edits {
+        match destination.edit(key.path.key, copy, edit).await {
+            Err(error) if error.is_rejection => refusal = Some(error.cause),
+            edited => edited?,
         }
     }
-    Ok(())
+    conclude(key, version, copy, refusal).await
+}
+
+async fn conclude(
+    key: ReplicatedKey<'_>,
+    version: &StoredVersion,
+    copy: &str,
+    refusal: Option<String>,
+) -> Result<(), CopyError> {
+    let Some(refusal) = refusal else {
+        return Ok(key.record(version, Completed, Some(copy)).await?);
+    };
+    let (path, id) = (key.path, version.value.version());
+    tracing::warn!("S3: the copy of {path} (version {id}) lacks some attributes: {refusal}");
+    Ok(key.record(version, Failed, Some(copy)).await?)
 }
 
 /// A database can show a commit that a failover would still undo. False if the version is gone.
@@ -147,7 +194,7 @@ async fn is_durable(key: ReplicatedKey<'_>, version: &StoredVersion) -> Result<b
             Some(moved) if moved.revision != row.1 && moved.value == version.value => {
                 row = (moved.key, moved.revision);
             }
-            Some(_) => return Err(CopyError("its last change is not durable yet".to_owned())),
+            Some(_) => return Err(CopyError::new("its last change is not durable yet")),
         }
     }
     Ok(true)

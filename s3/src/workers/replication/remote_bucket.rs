@@ -1,44 +1,48 @@
-//! The bucket of an S3 target: whether it can take copies, and how a copy differs from its version.
+//! The bucket of an S3 target: whether it can take copies, and what it has.
 
-use http::Method;
+use std::time::Duration;
 
-use super::{copier::CopyError, throttle::MIN_RATE};
+use http::{Method, StatusCode};
+use tokio::time::timeout;
+
+use super::{
+    destination::{CopyError, Found, Replica},
+    throttle::MIN_RATE,
+};
 use crate::{
     metadata::{
         access_keys::Keys,
         buckets,
-        events::targets::{S3Endpoint, Target},
+        events::targets::{self, S3Endpoint, Target},
         keys::ObjectPath,
         object_lock,
-        rows::{NULL_VERSION, Object, Retention},
+        rows::NULL_VERSION,
         store::Store,
     },
-    remote::{
-        client::Remote,
-        description::{Description, Difference},
-        error::RemoteError,
-        write::RemoteKey,
-    },
+    remote::{client::Remote, error::RemoteError, write::RemoteKey},
 };
 
 /// AWS once allowed names of this length.
 const MAX_BUCKET_BYTES: usize = 255;
+/// A client waits for it.
+const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct RemoteBucket {
     pub(super) remote: Remote,
     pub(super) endpoint: S3Endpoint,
 }
 
-/// A version at the destination.
-pub(super) struct Replica {
-    pub(super) version_id: String,
-    pub(super) description: Description,
-}
-
-impl From<RemoteError> for CopyError {
-    fn from(error: RemoteError) -> Self {
-        Self(error.to_string())
-    }
+/// Whether the destination of this bucket's target is known to be replicated itself. One that does not respond is not.
+pub(crate) async fn would_loop(store: &Store, bucket: &str, target: &str) -> bool {
+    let Ok(row) = targets::find(&mut store.begin(), target).await else { return false };
+    let opened = RemoteBucket::open(store, target, &row.value).ok();
+    let Some(RemoteBucket { remote, endpoint }) =
+        opened.filter(|it| it.endpoint.source_bucket == bucket)
+    else {
+        return false;
+    };
+    let response = timeout(PROBE_LIMIT, remote.keeps_versions(&endpoint.bucket)).await;
+    matches!(response, Ok(Err(error)) if error.has_code("InvalidBucketState"))
 }
 
 impl RemoteBucket {
@@ -72,10 +76,11 @@ impl RemoteBucket {
     pub(crate) fn open(store: &Store, name: &str, target: &Target) -> Result<Self, CopyError> {
         let Target { settings, token, .. } = target;
         let endpoint = settings.endpoint.s3();
-        let endpoint = endpoint.ok_or_else(|| CopyError(format!("{name} is not an S3 target")))?;
+        let endpoint =
+            endpoint.ok_or_else(|| CopyError::new(format!("{name} is not an S3 target")))?;
         let secret_key = token.as_ref().map(|it| it.open(&store.keyring, name)).transpose()?;
         Self::new(endpoint, secret_key.as_deref(), settings.certificates.as_deref())
-            .map_err(CopyError)
+            .map_err(CopyError::new)
     }
 
     pub(super) fn key<'a>(&'a self, key: &'a str) -> RemoteKey<'a> {
@@ -85,7 +90,8 @@ impl RemoteBucket {
     /// Fails unless it is versioned, and has object lock if the source does. Writes nothing.
     pub(crate) async fn verify(&self, store: &Store) -> Result<(), CopyError> {
         let S3Endpoint { bucket, source_bucket, .. } = &self.endpoint;
-        let lacks = |feature| Err(CopyError(format!("the destination {bucket} needs {feature}")));
+        let lacks =
+            |feature| Err(CopyError::new(format!("the destination {bucket} needs {feature}")));
         if !self.remote.keeps_versions(bucket).await? {
             return lacks("versioning to be enabled for all keys");
         }
@@ -99,41 +105,17 @@ impl RemoteBucket {
     }
 
     /// The version with this id, or the current one.
-    pub(super) async fn find(
-        &self,
-        key: &str,
-        id: Option<&str>,
-    ) -> Result<Option<Replica>, CopyError> {
-        let (description, response) =
-            match self.remote.read(Method::HEAD, self.key(key).path, id).await {
-                Err(error) if error.is_absence() => return Ok(None),
-                found => found?,
-            };
-        let version_id = response.header("x-amz-version-id").unwrap_or(NULL_VERSION).to_owned();
-        Ok(Some(Replica { version_id, description }))
-    }
-}
-
-/// What a new copy gets. Stores refuse a retention period that has ended.
-pub(super) fn describe(version: &Object, now_ms: u64) -> Description {
-    let mut description = Description::of_object(version);
-    description.metadata.retention.take_if(|retention| retention.until_ms <= now_ms);
-    description
-}
-
-impl Replica {
-    /// Stronger retention is no difference: it may be the destination's default, and is never weakened.
-    pub(super) fn differences(&self, version: &Object, now_ms: u64) -> Vec<Difference> {
-        let (mut wanted, found) = (describe(version, now_ms), self.description.metadata.retention);
-        let is_covered = |wanted: Retention| {
-            found.is_some_and(|found| {
-                found.until_ms / 1_000 >= wanted.until_ms / 1_000
-                    && (found.is_compliance || !wanted.is_compliance)
-            })
-        };
-        if wanted.metadata.retention.is_none_or(is_covered) {
-            wanted.metadata.retention = found;
+    pub(super) async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+        match self.remote.read(Method::HEAD, self.key(key).path, id).await {
+            Ok((description, response)) => {
+                let version_id =
+                    response.header("x-amz-version-id").unwrap_or(NULL_VERSION).to_owned();
+                Ok(Found::Version(Box::new(Replica { version_id, description })))
+            }
+            Err(RemoteError::Refused { delete_marker: Some(id), .. }) => Ok(Found::Marker(id)),
+            Err(error) if error.is_absence() => Ok(Found::Absent),
+            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => Ok(Found::Unknown),
+            Err(error) => Err(CopyError::of_key(error)),
         }
-        wanted.differences(&self.description)
     }
 }

@@ -1,13 +1,19 @@
 //! Replication to one S3 target: the destination of its copier, and the timer of its scan.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use dulse_shared::clock::BootTime;
+use http::StatusCode;
 use parking_lot::Mutex;
 
 use super::{
-    copier::{self, CopyError, Destination},
+    copier,
+    destination::{Added, CopyError, Destination, Edit, Found},
     remote_bucket::RemoteBucket,
+    scan,
     throttle::Throttle,
     upload::Upload,
 };
@@ -18,38 +24,34 @@ use crate::{
         encryption::envelope,
         events::{queue::Queued, targets::Target},
         keys::ObjectPath,
-        object_lock::Governance,
-        replication::scan,
         rows::{NULL_VERSION, Object},
-        store::Store,
     },
-    remote::description::Difference,
 };
 
 /// How long the destination is trusted to stay versioned.
 const VERIFIED_FOR: Duration = Duration::from_secs(5);
+/// Also the pause between two steps of a periodic scan.
 const SCAN_POLL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Replicator {
     storage: Arc<Storage>,
     name: String,
-    bucket: RemoteBucket,
+    target: Target,
+    /// Opened by the first request, so that a missing master key fails like any copy.
+    bucket: OnceLock<RemoteBucket>,
     throttle: Option<Arc<Throttle>>,
     verified_at: Mutex<Option<BootTime>>,
 }
 
 impl Replicator {
-    pub(crate) fn open(
-        storage: &Arc<Storage>,
-        name: &str,
-        target: &Target,
-    ) -> Result<Self, CopyError> {
-        let bucket = RemoteBucket::open(&storage.store, name, target)?;
-        Ok(Self {
+    /// None for a target of events.
+    pub(crate) fn new(storage: &Arc<Storage>, name: &str, target: &Target) -> Option<Self> {
+        Some(Self {
+            throttle: target.settings.endpoint.s3()?.rate.map(Throttle::new),
             storage: storage.clone(),
             name: name.to_owned(),
-            throttle: bucket.endpoint.rate.map(Throttle::new),
-            bucket,
+            target: target.clone(),
+            bucket: OnceLock::new(),
             verified_at: Mutex::default(),
         })
     }
@@ -59,80 +61,101 @@ impl Replicator {
         copier::replicate(&self.storage.store, &self.name, &entry, self).await
     }
 
-    async fn verify(&self) -> Result<(), CopyError> {
-        let now = self.storage.store.clock.boot();
-        if self.verified_at.lock().is_none_or(|at| now.since(at) >= VERIFIED_FOR) {
-            self.bucket.verify(&self.storage.store).await?;
-            *self.verified_at.lock() = Some(now);
+    /// Never ends.
+    pub(crate) async fn keep_scanning(&self) {
+        let mut last_error = None;
+        loop {
+            match scan::step(&self.storage.store, &self.name, self).await {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(error) if last_error.as_ref() == Some(&error) => {}
+                Err(error) => {
+                    tracing::warn!("S3: the scan of target {} will be retried: {error}", self.name);
+                    last_error = Some(error);
+                }
+            }
+            tokio::time::sleep(SCAN_POLL).await;
         }
-        Ok(())
     }
 
-    async fn upload(&self, path: ObjectPath<'_>, version: &Object) -> Result<String, CopyError> {
+    /// A HEAD cannot tell a missing key from a missing bucket, nor a missing permission from a wrong secret key.
+    async fn verified(&self) -> Result<&RemoteBucket, CopyError> {
+        let store = &self.storage.store;
+        let bucket = match self.bucket.get() {
+            Some(bucket) => bucket,
+            None => {
+                let opened = RemoteBucket::open(store, &self.name, &self.target)?;
+                self.bucket.get_or_init(|| opened)
+            }
+        };
+        let now = store.clock.boot();
+        if self.verified_at.lock().is_none_or(|at| now.since(at) >= VERIFIED_FOR) {
+            bucket.verify(store).await?;
+            *self.verified_at.lock() = Some(now);
+        }
+        Ok(bucket)
+    }
+
+    async fn verify_again(&self) -> Result<(), CopyError> {
+        *self.verified_at.lock() = None;
+        self.verified().await.map(drop)
+    }
+
+    async fn upload(
+        &self,
+        bucket: &RemoteBucket,
+        path: ObjectPath<'_>,
+        version: &Object,
+    ) -> Result<Added, CopyError> {
         let (storage, encryption) = (&*self.storage, version.encryption.as_deref());
-        if encryption.is_some() && !self.bucket.remote.is_tls() {
-            return Err(CopyError("it is encrypted, so the target needs https://".to_owned()));
+        if encryption.is_some() && !bucket.remote.is_tls() {
+            return Err(CopyError::new("it is encrypted, so the target needs https://"));
         }
         let data_key = envelope::unlock(&storage.store.keyring, path, encryption, None)?;
-        let (throttle, to) = (self.throttle.as_ref(), self.bucket.key(path.key));
+        let (throttle, to) = (self.throttle.as_ref(), bucket.key(path.key));
         Upload { storage, throttle, path, version, data_key: data_key.as_ref(), to }.send().await
     }
 }
 
 impl Destination for Replicator {
-    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<String, CopyError> {
-        self.verify().await?;
-        self.bucket.key(path.key).check_name().await?;
-        let id = match version.is_marker {
-            true => self.bucket.key(path.key).add_marker().await?,
-            false => Box::pin(self.upload(path, version)).await?,
+    async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+        self.verified().await?.find(key, id).await
+    }
+
+    async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError> {
+        let bucket = self.verified().await?;
+        let to = bucket.key(path.key);
+        to.check_name().await.map_err(CopyError::of_key)?;
+        let added = match version.is_marker {
+            true => Added {
+                version_id: to.add_marker().await.map_err(CopyError::of_key)?,
+                refusal: None,
+            },
+            false => Box::pin(self.upload(bucket, path, version)).await?,
         };
         // Either versioning has just been suspended, or the key is one that MinIO does not version.
-        if id == NULL_VERSION {
-            *self.verified_at.lock() = None;
-            self.verify().await?;
+        if added.version_id == NULL_VERSION {
+            self.verify_again().await?;
         }
-        Ok(id)
+        Ok(added)
     }
 
-    async fn update(&self, key: &str, copy: &str, version: &Object) -> Result<bool, CopyError> {
-        // HEAD cannot tell a missing version from a missing bucket.
-        self.verify().await?;
-        let Some(replica) = self.bucket.find(key, Some(copy)).await? else { return Ok(false) };
-        let differences = replica.differences(version, self.storage.store.now().await?.latest_ms());
-        let (to, metadata) = (self.bucket.key(key), &version.metadata);
-        if differences.contains(&Difference::Tags) {
-            to.set_tags(copy, &metadata.tags).await?;
-        }
-        if differences.contains(&Difference::Retention)
-            && let Some(wanted) = metadata.retention
-        {
-            let governance = match replica.description.metadata.retention {
-                Some(found) if wanted.is_compliance && !found.is_compliance => Governance::Bypass,
-                _ => Governance::Enforce,
-            };
-            to.set_retention(copy, wanted, governance).await?;
-        }
-        if differences.contains(&Difference::LegalHold) {
-            to.set_legal_hold(copy, metadata.has_legal_hold).await?;
-        }
-        Ok(true)
-    }
-}
-
-/// Continues a target's scan whenever it has one. Never ends.
-pub(crate) async fn keep_scanning(store: &Store, name: &str) {
-    let mut last_error = None;
-    loop {
-        match scan::step(store, name).await {
-            Ok(true) => continue,
-            Ok(false) => {}
-            Err(error) if last_error.as_ref() == Some(&error) => {}
-            Err(error) => {
-                tracing::warn!("S3: cannot look for existing versions for target {name}: {error}");
-                last_error = Some(error);
+    async fn edit(&self, key: &str, copy: &str, edit: Edit<'_>) -> Result<(), CopyError> {
+        let to = self.verified().await?.key(key);
+        let edited = match edit {
+            Edit::SetTags(tags) => to.set_tags(copy, tags).await,
+            Edit::ExtendRetention(retention, governance) => {
+                to.set_retention(copy, retention, governance).await
             }
+            Edit::PlaceLegalHold => to.place_legal_hold(copy).await,
+        };
+        match edited {
+            // Only this permission is missing if the destination still accepts the access key.
+            Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
+                self.verify_again().await?;
+                Err(CopyError { cause: error.to_string(), is_rejection: true })
+            }
+            edited => edited.map_err(CopyError::of_key),
         }
-        tokio::time::sleep(SCAN_POLL).await;
     }
 }

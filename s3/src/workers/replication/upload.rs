@@ -4,7 +4,11 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use futures_util::future::OptionFuture;
 
-use super::{copier::CopyError, remote_bucket::describe, throttle::Throttle};
+use super::{
+    comparison::describe,
+    destination::{Added, CopyError},
+    throttle::Throttle,
+};
 use crate::{
     data::{encryption::read::read_plaintext, storage::Storage},
     error::{Error, Result},
@@ -14,7 +18,11 @@ use crate::{
         rows::{CompletedUpload, Object},
         uploads,
     },
-    remote::write::{Content, RemoteKey},
+    remote::{
+        description::Description,
+        error::RemoteError,
+        write::{Content, RemoteKey},
+    },
 };
 
 /// After these, the whole upload begins again.
@@ -36,11 +44,38 @@ struct Span {
     md5: Option<[u8; 16]>,
 }
 
+/// Why an attempt failed.
+#[derive(thiserror::Error, Debug)]
+enum Failure {
+    #[error(transparent)]
+    Local(#[from] Error),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+}
+
 impl Upload<'_> {
+    /// The bytes matter most, so attributes that the destination refuses are left out.
+    pub(super) async fn send(&self) -> Result<Added, CopyError> {
+        let whole = describe(self.version, self.storage.store.now().await?.latest_ms());
+        let (mut result, mut refusal) = (self.attempt(&whole).await, None);
+        let mut reductions = reductions(&whole);
+        while let Err(Failure::Remote(error)) = &result
+            && error.refuses_attribute()
+            && let Some(reduced) = reductions.next()
+        {
+            refusal.get_or_insert_with(|| error.to_string());
+            result = self.attempt(&reduced).await;
+        }
+        match result {
+            Ok(version_id) => Ok(Added { version_id, refusal }),
+            Err(Failure::Local(error)) => Err(error.into()),
+            Err(Failure::Remote(error)) => Err(CopyError::of_key(error)),
+        }
+    }
+
     /// Returns the version id of the copy.
-    pub(super) async fn send(&self) -> Result<String, CopyError> {
-        let now_ms = self.storage.store.now().await?.latest_ms();
-        let mut headers = describe(self.version, now_ms).to_headers()?;
+    async fn attempt(&self, description: &Description) -> Result<String, Failure> {
+        let mut headers = description.to_headers()?;
         if self.data_key.is_some() {
             headers.push(("x-amz-server-side-encryption".to_owned(), "AES256".to_owned()));
         }
@@ -59,7 +94,7 @@ impl Upload<'_> {
         result
     }
 
-    async fn send_parts(&self, upload: &str, parts: &[(u32, Span)]) -> Result<String, CopyError> {
+    async fn send_parts(&self, upload: &str, parts: &[(u32, Span)]) -> Result<String, Failure> {
         let mut etags = Vec::new();
         for (number, span) in parts {
             etags.push((*number, self.send_part(upload, *number, span).await?));
@@ -67,7 +102,7 @@ impl Upload<'_> {
         Ok(self.to.complete_upload(upload, &etags).await?)
     }
 
-    async fn send_part(&self, upload: &str, number: u32, span: &Span) -> Result<String, CopyError> {
+    async fn send_part(&self, upload: &str, number: u32, span: &Span) -> Result<String, Failure> {
         let _turn = OptionFuture::from(self.throttle.map(|it| it.admit())).await;
         let mut pauses = PART_RETRY_SECS.into_iter().map(Duration::from_secs);
         loop {
@@ -115,6 +150,22 @@ impl Upload<'_> {
         };
         Ok(Content { body, size: range.end - range.start, md5: *md5 })
     }
+}
+
+/// Without the user's metadata, without the tags, without both, and then without headers too. Locks always stay.
+fn reductions(whole: &Description) -> impl Iterator<Item = Description> {
+    let mut tried = Vec::new();
+    let steps =
+        [[true, false, false], [false, true, false], [true, true, false], [true, true, true]];
+    steps.into_iter().filter_map(move |[user_defined, tags, headers]| {
+        let mut reduced = whole.clone();
+        reduced.metadata.user_defined.retain(|_, _| !user_defined);
+        reduced.metadata.tags.retain(|_, _| !tags);
+        reduced.metadata.headers.retain(|_, _| !headers);
+        let is_new = reduced != *whole && !tried.contains(&reduced);
+        tried.push(reduced.clone());
+        is_new.then_some(reduced)
+    })
 }
 
 fn md5_of(etag: &str) -> Option<[u8; 16]> {
