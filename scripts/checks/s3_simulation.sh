@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
 # Runs the S3 simulation for many seeds, on all cores. Exit 1 at a violation, with the seed that repeats it.
 #
-#   scripts/check s3-simulation [SEEDS]    # 100000 by default
+#   scripts/check s3-simulation [SEEDS [PART]]    # 100000 by default; PART is events, forks, replication or runs
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seeds=${1:-100000}
+case ${2:-} in
+  "") filter=no_seed_violates_an_invariant ;;
+  runs) filter=simulation::runs::no_seed_violates_an_invariant ;;
+  events | forks | replication) filter=simulation::$2::seeds::no_seed_violates_an_invariant ;;
+  *) echo "unknown part: $2" >&2 && exit 2 ;;
+esac
 shards=$(nproc)
 # Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.
 test=(cargo test --locked --quiet --package dulse --package dulse-s3 --lib
@@ -14,7 +20,7 @@ test=(cargo test --locked --quiet --package dulse --package dulse-s3 --lib
 pids=()
 for ((shard = 0; shard < shards; shard++)); do
   DULSE_S3_SEEDS="$((seeds * shard / shards))..$((seeds * (shard + 1) / shards))" \
-    "${test[@]}" -- --nocapture no_seed_violates_an_invariant &
+    "${test[@]}" -- --nocapture "$filter" &
   pids+=($!)
 done
 status=0

@@ -65,7 +65,7 @@ class Writer:
             case 1:
                 self.s3.delete_object_tagging(**version)
             case 2:
-                self.s3.put_object_legal_hold(**version, LegalHold={"Status": random.choice(("ON", "OFF"))})
+                self.s3.put_object_legal_hold(**version, LegalHold={"Status": "ON"})
             case _:
                 retention = {"Mode": "COMPLIANCE", "RetainUntilDate": _tomorrow()}
                 self.s3.put_object_retention(**version, Retention=retention, BypassGovernanceRetention=True)
