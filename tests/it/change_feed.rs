@@ -23,6 +23,8 @@ use crate::{
 
 const TOKEN: &str = "0123456789abcdef0123";
 const LIMIT: Duration = Duration::from_secs(120);
+/// Less than it takes the consumer to give up one request.
+const BEFORE_TIMEOUT: Duration = Duration::from_secs(28);
 
 /// The files of a consumer, and its process while that runs.
 struct Consumer {
@@ -221,11 +223,10 @@ fn a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
     };
     let output = consumer.dir.path().join("output");
     let await_change = |fid: &str| {
-        eventually("the change", LIMIT, || {
+        eventually("the change", BEFORE_TIMEOUT, || {
             fs::read_to_string(&output).unwrap().contains(fid).then_some(())
         });
     };
-    // Read one after the other, the frozen volumes would take several times the test's limit.
     let fids: Vec<_> = (0..12).map(|collection| upload(&servers[0], collection)).collect();
     consumer.restart(&master);
     fids.iter().for_each(|fid| await_change(fid));

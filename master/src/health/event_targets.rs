@@ -61,7 +61,11 @@ fn replication_findings(target: &EventTargetStatus) -> Vec<Finding> {
         findings.push(finding(code, sentence, name));
     };
     if state == "paused" {
-        add(FindingCode::S3ReplicationPaused, format!("is paused: to continue, {resume}"));
+        let text = format!(
+            "is paused: to continue, {resume}. That makes this cluster's versions current at the destination, so \
+             after a restore first save the newer ones that `dulse s3 replication check` names"
+        );
+        add(FindingCode::S3ReplicationPaused, text);
     } else if state == "unused" {
         add(
             FindingCode::S3ReplicationUnused,

@@ -1,5 +1,7 @@
 //! Findings about volume servers and the space on their disks.
 
+use std::collections::BTreeSet;
+
 use dulse_shared::{
     capacity::Work,
     size::ByteSize,
@@ -43,11 +45,12 @@ pub(super) fn examine(
     report.extend(topology.alive().filter_map(unreachable_finding));
     report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy, masters)));
     if !layouts.contradictions.is_empty() {
-        report.add(contradiction_finding(topology, &layouts.contradictions));
+        report.add(contradiction_finding(cluster_view, &layouts.contradictions));
     }
 }
 
-fn contradiction_finding(topology: &Topology, all: &[Contradiction]) -> Finding {
+fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -> Finding {
+    let ClusterView { state, topology } = cluster_view;
     let first = all.iter().take(MAX_CONTRADICTIONS);
     let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
     let sentence = format!(
@@ -55,8 +58,12 @@ fn contradiction_finding(topology: &Topology, all: &[Contradiction]) -> Finding 
         all.len()
     );
     let recovery = all.iter().any(|found| found.what == Disagreement::UnknownVolume).then(|| {
-        let addresses = topology.alive().map(|it| full_address(&it.url, &it.cluster_url));
-        let list = addresses.collect::<Vec<_>>().join(",");
+        // One that is down may have such volumes too. The recovery then names it, and can be repeated.
+        let servers =
+            topology.servers().filter(|it| !it.url.is_empty() && !has_left(state, topology, it));
+        let addresses: BTreeSet<_> =
+            servers.map(|it| full_address(&it.url, &it.cluster_url)).collect();
+        let list = Vec::from_iter(addresses).join(",");
         format!("dulse cluster recover --from {}", shell_word(&list))
     });
     Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)

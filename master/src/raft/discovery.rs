@@ -3,7 +3,7 @@
 //!
 //! [`super::founding`] decides, and this file does the I/O.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
@@ -139,14 +139,13 @@ impl Discovery {
     /// On the leader: commits changed addresses, and completes an interrupted membership change.
     async fn update_members(&self, me: &Introduction, responses: &Responses) {
         let membership = self.raft.status.membership();
-        let introductions = || responses.values().flatten().chain([me]);
-        let heard = introductions().map(|introduction| introduction.node).collect();
-        for Introduction { node, address, .. } in introductions() {
-            if membership.get_node(node).is_some_and(|known| known != address)
-                && let Err(error) = self.raft.members.move_to(*node, &address.address, &heard).await
-            {
-                tracing::warn!("cannot record the new address of master {node}: {error}");
-            }
+        let introductions = responses.values().flatten().chain([me]);
+        let members = introductions.filter(|it| membership.get_node(&it.node).is_some());
+        let heard: BTreeMap<_, _> = members.map(|it| (it.node, it.address.clone())).collect();
+        if heard.iter().any(|(node, address)| membership.get_node(node) != Some(address))
+            && let Err(error) = self.raft.members.record_addresses(&heard).await
+        {
+            tracing::warn!("cannot record the new addresses of masters: {error}");
         }
         if membership.get_joint_config().len() > 1
             && let Err(error) = self.raft.members.finish_change().await

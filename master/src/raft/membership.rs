@@ -211,22 +211,28 @@ impl Members {
         Ok(())
     }
 
-    /// Commits a member's new address. A member that was there, and is not among those `heard`, gets the old one:
-    /// an empty master can replace it only at an address of its own.
-    pub(super) async fn move_to(
+    /// Commits the addresses at which members were heard. A silent member whose address is taken gets one that they
+    /// have left: an empty master can replace it only at an address of its own.
+    pub(super) async fn record_addresses(
         &self,
-        node: NodeId,
-        address: &ServerAddress,
-        heard: &BTreeSet<NodeId>,
+        heard: &BTreeMap<NodeId, Peer>,
     ) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
-        let (membership, peer) = (self.status.membership(), Peer { address: address.clone() });
+        let membership = self.status.membership();
+        let is_taken = |address: &Peer| heard.values().any(|other| other == address);
+        let moved =
+            membership.nodes().filter(|(node, old)| heard.get(node).is_some_and(|new| new != *old));
+        let moved: Vec<_> = moved.collect();
+        let vacated = moved.iter().map(|(_, old)| (*old).clone()).filter(|old| !is_taken(old));
         let displaced =
-            membership.nodes().find(|(other, at)| **at == peer && !heard.contains(other));
-        let displaced = displaced.map(|(other, _)| *other).zip(membership.get_node(&node).cloned());
-        self.change(ChangeMembers::SetNodes(displaced.into_iter().chain([(node, peer)]).collect()))
-            .await?;
-        tracing::info!("master {node} moved to {address}");
+            membership.nodes().filter(|(node, at)| !heard.contains_key(node) && is_taken(at));
+        let moves: BTreeMap<_, _> =
+            moved.iter().map(|(node, _)| (**node, heard[node].clone())).collect();
+        let changes = displaced.map(|(node, _)| *node).zip(vacated).chain(moves.clone());
+        self.change(ChangeMembers::SetNodes(changes.collect())).await?;
+        for (node, Peer { address }) in moves {
+            tracing::info!("master {node} moved to {address}");
+        }
         Ok(())
     }
 

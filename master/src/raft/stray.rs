@@ -19,6 +19,7 @@ use super::{
     founding::Responses,
     hello::{Introduction, MasterState},
     node::Raft,
+    type_config::{NodeId, Peer},
 };
 use crate::finding::{Finding, Verdict, move_aside, shell_word};
 
@@ -87,8 +88,12 @@ fn foreign_cluster(me: &Introduction, other: &Introduction) -> Option<ClusterId>
 /// address.
 fn is_outnumbered(me: &Introduction, witnesses: &[&Introduction]) -> bool {
     let listed = witnesses.iter().filter(|other| me.peers.contains(&other.address)).count();
+    // A member that responds elsewhere has moved away from this address.
+    let is_expected_here = |(node, address): (&NodeId, &Peer)| {
+        *address == me.address && witnesses.iter().all(|other| other.node != *node)
+    };
     let expecting = witnesses.iter().filter_map(|other| match &other.state {
-        MasterState::Member { members, .. } if members.values().any(|it| *it == me.address) => {
+        MasterState::Member { members, .. } if members.iter().any(is_expected_here) => {
             Some(members.len())
         }
         _ => None,

@@ -40,7 +40,10 @@ pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> Outcome
     for local in plan.unlisted {
         let id = local.source_id();
         match job.retry(async |_| is_gone(job, key, id).await).await {
-            Ok(false) if plan.copies.iter().flatten().all(|copy| copy.source_id() != id) => {}
+            Ok(false) if plan.copies.iter().flatten().all(|copy| copy.source_id() != id) => {
+                let text = "the source serves it but does not list it, so changes of its key are not copied";
+                job.differ(Subject::Version(key, id), text);
+            }
             Ok(_) => gone.push(local),
             Err(failure) => job.tolerate(Subject::Version(key, id), failure).await?,
         }

@@ -3,7 +3,7 @@
 //! A rebuild begins a new generation of numbers. Otherwise an older copy of a directory could count up to the run
 //! of one whose catalog was lost.
 
-use dulse_catalog::Catalog;
+use dulse_catalog::{Catalog, FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -52,7 +52,9 @@ pub(crate) async fn next_run(
     }
 }
 
+/// Below feature level 4 every series ends instead: a backup by the previous release knows no generations.
 pub(crate) async fn begin_generation(catalog: &dyn Catalog) -> Result<()> {
+    let has_generations = catalog.feature_level().await? >= FeatureLevel::VERIFIED_COPIES;
     let mut all = Walk::new(catalog, Table::BackupSeries.prefix());
     while let Some((key, _)) = all.next_row().await? {
         let mut txn = Transaction::new(catalog);
@@ -60,8 +62,12 @@ pub(crate) async fn begin_generation(catalog: &dyn Catalog) -> Result<()> {
             && let Some(Stored { key, value, .. }) = txn.get::<Series>(key.to_string()).await?
         {
             let run = (value.run / RUNS_PER_GENERATION + 1).saturating_mul(RUNS_PER_GENERATION);
-            txn.writes.put(ended_key(&key, value.run), &value)?;
-            txn.writes.put(key, &Series { run })?;
+            if has_generations {
+                txn.writes.put(ended_key(&key, value.run), &value)?;
+                txn.writes.put(key, &Series { run })?;
+            } else {
+                txn.writes.delete(key);
+            }
             if txn.commit().await? {
                 break;
             }

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 const MAX_ATTEMPTS: usize = 100;
 
 /// Rows to write and delete. The last change of a key wins.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(crate) struct Writes(BTreeMap<String, Option<Arc<str>>>);
 
 impl Writes {

@@ -96,6 +96,10 @@ def roll_back_directory(turn: Turn) -> bool:
         if not source.exists():
             return False
         turn.site.note(f"roll {_name(turn, path)} back to its last backup")
+        others = [it for it in turn.site.masters() if it is not node and turn.site.is_real_master(it)]
+        if node.has_master and not all(it.is_awake for it in others):
+            # It votes as if it had what it once acknowledged, which only the master that is down may have too.
+            turn.site.lose_record()
         with turn.site.stopped(node):
             turn.site.erase(node, path)
             shutil.copytree(source, path)

@@ -147,13 +147,17 @@ class Site:
     def note_destruction(self) -> None:
         """Call after the operator has changed a directory."""
         self.ledger.note_destruction(self.nodes)
-        if not self.is_record_lost and 2 * sum(map(self.is_real_master, self.nodes)) <= len(self.real_masters):
-            self.is_record_lost = True
-            self.ended_before_loss = [node.process for node in self.nodes if node.has_given_up]
+        if 2 * sum(map(self.is_real_master, self.nodes)) <= len(self.real_masters):
+            self.lose_record()
         if self.is_record_lost:
             self.roster.clear()
             self.promised_replicas = 1
             self.ledger.write_off()
+
+    def lose_record(self) -> None:
+        if not self.is_record_lost:
+            self.is_record_lost = True
+            self.ended_before_loss = [node.process for node in self.nodes if node.has_given_up]
 
     def erase(self, node: Node, path: Path) -> None:
         """Destroys the directory of a stopped node, or its master's part."""

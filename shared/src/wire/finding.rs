@@ -85,7 +85,7 @@ finding_codes! {
     MasterStray = "MASTER_STRAY", Unavailable,
         "Stop it, move aside the path that the message names, and start it with `--peers`";
     MasterRemoved = "MASTER_REMOVED", Unavailable,
-        "Stop it. To add it again, move its master directory aside and start it";
+        "Stop it. To add it again, move its master directory aside, start it, and see the status";
     MasterGone = "MASTER_GONE", AtRisk,
         "Start it, or replace it";
     MastersMissing = "MASTERS_MISSING", AtRisk,

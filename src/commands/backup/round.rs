@@ -28,7 +28,7 @@ use crate::{
 };
 
 pub(super) const OUTDATED: &str =
-    "the S3 catalog is older than the volumes: run `dulse s3 rebuild`";
+    "the S3 catalog is older than the volumes: run `dulse s3 rebuild --replace`";
 
 /// The losses of the cluster that a round may pass on to the backup.
 #[derive(Debug, Args)]
@@ -232,8 +232,8 @@ async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<b
 }
 
 fn lost_state() -> Exit {
-    let message = "the previous backup is kept: the catalog has lost state that it may still contain; \
-                   restore it with `dulse cluster restore`, back up into a new directory, or give that \
+    let message = "the previous backup is kept: it may contain state that the catalog has lost; \
+                   promote it or restore it with `dulse cluster restore`, back up into a new directory, or give that \
                    state up by one run with `--accept catalog`";
     Exit::Failed(message.to_owned())
 }

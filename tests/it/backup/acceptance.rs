@@ -29,7 +29,7 @@ fn a_mirror_goes_on_after_a_rebuild_of_a_catalog_that_lost_nothing() {
         "/leader/catalog/commit",
         &json!({"expect": [], "rows": [[OUTDATED_KEY, "{}"]]}),
     );
-    fails(&server, ROUND, dir.path(), "run `dulse s3 rebuild`");
+    fails(&server, ROUND, dir.path(), "run `dulse s3 rebuild");
     administer(&server, "s3 rebuild --replace");
     succeeds(&server, ROUND, dir.path());
 }

@@ -166,10 +166,17 @@ fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
     let volume = kept[0].0.split(',').next().unwrap();
     let (dir, older, newer) = (machines.dir(1), machines.dir(2), machines.dir(3));
     copy_volume(volume, &dir, &older);
-    let later = machines.upload(0, 1);
+    let later = machines.upload(0, 4);
     assert!(later[0].0.starts_with(&format!("{volume},")));
     assert!(server.terminate().success());
     copy_volume(volume, &dir, &newer);
+
+    // A start on a damaged volume does not make its older files pass.
+    let dat = format!("{volume}.dat");
+    fs::copy(older.join(&dat), dir.join(&dat)).unwrap();
+    server.spawn();
+    machines.await_finding(0, "VOLUME_DAMAGED", volume);
+    assert!(server.terminate().success());
 
     let message = format!("files of volume {volume} are older");
     copy_volume(volume, &older, &dir);
@@ -190,6 +197,13 @@ fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
     assert!(server.terminate().success());
     server.restart();
     machines.await_readable(&kept);
+
+    // The files that were given up are longer, but lack what was written since.
+    assert!(machines.upload(0, 1)[0].0.starts_with(&format!("{volume},")));
+    assert!(server.terminate().success());
+    copy_volume(volume, &newer, &dir);
+    server.spawn();
+    machines.await_finding(0, "SERVER_COPY", &message);
 }
 
 #[test]

@@ -118,15 +118,16 @@ fn a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
 }
 
 #[test]
-fn a_master_that_moves_onto_a_lost_ones_machine_leaves_its_own_to_a_replacement() {
+fn masters_that_shift_onto_a_lost_ones_machine_leave_an_address_to_its_replacement() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     machines.await_healthy(3);
-    servers[1].kill9();
-    servers[2].kill9();
+    servers.iter_mut().for_each(|server| server.kill9());
     fs::remove_dir_all(machines.dir(2).join("master")).unwrap();
-    fs::rename(machines.dir(1).join("master"), machines.dir(2).join("master")).unwrap();
-    servers[2].restart();
-    servers[1].spawn();
+    for from in [1, 0] {
+        fs::rename(machines.dir(from).join("master"), machines.dir(from + 1).join("master"))
+            .unwrap();
+    }
+    servers.iter_mut().for_each(|server| server.spawn());
     machines.await_healthy(3);
 }

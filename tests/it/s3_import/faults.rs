@@ -95,7 +95,11 @@ fn a_version_that_only_the_listing_lacks_is_not_deleted() {
     stores.import(&[]);
     let hide = |response: String| response.replace("Version>", "Ignored>");
     stores.rewrite(move |_, response| hide(response));
-    stores.expect(&["--delete", "--max-delete=9"], 0, &["0 versions listed", "0 deleted"]);
+    stores.expect(
+        &["--delete", "--max-delete=9"],
+        0,
+        &["0 versions listed", "does not list it", "0 deleted"],
+    );
     stores.rewrite(
         move |request, response| {
             if request.contains("/key") { bare("404 Not Found") } else { hide(response) }

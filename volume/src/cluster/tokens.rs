@@ -21,12 +21,13 @@ use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
     net::tasks::Tasks,
-    wire::{Condition, FeatureLevel, RunToken, VolumeReport},
+    wire::{Condition, Epoch, FeatureLevel, RunToken, VolumeReport},
 };
 use parking_lot::Mutex;
 
 use crate::{
     disk::{DataDir, log_ends::LogEnds, token_file::Tokens},
+    engine::open::read_sidecar,
     io::blocking::on_blocking_pool,
     store::Store,
 };
@@ -50,8 +51,10 @@ pub(crate) struct TokenKeeper {
     /// The volumes whose files were replaced by older ones. Nothing is stored until the masters accept that, so
     /// that the newer files can still be put back.
     outdated: Mutex<Vec<VolumeId>>,
-    /// The log ends of the volumes that this run has not seen. Their files may return.
+    /// The log ends of the volumes that this run has not seen, or has seen damaged. Their files may return.
     absent: Mutex<LogEnds>,
+    /// Those of the last draw.
+    drawn: Mutex<LogEnds>,
     /// The time of this run's last draw, and the digest of the volumes then. Held during a draw.
     last_draw: Mutex<Option<(BootTime, u64)>>,
 }
@@ -59,7 +62,15 @@ pub(crate) struct TokenKeeper {
 impl TokenKeeper {
     pub(crate) fn new(store: Store) -> Arc<Self> {
         let (tokens, is_contested, outdated, absent, last_draw) = Default::default();
-        Arc::new(Self { store, tokens, is_contested, outdated, absent, last_draw })
+        Arc::new(Self {
+            store,
+            tokens,
+            is_contested,
+            outdated,
+            absent,
+            drawn: Mutex::default(),
+            last_draw,
+        })
     }
 
     pub(super) fn current(&self) -> Tokens {
@@ -166,12 +177,22 @@ impl TokenKeeper {
     }
 
     fn store_log_ends(&self, reports: &[VolumeReport]) -> io::Result<()> {
-        let mut absent = self.absent.lock();
-        absent.remove(reports);
-        let ends = absent.with(reports);
+        let (mut absent, mut drawn) = (self.absent.lock(), self.drawn.lock());
+        let (damaged, intact): (Vec<_>, Vec<_>) =
+            reports.iter().cloned().partition(|report| report.condition == Condition::Damaged);
+        absent.keep(&drawn, &damaged);
+        absent.remove(&intact);
+        *drawn = absent.with(&intact, &drawn, |id| self.stored_epoch(id));
+        let ends = &*drawn;
         let mut differing =
-            self.dirs().filter(|dir| !LogEnds::read(dir).is_ok_and(|it| it == ends));
+            self.dirs().filter(|dir| !LogEnds::read(dir).is_ok_and(|it| it == *ends));
         differing.try_for_each(|dir| ends.write(dir))
+    }
+
+    fn stored_epoch(&self, id: VolumeId) -> Option<Epoch> {
+        let volume = self.store.volume(id)?;
+        let sidecar = read_sidecar(&**volume.dir().files(), volume.dir().path(), volume.name());
+        Some(sidecar.ok()??.config.epoch)
     }
 
     fn dirs(&self) -> impl Iterator<Item = &Arc<DataDir>> {

@@ -19,6 +19,9 @@ const LOG_ENDS_FILE: &str = "log-ends.json";
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogEnds {
     volumes: BTreeMap<VolumeId, (Epoch, LogIndex)>,
+    /// The epochs in their sidecars, which may lag behind until the next append.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    stored_epochs: BTreeMap<VolumeId, Epoch>,
 }
 
 impl LogEnds {
@@ -34,25 +37,47 @@ impl LogEnds {
         durable_replace(&**dir.files(), &dir.path().join(LOG_ENDS_FILE), &serde_json::to_vec(self)?)
     }
 
-    /// Whether a volume lacks records that it had. A restore may shorten it, but begins a later epoch.
+    /// Whether a volume lacks records that it had. A restore may shorten it, but begins a later epoch. The files
+    /// of an earlier epoch lack what was written since, however long they are.
     pub(crate) fn is_ahead_of(&self, report: &VolumeReport) -> bool {
         let recorded = self.volumes.get(&report.id).filter(|_| report.placement.copies() == 1);
         recorded.is_some_and(|&(epoch, end)| report.epoch <= epoch && report.log_end < end)
+            || self.stored_epochs.get(&report.id).is_some_and(|stored| report.epoch < *stored)
     }
 
     /// Drops the entries of these volumes.
     pub(crate) fn remove(&mut self, reports: &[VolumeReport]) {
         for report in reports {
             self.volumes.remove(&report.id);
+            self.stored_epochs.remove(&report.id);
         }
     }
 
-    /// These entries, and those of the given volumes.
-    pub(crate) fn with(&self, reports: &[VolumeReport]) -> Self {
-        let single = reports.iter().filter(|report| report.placement.copies() == 1);
-        let mut volumes = self.volumes.clone();
-        volumes.extend(single.map(|report| (report.id, (report.epoch, report.log_end))));
-        Self { volumes }
+    /// Takes over what `earlier` has about these volumes.
+    pub(crate) fn keep(&mut self, earlier: &Self, reports: &[VolumeReport]) {
+        for VolumeReport { id, .. } in reports {
+            self.volumes.extend(earlier.volumes.get_key_value(id));
+            self.stored_epochs.extend(earlier.stored_epochs.get_key_value(id));
+        }
+    }
+
+    /// These entries, and those of the given volumes. `stored_epoch` is asked about those that differ from `earlier`.
+    pub(crate) fn with(
+        &self,
+        reports: &[VolumeReport],
+        earlier: &Self,
+        stored_epoch: impl Fn(VolumeId) -> Option<Epoch>,
+    ) -> Self {
+        let mut ends = self.clone();
+        for report in reports.iter().filter(|report| report.placement.copies() == 1) {
+            let (id, entry) = (report.id, (report.epoch, report.log_end));
+            let known =
+                earlier.stored_epochs.get(&id).filter(|_| earlier.volumes.get(&id) == Some(&entry));
+            ends.volumes.insert(id, entry);
+            ends.stored_epochs
+                .extend(known.copied().or_else(|| stored_epoch(id)).map(|it| (id, it)));
+        }
+        ends
     }
 }
 
@@ -64,7 +89,10 @@ mod tests {
     fn the_file_keeps_its_format() {
         let stored = include_str!("../../../tests/fixtures/log-ends-1.json").trim_end();
         let entry = ("7".parse().unwrap(), (Epoch(3), LogIndex(120)));
-        let ends = LogEnds { volumes: BTreeMap::from([entry]) };
+        let ends = LogEnds {
+            volumes: BTreeMap::from([entry]),
+            stored_epochs: BTreeMap::from([(entry.0, Epoch(2))]),
+        };
         assert_eq!(serde_json::from_str::<LogEnds>(stored).unwrap(), ends);
         assert_eq!(serde_json::to_string(&ends).unwrap(), stored);
     }

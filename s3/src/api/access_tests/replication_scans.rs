@@ -11,7 +11,10 @@ use super::{
 use crate::{
     metadata::{
         codec,
-        events::{subscriptions, targets::Target},
+        events::{
+            subscriptions,
+            targets::{self, Target},
+        },
         keys::{self, Table},
         rows::{Bucket, Object},
     },
@@ -112,6 +115,40 @@ async fn a_destination_that_cannot_be_read_gets_each_version_once_and_counts_as_
     cluster.as_root("PUT /bucket/a?tagging", &tagging("k", "x")).await;
     cluster.replicate_all(&copies).await;
     assert_eq!(cluster.replication_status("a").await, "FAILED");
+}
+
+#[tokio::test]
+async fn a_scan_waits_for_the_destination_and_counts_what_it_still_lacks() {
+    let (cluster, copies) = Cluster::replicated().await;
+    let store = cluster.gateway.store();
+    cluster.as_root("PUT /bucket/a", "1").await;
+    cluster.replicate_all(&copies).await;
+    copies.copies.lock()[0].1.metadata.user_defined.insert("other".to_owned(), String::new());
+    for _ in 0..2 {
+        targets::resume(store, TARGET).await.unwrap();
+        copies.is_down.store(true, Ordering::Relaxed);
+        assert!(scan::step(store, TARGET, &copies).await.is_err());
+        let status = cluster.target_status().await;
+        assert_eq!(
+            (&*status.state, status.backlog, status.last_scan_age_secs),
+            ("scanning", 0, None)
+        );
+        copies.is_down.store(false, Ordering::Relaxed);
+        assert_eq!(cluster.replicate_all(&copies).await, "a1");
+        assert_eq!(cluster.target_status().await.dropped, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_the_destination_cannot_have_is_queued_once_and_leaves_with_its_version() {
+    let (cluster, copies) = Cluster::replicated().await;
+    cluster.replicate_all(&copies).await;
+    let purge = cluster.add_version("PUT /bucket/a//b", "1").await;
+    cluster.wait_for(scan::INTERVAL).await;
+    scan::step(cluster.gateway.store(), TARGET, &copies).await.unwrap();
+    assert_eq!(cluster.target_status().await.backlog, 1);
+    cluster.as_root(&purge, "").await;
+    assert_eq!(cluster.replicate_all(&copies).await, "");
 }
 
 #[test]

@@ -111,6 +111,8 @@ pub(crate) struct Scans {
     pub(crate) ended_ms: Option<u64>,
     /// The keys that the latest one was not allowed to read at the destination.
     pub(crate) unreadable: u64,
+    /// The keys that it found to lack what the destination has refused, or cannot be sent.
+    pub(crate) incomplete: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

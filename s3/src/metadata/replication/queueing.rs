@@ -5,6 +5,8 @@
 //!
 //! A permanent deletion leaves no row to say so. Its entry asks for a comparison of the key with the destination.
 
+use dulse_catalog::FeatureLevel;
+
 use super::rules::Replication;
 use crate::{
     error::Result,
@@ -21,7 +23,7 @@ use crate::{
     },
 };
 
-/// The kind of an entry that names no version.
+/// The kind of an entry whose version does not matter. A sender of the previous release just acknowledges it.
 pub(crate) const COMPARISON: Kind = Kind::Delete;
 
 /// `writes` must have the change's own rows already.
@@ -40,7 +42,16 @@ pub(crate) async fn stage(
         && (writes.changes(&keys::object(path))
             || (version.is_marker && replication.is_pending(path.key, version)))
     {
-        return enqueue_comparison(store, writes, replication, path).await;
+        // That release resends a version that is current again only if it is pending.
+        if !store.has_level(FeatureLevel::VERIFIED_COPIES)
+            && let Some(promoted) = writes.staged::<Object>(&keys::object(path))?
+        {
+            let promoted =
+                promoted.with_replication(replication.state(ReplicationStatus::Pending, None));
+            writes.put(keys::object(path), &promoted)?;
+            return enqueue(store, writes, replication, path, &promoted).await;
+        }
+        return enqueue_comparison(store, writes, replication, path, version).await;
     }
     let Some(state) = next_state(replication, kind, path.key, version) else { return Ok(()) };
     let (noncurrent, version) =
@@ -84,7 +95,8 @@ pub(crate) async fn enqueue(
     path: ObjectPath<'_>,
     version: &Object,
 ) -> Result<()> {
-    add_entry(store, writes, replication, path, Some(version)).await
+    let kind = if version.is_marker { Kind::Marker } else { Kind::Put };
+    add_entry(store, writes, replication, path, version, kind).await
 }
 
 pub(crate) async fn enqueue_comparison(
@@ -92,8 +104,9 @@ pub(crate) async fn enqueue_comparison(
     writes: &mut Writes,
     replication: &Replication,
     path: ObjectPath<'_>,
+    version: &Object,
 ) -> Result<()> {
-    add_entry(store, writes, replication, path, None).await
+    add_entry(store, writes, replication, path, version, COMPARISON).await
 }
 
 async fn add_entry(
@@ -101,19 +114,20 @@ async fn add_entry(
     writes: &mut Writes,
     replication: &Replication,
     path: ObjectPath<'_>,
-    version: Option<&Object>,
+    version: &Object,
+    kind: Kind,
 ) -> Result<()> {
     let (now, queue) = (store.now().await?, &replication.target);
     let entry = Entry {
-        kind: version.map_or(COMPARISON, |it| if it.is_marker { Kind::Marker } else { Kind::Put }),
+        kind,
         dialect: Dialect::Aws,
         rule: String::new(),
         time_ms: now.latest_ms(),
         bucket: path.bucket.to_owned(),
         owner: String::new(),
         key: path.key.to_owned(),
-        version: version.map(Object::version),
-        size: version.map_or(0, |it| it.size),
+        version: Some(version.version()),
+        size: version.size,
         etag: String::new(),
         metadata: None,
         by: Requester::default(),

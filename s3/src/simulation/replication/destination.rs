@@ -33,6 +33,10 @@ impl Remote {
 }
 
 impl Destination for Remote {
+    async fn verify(&self) -> Result<(), CopyError> {
+        self.call(self.bucket.verify()).await
+    }
+
     async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
         self.call(self.bucket.find(key, id)).await
     }

@@ -326,6 +326,11 @@ fn a_series_of_backups_goes_on_after_a_rebuild_only_from_a_run_that_the_catalog_
     let continued = after(1).unwrap();
     assert_eq!(after(continued), Some(continued + 1));
     assert_eq!(after(2), None, "a copy of the directory has gone on, but this one is still ahead");
+
+    cluster.world().feature_level = dulse_catalog::FeatureLevel::CONVERGENCE;
+    cluster.mark_outdated();
+    cluster.rebuild(OnConflict::Keep);
+    assert_eq!(after(continued), None);
 }
 
 #[test]

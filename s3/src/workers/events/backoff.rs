@@ -25,6 +25,8 @@ pub(super) struct Backoff {
     failing: BTreeMap<u64, Failure>,
     /// The keys that began to fail since the last success.
     streak: usize,
+    /// The successes in the retry lane since the last failure there.
+    recoveries: usize,
     /// The keys that may enter the retry lane in this sweep.
     turn: BTreeSet<u64>,
 }
@@ -71,14 +73,24 @@ impl Backoff {
     pub(super) fn fail(&mut self, hash: u64, fault: Fault, now: BootTime) {
         let earlier = self.failing.get(&hash).map(|failure| failure.delay);
         self.streak += usize::from(earlier.is_none() && fault.may_be_the_target());
+        if self.lane(hash) == Lane::Retry {
+            self.recoveries = 0;
+        }
         let lane = if fault.may_be_the_event() { Lane::Retry } else { Lane::First };
         let delay = earlier.map_or(FIRST_DELAY, |delay| MAX_DELAY.min(delay * 2));
         self.failing.insert(hash, Failure { lane, delay, retry_at: now.plus(delay) });
     }
 
-    /// Returns whether that ended an outage, which makes all keys due.
+    /// Returns whether that ended an outage, which makes all keys due. Many successful retries in a row show that
+    /// the rejections were one too.
     pub(super) fn succeed(&mut self, hash: u64, now: BootTime) -> bool {
-        let was_outage = self.is_outage();
+        self.recoveries += usize::from(self.lane(hash) == Lane::Retry);
+        let has_recovered = self.recoveries >= OUTAGE_KEYS;
+        if has_recovered {
+            self.recoveries = 0;
+            self.failing.values_mut().for_each(|failure| failure.lane = Lane::First);
+        }
+        let was_outage = has_recovered || self.is_outage();
         if was_outage {
             self.failing.values_mut().for_each(|failure| failure.retry_at = now);
         }

@@ -53,6 +53,8 @@ pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<Ev
     [status.delivered, status.failures, status.dropped] =
         [counts.delivered, counts.failures, counts.dropped]
             .map(|count| count.max(0).unsigned_abs());
+    // A resume resets the counter, but not what is still missing.
+    status.dropped = status.dropped.max(target.scans().map_or(0, |scans| scans.incomplete));
     Ok(status)
 }
 

@@ -141,3 +141,17 @@ async fn rejected_events_are_no_outage_and_their_retries_take_turns_beside_new_k
     }
     assert_eq!(retried, Vec::from_iter(0..150));
 }
+
+#[tokio::test]
+async fn once_retries_succeed_all_rejected_events_are_sent_at_full_speed() {
+    let mut scene = Scene::new(50, 0..200).await;
+    for _ in 0..5 {
+        scene.round(Err(Fault::Rejected)).await;
+    }
+    scene.store.clock.advance(100 * SECOND);
+    let mut delivered = Vec::new();
+    for _ in 0..5 {
+        delivered.extend(scene.round(Ok(())).await);
+    }
+    assert_eq!(delivered, Vec::from_iter(0..200));
+}

@@ -150,7 +150,13 @@ impl Check<'_> {
             }
             Comparison::Copy { version_id, gap } => {
                 let may_stay = gap.differences.iter().copied().all(is_editable);
-                (gap.to_string(), may_stay.then_some(version_id))
+                let status = self.replication.status(key.path.key, version);
+                let note = if status == Some(ReplicationStatus::Failed) {
+                    ", which the destination has refused"
+                } else {
+                    ""
+                };
+                (format!("{gap}{note}"), may_stay.then_some(version_id))
             }
             Comparison::Stale(cause) => (cause, None),
         };

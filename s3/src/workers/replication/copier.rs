@@ -50,7 +50,7 @@ async fn reconcile_key(
             return Ok(());
         }
         let is_done = match reconcile(key, &newest, destination).await? {
-            Outcome::Settled => true,
+            Outcome::Settled | Outcome::Incomplete => true,
             Outcome::Changed => false,
             Outcome::Unreadable => key.set_state(&newest, Pending, None).await?,
             Outcome::Pending => {
@@ -73,12 +73,17 @@ async fn hide(key: ReplicatedKey<'_>, destination: &impl Destination) -> Result<
         return Ok(());
     }
     let marker = Object { is_marker: true, ..Object::default() };
-    if key.replication.rule_of(key.path.key, &marker).is_some()
-        && let Found::Version(_) | Found::Unknown = destination.find(key.path.key, None).await?
-    {
-        destination.add(key.path, &marker).await?;
+    if key.replication.rule_of(key.path.key, &marker).is_none() {
+        return Ok(());
     }
-    Ok(())
+    match destination.find(key.path.key, None).await {
+        Ok(Found::Version(_) | Found::Unknown) => {
+            destination.add(key.path, &marker).await.map(drop)
+        }
+        // It cannot have such a key.
+        Err(error) if error.is_rejection => Ok(()),
+        found => found.map(drop),
+    }
 }
 
 /// Sends a version, or its edits, until it is no longer pending.

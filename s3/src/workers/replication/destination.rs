@@ -51,6 +51,9 @@ pub(crate) enum Edit<'a> {
 }
 
 pub(crate) trait Destination {
+    /// Fails unless it can take copies now.
+    async fn verify(&self) -> Result<(), CopyError>;
+
     /// The version with this id, or the current one.
     async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError>;
 

@@ -15,6 +15,7 @@ pub(crate) struct MemoryBucket {
     /// Keys and versions in the order of their arrival. A copy's id is its position.
     pub(crate) copies: Mutex<Vec<(String, Object)>>,
     pub(crate) is_write_only: AtomicBool,
+    pub(crate) is_down: AtomicBool,
 }
 
 impl MemoryBucket {
@@ -37,7 +38,15 @@ impl MemoryBucket {
 }
 
 impl Destination for MemoryBucket {
+    async fn verify(&self) -> Result<(), CopyError> {
+        if self.is_down.load(Ordering::Relaxed) { Err(CopyError::new("down")) } else { Ok(()) }
+    }
+
     async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
+        self.verify().await?;
+        if key.contains("//") {
+            return Err(CopyError { cause: "invalid key".to_owned(), is_rejection: true });
+        }
         let copies = self.copies.lock();
         let versions = copies.iter().enumerate().filter(|(_, copy)| copy.0 == key);
         let mut versions = versions.map(|(position, copy)| (position.to_string(), &copy.1));

@@ -14,8 +14,10 @@ use crate::metadata::{
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
-    /// The ends agree, or whatever can still be done is queued.
+    /// The ends agree, or will once the queue is empty.
     Settled,
+    /// The destination has refused the version or an attribute before, and still lacks it.
+    Incomplete,
     /// The version awaits a copy or an edit, and may have no entry.
     Pending,
     /// The version changed meanwhile.
@@ -35,15 +37,19 @@ pub(super) async fn reconcile(
         return Ok(Outcome::Pending);
     }
     if version.needs_customer_key() {
-        return Ok(Outcome::Settled);
+        return Ok(Outcome::Incomplete);
     }
     let found = destination.find(key.path.key, None).await?;
     let (recorded, now_ms) = (key.copy_of(newest), key.store.now().await?.latest_ms());
+    let status = key.replication.status(key.path.key, version);
+    let mut outcome = Outcome::Settled;
     let is_unchanged = match compare(version, recorded, found, now_ms) {
         // Once an older version has a copy, equal bytes may be those of that one.
         Comparison::Copy { version_id, gap } if !is_pending || key.unsent().await?.1.is_none() => {
-            let status = key.replication.status(key.path.key, version);
-            let is_reported = gap.is_lasting() && status == Some(Failed);
+            let is_reported = !gap.differences.is_empty() && status == Some(Failed);
+            if is_reported {
+                outcome = Outcome::Incomplete;
+            }
             let next = match gap.edits.is_empty() {
                 true if gap.differences.is_empty() => Completed,
                 true if is_reported => Failed,
@@ -57,5 +63,5 @@ pub(super) async fn reconcile(
         Comparison::Unknown => return Ok(Outcome::Unreadable),
         Comparison::Copy { .. } | Comparison::Deleted => true,
     };
-    Ok(if is_unchanged { Outcome::Settled } else { Outcome::Changed })
+    Ok(if is_unchanged { outcome } else { Outcome::Changed })
 }

@@ -96,11 +96,6 @@ impl Replicator {
         Ok(bucket)
     }
 
-    async fn verify_again(&self) -> Result<(), CopyError> {
-        *self.verified_at.lock() = None;
-        self.verified().await.map(drop)
-    }
-
     async fn upload(
         &self,
         bucket: &RemoteBucket,
@@ -118,8 +113,15 @@ impl Replicator {
 }
 
 impl Destination for Replicator {
+    async fn verify(&self) -> Result<(), CopyError> {
+        *self.verified_at.lock() = None;
+        self.verified().await.map(drop)
+    }
+
     async fn find(&self, key: &str, id: Option<&str>) -> Result<Found, CopyError> {
-        self.verified().await?.find(key, id).await
+        let bucket = self.verified().await?;
+        bucket.key(key).check_name().await.map_err(CopyError::of_key)?;
+        bucket.find(key, id).await
     }
 
     async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<Added, CopyError> {
@@ -135,7 +137,7 @@ impl Destination for Replicator {
         };
         // Either versioning has just been suspended, or the key is one that MinIO does not version.
         if added.version_id == NULL_VERSION {
-            self.verify_again().await?;
+            self.verify().await?;
         }
         Ok(added)
     }
@@ -152,7 +154,7 @@ impl Destination for Replicator {
         match edited {
             // Only this permission is missing if the destination still accepts the access key.
             Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => {
-                self.verify_again().await?;
+                self.verify().await?;
                 Err(CopyError { cause: error.to_string(), is_rejection: true })
             }
             edited => edited.map_err(CopyError::of_key),

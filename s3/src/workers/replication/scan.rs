@@ -3,10 +3,7 @@
 //!
 //! It reads the current versions first. One that becomes noncurrent meanwhile is thus still ahead of it.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use dulse_catalog::FeatureLevel;
 use futures_util::{StreamExt, stream};
@@ -16,9 +13,9 @@ use super::{
     reconcile::{Outcome, reconcile},
 };
 use crate::{
-    error::Result,
+    error::{Error, Result},
     metadata::{
-        codec::Stored,
+        codec::{self, Stored},
         events::{
             queue::Counts,
             targets::{Link, Scans, Target},
@@ -52,14 +49,25 @@ enum Need {
     Copy,
     Comparison,
     ReadAccess,
+    Attention,
+    /// The destination, which is unavailable for this reason.
+    Destination(String),
 }
 
 struct Step<'a, D> {
     store: &'a Store,
     replication: &'a Replication,
     destination: &'a D,
-    /// The remaining keys are then left to the sender, which reports the error and retries.
-    is_destination_down: AtomicBool,
+    /// Otherwise pending versions are known to have entries, which may be stuck.
+    queues_pending: bool,
+}
+
+/// What a step has found.
+struct Progress {
+    writes: Writes,
+    scans: Scans,
+    /// Why it ended early.
+    outage: Option<String>,
 }
 
 /// Examines the next rows. Returns whether another step should follow at once: a periodic scan takes its time.
@@ -68,45 +76,59 @@ pub(crate) async fn step(
     name: &str,
     destination: &impl Destination,
 ) -> Result<bool> {
-    let mut txn = store.begin();
-    let Some(Stored { key, value: mut target, .. }) =
-        txn.get::<Target>(Table::Targets.key(name)).await?
+    let Some(target) = codec::get::<Target>(store.catalog(), Table::Targets.key(name)).await?
     else {
         return Ok(false);
     };
-    let Some((endpoint, link)) = target.settings.endpoint.s3().zip(target.link.as_mut()) else {
+    let Some((endpoint, link)) =
+        target.value.settings.endpoint.s3().zip(target.value.link.as_ref())
+    else {
         return Ok(false);
     };
     let now_ms = store.now().await?.latest_ms();
     let has_record = store.has_level(FeatureLevel::VERIFIED_COPIES);
-    let mut scans = link.scans.unwrap_or_default();
-    let from = match link.scan.take() {
-        Some(from) => from,
+    let scans = link.scans.unwrap_or_default();
+    let (from, scans) = match link.scan.clone() {
+        Some(from) => (from, scans),
         None if has_record && is_due(link, now_ms) => {
-            scans.unreadable = 0;
-            Table::Objects.prefix()
+            (Table::Objects.prefix(), Scans { ended_ms: scans.ended_ms, ..Scans::default() })
         }
         None => return Ok(false),
     };
-    if restore::is_unfinished(&mut txn).await?
-        || Counts::read(store, name).await?.backlog() >= MAX_BACKLOG
-    {
+    let (backlog, is_urgent) =
+        (Counts::read(store, name).await?.backlog(), scans.ended_ms.is_none());
+    if restore::is_unfinished(&mut store.begin()).await? || backlog >= MAX_BACKLOG {
         return Ok(false);
     }
-    // New rules rewrite the target's row, on which this commit depends.
-    let bucket = &endpoint.source_bucket;
-    if let Some(replication) = &configuration::find(store, bucket, name).await? {
-        let step = Step { store, replication, destination, is_destination_down: false.into() };
-        link.scan = step.run(&mut txn.writes, bucket, from, &mut scans).await?;
+    let (mut progress, mut scan) =
+        (Progress { writes: Writes::default(), scans, outage: None }, None);
+    if let Some(replication) = &configuration::find(store, &endpoint.source_bucket, name).await? {
+        let step =
+            Step { store, replication, destination, queues_pending: is_urgent || backlog == 0 };
+        scan = step.run(&endpoint.source_bucket, from, &mut progress).await?;
     }
-    let is_urgent = scans.ended_ms.is_none();
-    if link.scan.is_none() {
+    let Progress { writes, mut scans, outage } = progress;
+    if scan.is_none() {
         scans.ended_ms = Some(store.now().await?.latest_ms());
     }
-    link.scans = has_record.then_some(scans);
-    txn.writes.put(key, &target)?;
-    txn.commit().await?;
-    Ok(is_urgent)
+    commit(store, &target, Link { scan, scans: has_record.then_some(scans), ..*link }, writes)
+        .await?;
+    outage.map_or(Ok(is_urgent), |cause| Err(Error::EventSetting(cause)))
+}
+
+/// Does nothing if the target has changed since it was `read`, as by new rules. Only its last error may.
+async fn commit(store: &Store, read: &Stored<Target>, link: Link, writes: Writes) -> Result<()> {
+    let mut txn = store.begin();
+    while let Some(Stored { key, value, .. }) = txn.get::<Target>(read.key.clone()).await?
+        && value == (Target { last_error: value.last_error.clone(), ..read.value.clone() })
+    {
+        txn.writes = writes.clone();
+        txn.writes.put(key, &Target { link: Some(link.clone()), ..value })?;
+        if txn.commit().await? {
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn is_due(link: &Link, now_ms: u64) -> bool {
@@ -118,11 +140,11 @@ impl<D: Destination> Step<'_, D> {
     /// Returns where the next step begins.
     async fn run(
         &self,
-        writes: &mut Writes,
         bucket: &str,
         from: String,
-        scans: &mut Scans,
+        progress: &mut Progress,
     ) -> Result<Option<String>> {
+        let Progress { writes, scans, outage } = progress;
         let Self { store, replication, .. } = *self;
         let table = if Table::Versions.contains(&from) { Table::Versions } else { Table::Objects };
         let (mut walk, mut rows) =
@@ -152,9 +174,14 @@ impl<D: Destination> Step<'_, D> {
                 None | Some(Need::Nothing) => {}
                 Some(Need::Copy) => enqueue(store, writes, replication, path, version).await?,
                 Some(Need::Comparison) => {
-                    enqueue_comparison(store, writes, replication, path).await?
+                    enqueue_comparison(store, writes, replication, path, version).await?
                 }
                 Some(Need::ReadAccess) => scans.unreadable += 1,
+                Some(Need::Attention) => scans.incomplete += 1,
+                Some(Need::Destination(cause)) => {
+                    *outage = Some(cause);
+                    return Ok(Some(key.to_string()));
+                }
             }
         }
         Ok((table == Table::Objects).then(|| Table::Versions.prefix()))
@@ -163,21 +190,25 @@ impl<D: Destination> Step<'_, D> {
     async fn examine(&self, row: &StoredVersion) -> Result<Need> {
         let Self { store, replication, destination, .. } = *self;
         let key = ReplicatedKey { store, replication, path: ObjectPath::of_row(&row.key) };
-        if !replication.covers(key.path.key, &row.value) || !key.is_newest(row).await? {
-            return Ok(if key.is_pending(row) { Need::Copy } else { Need::Nothing });
+        let is_pending = key.is_pending(row);
+        if is_pending && !self.queues_pending {
+            return Ok(Need::Nothing);
         }
-        if self.is_destination_down.load(Ordering::Relaxed) {
-            return Ok(Need::Comparison);
+        if !replication.covers(key.path.key, &row.value) || !key.is_newest(row).await? {
+            return Ok(if is_pending { Need::Copy } else { Need::Nothing });
         }
         Ok(match reconcile(key, row, destination).await {
             Ok(Outcome::Settled) => Need::Nothing,
+            Ok(Outcome::Incomplete) => Need::Attention,
             Ok(Outcome::Pending) => Need::Copy,
             Ok(Outcome::Unreadable) => Need::ReadAccess,
             Ok(Outcome::Changed) => Need::Comparison,
-            Err(error) => {
-                self.is_destination_down.fetch_or(!error.is_rejection, Ordering::Relaxed);
-                Need::Comparison
-            }
+            // The sender reports the error, and retries.
+            Err(error) if is_pending || error.is_rejection => Need::Comparison,
+            Err(_) => match destination.verify().await {
+                Ok(()) => Need::Comparison,
+                Err(error) => Need::Destination(error.cause),
+            },
         })
     }
 }

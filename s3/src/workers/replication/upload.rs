@@ -19,7 +19,7 @@ use crate::{
         uploads,
     },
     remote::{
-        description::Description,
+        description::{Description, Difference},
         error::RemoteError,
         write::{Content, RemoteKey},
     },
@@ -60,8 +60,7 @@ impl Upload<'_> {
         let (mut result, mut refusal) = (self.attempt(&whole).await, None);
         let mut reductions = reductions(&whole);
         while let Err(Failure::Remote(error)) = &result
-            && error.refuses_attribute()
-            && let Some(reduced) = reductions.next()
+            && let Some(reduced) = reductions.find(|reduced| may_help(error, &whole, reduced))
         {
             refusal.get_or_insert_with(|| error.to_string());
             result = self.attempt(&reduced).await;
@@ -150,6 +149,12 @@ impl Upload<'_> {
         };
         Ok(Content { body, size: range.end - range.start, md5: *md5 })
     }
+}
+
+/// Tags need a permission of their own.
+fn may_help(error: &RemoteError, whole: &Description, reduced: &Description) -> bool {
+    error.refuses_attribute()
+        || (error.has_code("AccessDenied") && whole.differences(reduced) == [Difference::Tags])
 }
 
 /// Without the user's metadata, without the tags, without both, and then without headers too. Locks always stay.
