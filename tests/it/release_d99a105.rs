@@ -55,7 +55,7 @@ fn upgrade(name: &str) {
     });
     assert!(feature_level(&servers[0]) > RELEASE_LEVEL);
     expected.write(&servers[0], "after");
-    assert_eq!(backup_format(), 3);
+    assert_eq!(backup_format(), 4);
     eventually("the action is accepted", LIMIT, || {
         (try_new_action(&root).status == 204).then_some(())
     });

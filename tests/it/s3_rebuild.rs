@@ -58,7 +58,7 @@ fn every_object_returns_after_the_catalog_file_is_removed() {
     let refused = caller.get("/bucket/0").text();
     assert!(refused.contains("dulse s3 rebuild"), "{refused}");
 
-    assert!(succeeds(&server, &["rebuild"]).contains("back up into a new directory"));
+    assert!(succeeds(&server, &["rebuild"]).contains("review them before the next backup"));
     assert_present(&server, 0..100);
     assert_eq!(get(&format!("{}/bucket/once-public", server.s3_url())).status, 403);
 }

@@ -1,6 +1,12 @@
-//! After a crash at any disk operation of a round, the directory is the previous backup or the new one.
+//! After a crash at any disk operation of a round, the directory is the previous backup, that
+//! backup without the volumes to prune, or the new one.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+    process::Command,
+};
 
 use reqwest::Method;
 
@@ -87,12 +93,18 @@ fn every_state_of_a_round_restores() {
     fs::write(&torn, [fs::read(&torn).unwrap(), vec![7; 50]].concat()).unwrap();
 
     let states = crash_states(&server, dir.path());
-    let (backups, mut counts) = ([previous.path(), dir.path()].map(published_files), [0, 0]);
+    let (backups, mut counts) = ([previous.path(), dir.path()].map(published_files), [0, 0, 0]);
+    let without_pruned = |files: &BTreeMap<String, Vec<u8>>| {
+        let mut files = files.clone();
+        files.retain(|name, _| name != "backup.json" && !name.starts_with("pruned"));
+        files
+    };
     for (number, state) in states.iter().enumerate() {
         let crashed = materialize(state);
         assert_intact(crashed.path());
         let found = published_files(crashed.path());
-        let which = backups.iter().position(|backup| *backup == found);
+        let is_pruned = without_pruned(&found) == without_pruned(&backups[0]);
+        let which = backups.iter().position(|backup| *backup == found).or(is_pruned.then_some(2));
         counts[which.unwrap_or_else(|| panic!("a mixture after {:?}", state.keys()))] += 1;
         // A round costs much more than a verification.
         if number % 3 != 0 {
@@ -106,8 +118,8 @@ fn every_state_of_a_round_restores() {
         assert!(continued == expected, "other volumes after {:?}", state.keys());
     }
     assert!(!backups[1].keys().any(|name| name.starts_with("pruned")));
-    println!("{counts:?} states were the previous and the new backup");
-    assert!(counts[0] > 30 && counts[1] > 10, "{counts:?}");
+    println!("{counts:?} states were the previous, the new and the pruned backup");
+    assert!(counts[0] > 3 && counts[1] > 10 && counts[2] > 25, "{counts:?}");
     for (backup, files, cat) in [(previous, old, "old"), (dir, new, "new")] {
         let restored = Server::builder().dir(backup.path()).start();
         files.assert_kept(&restored);

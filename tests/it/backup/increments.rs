@@ -189,7 +189,7 @@ fn a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
     server.restart();
     // The same epoch, log index, key and size.
     overwrite(&mut Needles::default(), &file, b"version 3");
-    let refusal = catalog_url(&server).map_or("has lost state", |_| "were rolled back");
+    let refusal = catalog_url(&server).map_or("the catalog has lost", |_| "were rolled back");
     fails(&server, ROUND, dir.path(), refusal);
     fails(&Server::builder().start(), "cluster mirror", dir.path(), "another cluster");
     assert!(published_files(dir.path()) == before);

@@ -172,8 +172,8 @@ fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
     copy_volume(volume, &dir, &newer);
 
     // A start on a damaged volume does not make its older files pass.
-    let dat = format!("{volume}.dat");
-    fs::copy(older.join(&dat), dir.join(&dat)).unwrap();
+    let dat = fs::File::options().write(true).open(dir.join(format!("{volume}.dat"))).unwrap();
+    dat.set_len(dat.metadata().unwrap().len() / 2).unwrap();
     server.spawn();
     machines.await_finding(0, "VOLUME_DAMAGED", volume);
     assert!(server.terminate().success());

@@ -11,10 +11,13 @@ use crate::{
 };
 
 /// `earlier` is what the destination had at the last catch-up, with the holds that were placed there since.
+/// `excused` are the ETags of versions that may lack a copy while they are noncurrent: one that returns beneath
+/// a replicated version cannot be sent without becoming current, and is counted as dropped.
 pub(super) fn judge(
     source: &[StoredVersion],
     destination: &MemoryBucket,
     earlier: &[(String, Object)],
+    excused: &[String],
 ) {
     let key_of = |row: &StoredVersion| ObjectPath::of_row(&row.key).key.to_owned();
     let read = |version: &Object| (version.etag.clone(), version.metadata.tags.clone());
@@ -33,7 +36,8 @@ pub(super) fn judge(
     for row in source.iter().filter(|row| !row.value.is_marker) {
         let is_copy =
             |(key, copy): &(String, Object)| *key == key_of(row) && read(copy) == read(&row.value);
-        assert!(copies.iter().any(is_copy), "violation: {row:?} has no copy");
+        let is_excused = excused.contains(&row.value.etag);
+        assert!(is_excused || copies.iter().any(is_copy), "violation: {row:?} has no copy");
     }
     assert!(copies.len() >= earlier.len(), "violation: a version was lost");
     for ((_, before), (key, now)) in earlier.iter().zip(&*copies) {

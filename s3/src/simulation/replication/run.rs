@@ -11,7 +11,7 @@ use crate::{
     metadata::{
         buckets, codec,
         events::{
-            queue::{self, PAGE_ENTRIES, Queued},
+            queue::{self, Counts, PAGE_ENTRIES, Queued},
             targets::{self, S3Endpoint, TargetEndpoint, TargetSettings},
         },
         history::StoredVersion,
@@ -47,6 +47,8 @@ pub(super) struct Sites {
     destination: Rc<Remote>,
     /// What the destination must keep.
     kept: Vec<(String, Object)>,
+    /// The ETags of deleted versions that a rebuild has brought back.
+    undeleted: Vec<String>,
     bodies: usize,
 }
 
@@ -65,8 +67,9 @@ impl Sites {
         cluster.world().fault_rate = 0;
         let destination =
             Remote { bucket: MemoryBucket::default(), network: cluster.network.clone() };
+        let (kept, undeleted, bodies) = Default::default();
         let mut sites =
-            Self { cluster, destination: Rc::new(destination), kept: Vec::new(), bodies: 0 };
+            Self { cluster, destination: Rc::new(destination), kept, undeleted, bodies };
         let lock = |bucket: &mut Bucket| {
             bucket.versioning = Some(Versioning::Enabled);
             bucket.settings.insert(object_lock::SETTING.to_owned(), LOCK.to_owned());
@@ -203,7 +206,9 @@ impl Sites {
                 finish(send(self.store(), &self.destination, queued));
             }
         }
-        oracle::judge(&self.versions(), &self.destination.bucket, &self.kept);
+        let dropped = finish(Counts::read(self.store(), TARGET)).unwrap().dropped;
+        let excused = if dropped > 0 { &self.undeleted[..] } else { &[] };
+        oracle::judge(&self.versions(), &self.destination.bucket, &self.kept, excused);
         self.kept = self.destination.bucket.copies.lock().clone();
         self.cluster.world().count("catch-ups");
     }
@@ -252,6 +257,8 @@ impl Sites {
             Commit { rows: lost.map(|row| (row.key.clone(), None)).collect(), ..Commit::default() };
         let _ = self.cluster.world().commit(Actor::Scenario, &commit);
         finish(self.cluster.gateways[0].rebuild(OnConflict::Replace)).unwrap();
+        let etags = self.versions().into_iter().map(|row| row.value.etag);
+        self.undeleted.extend(etags.filter(|it| versions.iter().all(|row| row.value.etag != *it)));
         self.cluster.world().count("rebuilds");
     }
 }
