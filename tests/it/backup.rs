@@ -80,7 +80,7 @@ fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_a
 
     master.kill9();
     servers.iter_mut().for_each(|server| server.kill9());
-    let restored = Server::builder().dir(place.path()).start();
+    let restored = Server::builder().dir(place.path()).flag("--default-replication=000").start();
     needles.assert_kept(&restored);
     needles.put(&restored, b"and it goes on");
     needles.assert_kept(&restored);
