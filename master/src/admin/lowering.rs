@@ -175,8 +175,12 @@ impl Planner<'_> {
             let server = topology.name_of(holder.server);
             return Err(format!("lacks its replica on {server}: start or forget that server"));
         }
-        if state.moves.contains_key(&config.id) {
-            return busy();
+        if let Some(moved) = state.moves.get(&config.id) {
+            if topology.alive().any(|server| server.id == moved.from) {
+                return busy();
+            }
+            let server = topology.name_of(moved.from);
+            return Err(format!("is being moved from {server}: start or forget that server"));
         }
         match config.members.len().saturating_sub(placement.copies()) {
             0 if matches!(config.state, VolumeState::Repairing { .. }) => busy(),

@@ -93,8 +93,9 @@ fn choose(
             "cannot move volume {id} while it is under-replicated: wait until it is writable again"
         ));
     }
-    let is_left_over =
-        |old: &&Move| !config.has_member(old.from) && !is_move_complete(old, config, topology);
+    let is_left_over = |old: &&Move| {
+        !config.has_member(old.from) && !is_move_complete(old, config, state, topology)
+    };
     if let Some(old) = state.moves.get(&id).filter(is_left_over) {
         return refused(format!(
             "cannot move volume {id}: {} has not yet deleted its replica from an earlier move; \

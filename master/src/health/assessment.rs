@@ -79,9 +79,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         servers::examine(&mut report, cluster_view, &layouts, &masters);
         let counts =
             volumes::examine(&mut report, cluster_view, &layouts, &erasure_coding, has_leader);
-        let is_read =
-            |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
-        report.extend(disks::findings(topology, is_read));
+        let need = |id| match layouts.volumes.get(&id) {
+            Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
+            None if state.deleted.contains(id) => disks::Need::None,
+            _ => disks::Need::LastReplica,
+        };
+        report.extend(disks::findings(topology, need));
         if has_leader {
             let takes_uploads =
                 uploads::examine(&mut report, cluster, cluster_view, &served, vantage);

@@ -16,8 +16,18 @@ use crate::{
 /// Findings of one kind per server. The server's own page lists all.
 const MAX_NAMED: usize = 10;
 
-/// The findings of all live servers. `is_read` says whether a volume is readable elsewhere.
-pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) -> Vec<Finding> {
+/// What depends on the files of a volume that a server does not serve.
+#[derive(Clone, Copy)]
+pub(crate) enum Need {
+    /// No other server has the volume.
+    LastReplica,
+    Replica,
+    /// The volume was deleted.
+    None,
+}
+
+/// The findings of all live servers.
+pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
         findings.extend(of_dirs(server));
@@ -30,7 +40,7 @@ pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) 
             Finding::reported(&warning.code, sentence)
         }));
         findings.extend(of_troubled_volumes(server));
-        findings.extend(of_unserved_volumes(server, &is_read));
+        findings.extend(of_unserved_volumes(server, &need));
     }
     findings
 }
@@ -70,15 +80,18 @@ fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
 
 fn of_unserved_volumes(
     server: &VolumeServer,
-    is_read: impl Fn(VolumeId) -> bool,
+    need: impl Fn(VolumeId) -> Need,
 ) -> impl Iterator<Item = Finding> {
     server.unserved.iter().take(MAX_NAMED).map(move |volume| {
-        let (verdict, hint) = match is_read(volume.id) {
-            true => (
+        let (verdict, hint) = match need(volume.id) {
+            Need::None => {
+                (Verdict::AtRisk, "; it was deleted, so its remaining files can be moved away")
+            }
+            Need::Replica => (
                 Verdict::AtRisk,
                 "; other servers have replicas, so its remaining files can be moved away",
             ),
-            false => (Verdict::Unavailable, ""),
+            Need::LastReplica => (Verdict::Unavailable, ""),
         };
         let UnservedVolume { id, reason, .. } = volume;
         let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
@@ -114,7 +127,7 @@ mod tests {
         };
         let mut topology = Topology::default();
         topology.receive(heartbeat, BootTime::default()).unwrap();
-        let found = findings(&topology, |_| false).into_iter();
+        let found = findings(&topology, |_| Need::LastReplica).into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
             (
@@ -127,5 +140,7 @@ mod tests {
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
         ];
         assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
+        let of_deleted = findings(&topology, |_| Need::None).pop().unwrap().sentence;
+        assert!(of_deleted.ends_with("was deleted, so its remaining files can be moved away"));
     }
 }

@@ -4,7 +4,11 @@
 //! id, resumes allocation far above its ids, and commits the volumes in batches of a few hundred.
 //! Nothing is ever replaced, so an interrupted recovery can be repeated.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_shared::{
     id::ServerId,
@@ -130,6 +134,7 @@ struct Takeover {
 async fn plan(cluster: &Cluster, peers: &PeerClient, from: &[String]) -> Result<Takeover, Problem> {
     let held = try_join_all(from.iter().map(|address| held_by(peers, address))).await?;
     let (held, levels): (Vec<_>, Vec<_>) = held.into_iter().unzip();
+    refuse_copies(from, &held)?;
     let lost_level = levels.iter().map(|levels| levels.active).max().unwrap_or_default();
     let level = lost_level.max(cluster.feature_level());
     level.admit("this master", FeatureLevel::HIGHEST)?;
@@ -146,6 +151,23 @@ async fn plan(cluster: &Cluster, peers: &PeerClient, from: &[String]) -> Result<
             CodingDefault::plan(state, plan.recovery.cluster, lost_level, stored.into_iter());
         Ok(Takeover { plan, level, coding, timeline })
     })
+}
+
+/// Only the lost masters knew which of two directories with one id is current, and the first to report would win.
+fn refuse_copies(from: &[String], held: &[WithSettings<HeldVolumes>]) -> Result<(), Problem> {
+    let mut seen = BTreeMap::new();
+    for (address, held) in from.iter().zip(held) {
+        if let Some((other, process)) = seen.insert(held.message.server, (address, held.process))
+            && process != held.process
+        {
+            let message = format!(
+                "nothing was recovered: {other} and {address} run on copies of one data directory. \
+                 Stop the one whose volume files are older, and repeat the recovery without it"
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
+    }
+    Ok(())
 }
 
 async fn held_by(

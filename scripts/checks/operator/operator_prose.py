@@ -16,6 +16,7 @@ KEEP_MASTER = "aside, except for a directory named master"
 UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
 REMAINS = re.compile(rf"volume (\d+) on ({ADDRESS.pattern}) is not served:.*?its remaining files can be moved away")
 FOREIGN_SIDECAR = re.compile(r"(/\S+\.dulse) does not list this server as a replica.*?move that file aside")
+TWINS = re.compile(rf"({ADDRESS.pattern}) and ({ADDRESS.pattern}) run on copies of one data directory")
 LAST_COPY = re.compile(rf"({ADDRESS.pattern}) has an unassigned copy of volume (\d+)")
 
 
@@ -47,6 +48,18 @@ def import_copied_volumes(site: Site, refusal: str) -> None:
             site.note(f"    move {sidecar.name} away from {holders[0]}")
             with site.stopped(holders[0]):
                 _move_aside(site, holders[0], [sidecar])
+
+
+def stop_older_copy(site: Site, refusal: str) -> None:
+    """A recovery does not choose between a directory and its copy."""
+    for addresses in TWINS.findall(refusal):
+        holders = site.ledger.holders(site.nodes).values()
+        older = min(_at(site, addresses), key=lambda node: (sum(node in it for it in holders), node.has_master))
+        site.note(f"    give up the directory of {older}, the older copy")
+        if older.has_master:
+            _move_files_aside(site, older)
+        else:
+            site.discard(older)
 
 
 def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Remedy]:

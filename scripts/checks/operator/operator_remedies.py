@@ -14,7 +14,13 @@ from pathlib import Path
 from operator_claims import ADDRESS, Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
-from operator_prose import import_copied_volumes, recovery_from_survivor, remedies_in_words, save_last_copy
+from operator_prose import (
+    import_copied_volumes,
+    recovery_from_survivor,
+    remedies_in_words,
+    save_last_copy,
+    stop_older_copy,
+)
 from operator_site import Site, Undo, Violation
 from operator_stopwatch import Stopwatch
 
@@ -232,6 +238,7 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
             break
     site.note(f"    failed: {outcome.output[-300:]}")
     import_copied_volumes(site, outcome.output)
+    stop_older_copy(site, outcome.output)
     return False
 
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{RunToken, Timeline, VolumeConfig};
+use super::{Incarnation, RunToken, Timeline, VolumeConfig};
 use crate::id::{ClusterId, ServerId};
 
 /// `GET /admin/volumes` on a volume server's cluster port: what lies in its directories, by the
@@ -46,6 +46,9 @@ pub struct WithSettings<T> {
     /// Why the sender cannot call the recipient, although it can call other servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<String>,
+    /// The process of the volume server that sends [`HeldVolumes`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<Incarnation>,
 }
 
 impl<T> WithSettings<T> {
@@ -57,6 +60,7 @@ impl<T> WithSettings<T> {
             timeline: Timeline::default(),
             run_token: None,
             unreachable: None,
+            process: None,
         }
     }
 

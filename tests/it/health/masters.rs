@@ -68,6 +68,34 @@ fn an_emptied_only_master_names_the_servers_to_recover_from() {
 }
 
 #[test]
+fn a_recovery_does_not_choose_between_a_directory_and_its_copy() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let mut original = machines.volume_server(2, 2).start();
+    let mut files = machines.upload(0, 1);
+    assert!(original.terminate().success());
+    copy_dir(&machines.dir(2), &machines.dir(1));
+    original.restart();
+    files.extend(machines.upload(0, 3));
+    master.kill9();
+    fs::remove_dir_all(machines.dir(0)).unwrap();
+    master.restart();
+    let mut copy = machines.volume_server(1, 1).spawn();
+    machines.await_finding(0, "MASTERS_LOST", &machines.volume(1));
+
+    let command =
+        machines.await_finding(0, "MASTERS_LOST", &machines.volume(2))["commands"][0].take();
+    let words: Vec<&str> = command.as_str().unwrap().split(' ').skip(1).collect();
+    let (is_recovered, refusal) = machines.command(&words);
+    assert!(!is_recovered && refusal.contains("copies of one data directory"), "{refusal}");
+    copy.kill9();
+    let mut servers = words[3].split(',');
+    let original = servers.find(|it| it.starts_with(&machines.volume(2))).unwrap();
+    machines.succeed(&["cluster", "recover", "--from", original]);
+    machines.await_readable(&files);
+}
+
+#[test]
 fn an_upload_does_not_rule_out_the_recovery_of_an_emptied_master() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();

@@ -114,7 +114,9 @@ async fn held_volumes(
     let held = on_blocking_pool(move || {
         // The timeline first: the volumes are then as the old masters left them.
         let (timeline, coding) = (store.level().timeline(), store.level().codes_by_default());
-        Ok(WithSettings::new(store.held_volumes(masters), coding).on(timeline))
+        let mut held = WithSettings::new(store.held_volumes(masters), coding).on(timeline);
+        held.process = Some(store.shared().run);
+        Ok(held)
     });
     held.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }

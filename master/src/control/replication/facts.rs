@@ -17,10 +17,18 @@ pub(super) fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
     config.members.iter().any(|member| state.is_leaving(config.id, member.server))
 }
 
-/// Whether a move's source is no longer a member, and has deleted its replica.
-pub(crate) fn is_move_complete(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
-    let is_gone =
-        topology.server(moved.from).is_some_and(|server| lacks_replica(server, config.id));
+/// Whether a move's source is no longer a member, and has deleted its replica. A drained server may have been shut
+/// down before it reported that, and needs no move to delete the replica if it returns.
+pub(crate) fn is_move_complete(
+    moved: &Move,
+    config: &VolumeConfig,
+    state: &ClusterState,
+    topology: &Topology,
+) -> bool {
+    let is_gone = match topology.alive().find(|server| server.id == moved.from) {
+        None if state.leaving.contains(&moved.from) => true,
+        _ => topology.server(moved.from).is_some_and(|server| lacks_replica(server, config.id)),
+    };
     is_gone && !config.has_member(moved.from)
 }
 
@@ -182,6 +190,30 @@ mod tests {
         cluster_state::Command,
         testing::{heartbeat, plain_layout, report, server, volume},
     };
+
+    #[test]
+    fn a_move_does_not_wait_for_a_drained_server_that_was_shut_down() {
+        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: layout.placement,
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(2), Incarnation(1))]],
+        });
+        let mut topology = Topology::default();
+        topology.receive(heartbeat(1, vec![report(1)]), BootTime::default()).unwrap();
+        let is_complete = |state: &ClusterState, topology: &Topology| {
+            let moved = Move { from: server(1), to: server(2) };
+            is_move_complete(&moved, state.volume(volume(1)).unwrap(), state, topology)
+        };
+        let mut drained = state.clone();
+        drained.leaving.insert(server(1));
+        assert!(!is_complete(&drained, &topology), "it still has its replica");
+        topology.declare_dead(server(1), heartbeat(1, Vec::new()).incarnation);
+        assert!(is_complete(&drained, &topology));
+        assert!(!is_complete(&state, &topology));
+    }
 
     #[test]
     fn a_coded_volume_waits_for_a_missing_member_but_not_for_an_additional_one() {

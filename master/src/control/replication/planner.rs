@@ -281,7 +281,7 @@ impl RepairPlanner {
                 });
                 if let Some(moved) = moved
                     && change.is_none()
-                    && (is_move_complete(moved, config, topology)
+                    && (is_move_complete(moved, config, state, topology)
                         || is_move_impossible(moved, config, replacement))
                 {
                     ended.push(config.id);
