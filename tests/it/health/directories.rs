@@ -38,6 +38,22 @@ fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
 }
 
 #[test]
+fn a_copy_that_knows_only_a_follower_is_named() {
+    let machines = Machines::new();
+    let [mut follower, _second, mut original] = machines.cluster();
+    assert!(original.terminate().success());
+    copy_dir(&machines.dir(2), &machines.dir(3));
+    fs::remove_dir_all(machines.dir(3).join("master")).unwrap();
+    original.restart();
+    machines.await_healthy(3);
+    assert!(follower.terminate().success());
+    follower.restart();
+    machines.await_healthy(3);
+    let _copy = machines.volume_server(3, 3).spawn();
+    machines.await_finding(1, "SERVER_COPY", &machines.volume(3));
+}
+
+#[test]
 fn a_rolled_back_directory_serves_only_once_its_loss_is_accepted() {
     let machines = Machines::new();
     let _master = machines.only_master().start();

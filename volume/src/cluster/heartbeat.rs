@@ -231,6 +231,7 @@ impl Reporter {
             }
             Err(BeatError::Refused(reason)) => {
                 tracing::error!("master {} refuses this server: {reason}", self.master);
+                self.context.masters.learn_from(&self.master, &self.context.peers).await;
                 (Outcome::Refused(reason), REFUSED_RETRY)
             }
             Err(BeatError::Master(error)) => {

@@ -14,8 +14,8 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::address::ServerAddress,
-    wire::{Code, HeartbeatAnswer, MasterReport, Problem, Warning},
+    net::{address::ServerAddress, peer::PeerClient},
+    wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +24,7 @@ use crate::store::Store;
 
 /// How long a server that has met only masters of another cluster waits for one of its own.
 const OWN_CLUSTER_LIMIT: Duration = Duration::from_secs(30);
+const LIST_LIMIT: Duration = Duration::from_secs(2);
 
 /// The known masters, shared by all reporters.
 #[derive(Debug)]
@@ -104,6 +105,17 @@ impl Masters {
         }
         list.learn(master, &response.masters, response.is_leader);
         self.publish(&list);
+    }
+
+    /// Asks a master for the others. Its refusal lists none, and the status names a refused server only if the
+    /// leader hears from it.
+    pub(crate) async fn learn_from(&self, master: &ServerAddress, peers: &PeerClient) {
+        let listed = peers.fetch(&master.cluster(), "/admin/masters", LIST_LIMIT).await;
+        if let Ok(wire::Masters { masters }) = listed {
+            let mut list = self.list.lock();
+            list.learn(master, &masters, false);
+            self.publish(&list);
+        }
     }
 
     /// Records a failed report. Returns the reason if the server must stop.
