@@ -176,7 +176,7 @@ impl Planner<'_> {
             return Err(format!("lacks its replica on {server}: start or forget that server"));
         }
         if let Some(moved) = state.moves.get(&config.id) {
-            if topology.alive().any(|server| server.id == moved.from) {
+            if topology.server(moved.from).is_some_and(|server| server.is_alive) {
                 return busy();
             }
             let server = topology.name_of(moved.from);

@@ -25,9 +25,9 @@ pub(crate) fn is_move_complete(
     state: &ClusterState,
     topology: &Topology,
 ) -> bool {
-    let is_gone = match topology.alive().find(|server| server.id == moved.from) {
-        None if state.leaving.contains(&moved.from) => true,
-        _ => topology.server(moved.from).is_some_and(|server| lacks_replica(server, config.id)),
+    let is_gone = match topology.server(moved.from).filter(|server| server.is_alive) {
+        Some(server) => lacks_replica(server, config.id),
+        None => state.leaving.contains(&moved.from),
     };
     is_gone && !config.has_member(moved.from)
 }
