@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 
 use super::{Bar, Outcome, say, table::add_table};
-use crate::{client::Client, error::ClientError};
+use crate::{client::Client, error::ClientError, retry::poll_progress};
 
 /// The leader retries a busy volume for some seconds.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -72,8 +72,7 @@ async fn convert(
             return Ok(end);
         }
         display.show(id, &status);
-        tokio::time::sleep(PAUSE).await;
-        status = client.erasure_coding(None).await?;
+        status = poll_progress(PAUSE, || client.erasure_coding(None)).await?;
     }
 }
 

@@ -8,7 +8,7 @@ use dulse_shared::{
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{client::Client, copies_work::Comparison, error::ClientError};
+use crate::{client::Client, copies_work::Comparison, error::ClientError, retry::poll_progress};
 
 /// Between two looks at how far work is that goes on for long.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -31,8 +31,9 @@ async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
     request: impl Fn() -> F,
 ) -> Result<Outcome, ClientError> {
     let mut told = String::new();
+    let mut progress = request().await?;
     loop {
-        let CopiesChanged { done, left, is_asked } = request().await?;
+        let CopiesChanged { done, left, is_asked } = progress;
         if is_asked {
             say::data(&done)?;
             eprintln!("nothing was changed: pass --yes to confirm");
@@ -46,7 +47,7 @@ async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
             eprintln!("{done}");
             told = done;
         }
-        tokio::time::sleep(PAUSE).await;
+        progress = poll_progress(PAUSE, &request).await?;
     }
 }
 
