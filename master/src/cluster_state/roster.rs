@@ -73,6 +73,14 @@ impl RosterEntry {
         self.token.is_none_or(|token| claim.tokens.contains(&token))
             || claim.generation > self.generation
     }
+
+    /// Whether `other` has history that this entry and the directory with its token, `recorded`, both lack.
+    /// That happens when the masters are restored together with an older copy of the directory.
+    pub(crate) fn has_diverged(&self, recorded: &Claim, other: &Claim) -> bool {
+        self.token
+            .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))
+            && other.generation >= self.generation.max(recorded.generation)
+    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,9 @@ use crate::{
         roster::{Claim, RosterEntry},
     },
     finding::{named, shell_word},
-    topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology, has_healthy_replica},
+    topology::{
+        DirectoryFacts, Fork, Received, RefusedCopy, Rejection, Topology, has_healthy_replica,
+    },
 };
 
 /// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
@@ -51,6 +53,11 @@ pub(super) fn admit(
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let (server, entry) = (copy.server, &copy.entry);
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
+    if let Some(fork) = known.as_ref().and_then(|known| topology.copies.fork(&copy, known)) {
+        let refusal = Problem::new(HEARTBEAT_REFUSED, diverged(&copy, &fork));
+        topology.copies.note(copy);
+        return Err(refusal);
+    }
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
     let is_due = match &known {
         None => true,
@@ -91,6 +98,17 @@ fn outdated(copy: &RefusedCopy, original: &str) -> Problem {
         )
     });
     Problem::new(HEARTBEAT_REFUSED, message)
+}
+
+/// Why `copy` is refused, if it is one side of a fork.
+pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
+    let (url, recorded, other) = (&copy.entry.url, &fork.recorded.entry.url, &fork.other.entry.url);
+    format!(
+        "volume server {url} is refused, because {recorded} and {other} run on copies of one \
+         directory, and {other} has history that the masters lack: run `dulse cluster \
+         accept-copy {}` to continue with it, or stop {other} to go without its files",
+        shell_word(other)
+    )
 }
 
 /// Why a server is refused, if only some of its volumes are older copies.

@@ -11,7 +11,7 @@ use dulse_shared::{
 use super::Report;
 use crate::{
     coding::ClusterView,
-    control::enrollment::older_files,
+    control::enrollment::{diverged, older_files},
     finding::{Finding, Verdict, move_aside, shell_word},
     placement::has_left,
     plan::new_volumes::listed,
@@ -109,6 +109,11 @@ fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
     let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let known = topology.roster().entry(copy.server);
+    if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
+        let command = (fork.other.entry.url == *url).then_some(accept);
+        return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
+    }
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
         let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
         // An earlier release does not say, and a master of another process may be in there too.

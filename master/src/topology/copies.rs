@@ -36,6 +36,13 @@ pub(crate) struct RefusedCopy {
     last_seen: BootTime,
 }
 
+/// Two running directories of one server. Each may have files that the other would deny, so neither is served.
+pub(crate) struct Fork<'a> {
+    /// The one with the roster's token.
+    pub(crate) recorded: &'a RefusedCopy,
+    pub(crate) other: &'a RefusedCopy,
+}
+
 /// By address.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct RefusedCopies(BTreeMap<String, RefusedCopy>);
@@ -80,6 +87,19 @@ impl RefusedCopies {
         let generation =
             Some(copy.claim.generation).filter(|_| copy.facts.outdated_volumes.is_empty())?;
         self.iter().find(|other| other.server == copy.server && other.claim.generation > generation)
+    }
+
+    /// `copy` and another directory of its server, if they have diverged.
+    pub(crate) fn fork<'a>(
+        &'a self,
+        copy: &'a RefusedCopy,
+        known: &RosterEntry,
+    ) -> Option<Fork<'a>> {
+        let is_rival =
+            |other: &&RefusedCopy| other.server == copy.server && other.entry.url != copy.entry.url;
+        let pairs = self.iter().filter(is_rival).flat_map(|other| [(copy, other), (other, copy)]);
+        let mut forks = pairs.map(|(recorded, other)| Fork { recorded, other });
+        forks.find(|fork| known.has_diverged(&fork.recorded.claim, &fork.other.claim))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &RefusedCopy> {

@@ -13,7 +13,7 @@ mod copies;
 mod server;
 mod servers;
 
-pub(crate) use copies::{DirectoryFacts, RefusedCopy};
+pub(crate) use copies::{DirectoryFacts, Fork, RefusedCopy};
 pub(crate) use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{
     Change, Loss, ServerDetails, Unreachable, VolumeServer, full_address, has_healthy_replica,

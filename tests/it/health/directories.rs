@@ -241,3 +241,33 @@ fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
     }
     assert!(machines.places_of(&files[0]).contains(&2));
 }
+
+#[test]
+fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let mut older = machines.volume_server(1, 1).start();
+    let mut files = machines.upload(0, 1);
+    assert!(older.terminate().success() && master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(3));
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    master.restart();
+    let mut newer = machines.volume_server(2, 2).start();
+    grow(&machines);
+    files.extend(machines.upload(0, 3));
+    assert!(newer.terminate().success() && master.terminate().success());
+
+    // The restored master meets the directory of its own time first.
+    roll_back(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    older.restart();
+    newer.spawn();
+    let accept = format!("accept-copy {}", machines.volume(2));
+    machines.await_finding(0, "SERVER_COPY", &format!("masters lack: run `dulse cluster {accept}"));
+    let at_older = format!("http://{}/{}", machines.volume(1), files[3].0);
+    eventually("a refusal", LIMIT, || (machines.status(&at_older) == Some(503)).then_some(()));
+    let accept = ["cluster", "accept-copy", &machines.volume(2), "--yes"];
+    eventually("the older one has left", LIMIT, || machines.command(&accept).0.then_some(()));
+    machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(2)));
+    machines.await_readable(&files);
+}
