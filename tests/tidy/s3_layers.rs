@@ -1,16 +1,14 @@
-//! The layers of `s3/src`: only `api` knows the protocol crate, `auth`, `metadata` and `data` know
-//! neither `api` nor `workers`, and no files import each other in a cycle. Test code is exempt.
+//! The layers of `s3/src`: `auth`, `metadata` and `data` know neither `api` nor `workers`, and no files
+//! import each other in a cycle. Test code is exempt.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
     modules::{Module, Modules, Reference, Target},
-    paths::lines_naming,
-    source::{RustFile, lines_of},
+    source::RustFile,
 };
 
 const ROOT: &str = "s3/src/";
-const PROTOCOL_CRATE: &str = "s3s";
 const LOWER: [&str; 3] = ["auth", "metadata", "data"];
 const UPPER: [&str; 2] = ["api", "workers"];
 
@@ -18,11 +16,7 @@ const UPPER: [&str; 2] = ["api", "workers"];
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
-    let is_outside_api = |file: &&RustFile| {
-        file.path.strip_prefix(ROOT).is_some_and(|name| !name.starts_with("api/"))
-    };
-    let outside_api = files.iter().filter(|file| !file.is_test).filter(is_outside_api);
-    let mut found: Vec<String> = outside_api.flat_map(protocol_names).collect();
+    let mut found = Vec::new();
     let (modules, mut imports) = (Modules::new(ROOT, files), Imports::new());
     for module in modules.production() {
         let file = module.file.path.as_str();
@@ -41,15 +35,6 @@ pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
     }
     found.extend(imports.keys().filter_map(|file| cycle_from(&imports, file)));
     found
-}
-
-/// By tokens, so that macro arguments count too.
-fn protocol_names(file: &RustFile) -> Vec<String> {
-    let mut lines = lines_naming(file, PROTOCOL_CRATE);
-    lines.retain(|line| !file.test_items.iter().any(|item| lines_of(item).contains(line)));
-    let violation =
-        |line| format!("{}:{line}: {PROTOCOL_CRATE} is named in {ROOT}api/ only", file.path);
-    lines.into_iter().map(violation).collect()
 }
 
 fn is_in(module: &Module<'_>, layers: &[&str]) -> bool {
@@ -83,7 +68,7 @@ mod tests {
         let files = [
             ("lib.rs", "pub use workers::Collector;"),
             ("api/mod.rs", "mod put;"),
-            ("api/put.rs", "use s3s::S3; use crate::metadata::Store;"),
+            ("api/put.rs", "use crate::metadata::Store;"),
             ("workers/mod.rs", "pub use self::gc::Collector;"),
             ("workers/gc.rs", "pub struct Collector;"),
             ("metadata/mod.rs", "pub use {keys::Key, store::Store};"),
@@ -95,11 +80,9 @@ mod tests {
 
     #[test]
     fn a_wrong_dependency_is_found_through_re_exports_and_macros() {
-        assert_tidy(with_keys(
-            "use a::a;\n#[cfg(test)]\nmod tests { use {s3s::S3, crate::Collector}; }",
-        ));
+        assert_tidy(with_keys("use a::a;\n#[cfg(test)]\nmod tests { use crate::Collector; }"));
         for (text, expected) in [
-            ("fn a() { b!(s3s::S3); }", "keys.rs:1: s3s is named in"),
+            ("fn a() { b!(crate::Collector); }", "may not know s3/src/workers/gc.rs"),
             ("use crate::Collector;", "may not know s3/src/workers/gc.rs"),
             ("use crate::workers; fn a(_: workers::Collector) {}", "may not know"),
             ("use super::Store;", "keys.rs -> s3/src/metadata/store.rs -> s3/src/metadata/keys.rs"),

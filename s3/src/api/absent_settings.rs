@@ -4,18 +4,26 @@
 //! permission of HeadBucket.
 
 use axum::response::Response;
-use s3s::{S3Result, s3_error};
 
-use super::response::xml_document::{NAMESPACE, respond};
+use super::{
+    errors::{S3Result, s3_error},
+    response::xml::respond,
+};
 
-/// None for any other operation.
-pub(super) fn read(operation: &str) -> Option<S3Result<Response>> {
-    let (root, content) = match operation {
-        "GetBucketAccelerateConfiguration" => ("AccelerateConfiguration", ""),
-        "GetBucketLogging" => ("BucketLoggingStatus", ""),
-        "GetBucketRequestPayment" => ("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
-        "GetBucketWebsite" => return Some(Err(s3_error!(NoSuchWebsiteConfiguration))),
-        _ => return None,
-    };
-    Some(Ok(respond(&format!("<{root} xmlns=\"{NAMESPACE}\">{content}</{root}>"))))
+pub(super) async fn acceleration() -> S3Result<Response> {
+    Ok(respond("AccelerateConfiguration", |_| {}))
+}
+
+pub(super) async fn logging() -> S3Result<Response> {
+    Ok(respond("BucketLoggingStatus", |_| {}))
+}
+
+pub(super) async fn request_payment() -> S3Result<Response> {
+    Ok(respond("RequestPaymentConfiguration", |xml| {
+        xml.text("Payer", "BucketOwner");
+    }))
+}
+
+pub(super) async fn website() -> S3Result<Response> {
+    Err(s3_error!(NoSuchWebsiteConfiguration))
 }

@@ -1,9 +1,13 @@
 //! Authorizes each request: reads what the decision depends on, finds the actions, and asks `auth`.
 
 use http::Method;
-use s3s::{S3Error, S3Result, s3_error};
 
-use super::{condition_keys::RequestKeys, context::Context, request::routes::Access};
+use super::{
+    condition_keys::RequestKeys,
+    context::Context,
+    errors::{S3Error, S3Result, s3_error},
+    request::operation::Access,
+};
 use crate::{
     auth::{
         authorize::{Resource, authorize, is_exempt_from_bucket_policy},
@@ -136,8 +140,7 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
     if !cx.has_policies() && without_acl(cx).is_ok() {
         return Ok(());
     }
-    let id = cx.head.query.get("uploadId").unwrap_or_default();
-    match uploads::find(cx.store(), cx.path(), id).await {
+    match uploads::find(cx.store(), cx.path(), cx.upload_id()).await {
         Ok(upload) => {
             cx.grounds.upload_headers = upload.value.condition_headers;
             if upload.value.initiator != cx.principal.user_name().unwrap_or_default() {

@@ -1,22 +1,23 @@
 //! The operations on the ACLs of buckets and objects.
 
-use s3s::{S3Result, dto::*};
+use axum::response::Response;
 
 use super::{
     access, bucket_access,
     context::Context,
-    fields::owner,
+    errors::S3Result,
     grants::{self, GROUP_URI},
+    response::xml::{Xml, respond},
 };
 use crate::{
     error::Error,
     metadata::{
-        acl::{self, Acl},
+        acl::{Acl, Grantee},
         rows::{self, ObjectMetadata},
     },
 };
 
-pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<()> {
+pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
     let authorized = &cx.grounds.rules.bucket;
     let acl = grants::in_request(cx, &authorized.owner, authorized).await?;
     let change = |bucket: &mut rows::Bucket| {
@@ -24,18 +25,16 @@ pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<()> {
         bucket.acl = acl.clone();
         Ok(())
     };
-    bucket_access::edit(cx, change).await
+    bucket_access::edit(cx, change).await?;
+    Ok(Response::default())
 }
 
-pub(super) fn bucket_acl(cx: &Context) -> GetBucketAclOutput {
+pub(super) async fn bucket_acl(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
-    GetBucketAclOutput {
-        grants: Some(shown(&bucket.acl, &bucket.owner, bucket)),
-        owner: Some(owner(&bucket.owner)),
-    }
+    Ok(shown(&bucket.acl, &bucket.owner, bucket))
 }
 
-pub(super) async fn put_object_acl(cx: &Context) -> S3Result<()> {
+pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
     let object_owner = bucket.owner_of(&cx.version()?.metadata);
     let acl = grants::in_request(cx, object_owner, bucket).await?;
@@ -48,37 +47,37 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<()> {
         metadata.acl = acl.clone();
         Ok(())
     };
-    access::edit_version(cx, change).await.map(drop)
+    access::edit_version(cx, change).await?;
+    Ok(Response::default())
 }
 
-pub(super) fn object_acl(cx: &Context) -> S3Result<GetObjectAclOutput> {
+pub(super) async fn object_acl(cx: &Context) -> S3Result<Response> {
     let (bucket, metadata) = (&cx.grounds.rules.bucket, &cx.version()?.metadata);
-    let name = bucket.owner_of(metadata);
-    let grants = Some(shown(&metadata.acl, name, bucket));
-    Ok(GetObjectAclOutput { grants, owner: Some(owner(name)), request_charged: None })
+    Ok(shown(&metadata.acl, bucket.owner_of(metadata), bucket))
 }
 
 /// The grants that are in force.
-fn shown(acl: &Acl, owner: &str, bucket: &rows::Bucket) -> Vec<Grant> {
+fn shown(acl: &Acl, owner: &str, bucket: &rows::Bucket) -> Response {
     let mut grants = if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner);
     grants.retain(|(grantee, _)| !(grantee.is_public() && bucket.blocks().ignore_public_acls));
-    let grant = |(grantee, permission): (acl::Grantee, acl::AclPermission)| {
-        let (id, group) = match grantee {
-            acl::Grantee::User(name) => (Some(name), None),
-            acl::Grantee::Authenticated => (None, Some("AuthenticatedUsers")),
-            acl::Grantee::Everyone => (None, Some("AllUsers")),
-        };
-        let grantee = Grantee {
-            display_name: id.clone(),
-            email_address: None,
-            type_: Type::from_static(if id.is_some() { Type::CANONICAL_USER } else { Type::GROUP }),
-            id,
-            uri: group.map(|group| format!("{GROUP_URI}{group}")),
-        };
-        Grant {
-            grantee: Some(grantee),
-            permission: Some(Permission::from_static(permission.name())),
+    respond("AccessControlPolicy", |xml| {
+        xml.user("Owner", owner).open("AccessControlList");
+        for (grantee, permission) in grants {
+            write_grantee(xml.open("Grant"), &grantee);
+            xml.text("Permission", permission.name()).close("Grant");
         }
+        xml.close("AccessControlList");
+    })
+}
+
+fn write_grantee(xml: &mut Xml, grantee: &Grantee) {
+    let kind = if matches!(grantee, Grantee::User(_)) { "CanonicalUser" } else { "Group" };
+    let namespace = ("xmlns:xsi", "http://www.w3.org/2001/XMLSchema-instance");
+    xml.open_with("Grantee", [namespace, ("xsi:type", kind)]);
+    match grantee {
+        Grantee::User(name) => xml.text("ID", name).text("DisplayName", name),
+        Grantee::Authenticated => xml.text("URI", &format!("{GROUP_URI}AuthenticatedUsers")),
+        Grantee::Everyone => xml.text("URI", &format!("{GROUP_URI}AllUsers")),
     };
-    grants.into_iter().map(grant).collect()
+    xml.close("Grantee");
 }

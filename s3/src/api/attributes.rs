@@ -1,37 +1,36 @@
 //! GetObjectAttributes: what is known of an object, its parts among it.
 
-use s3s::{
-    S3Result,
-    dto::{
-        self, ETag, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
-        ObjectAttributes, ObjectPart,
-    },
-    s3_error,
-};
+use axum::response::Response;
 
 use super::{
     access::find_readable,
-    checksums::{set_checksums, type_of},
+    checksums::type_of,
     conditions::check_read,
     context::Context,
     encryption,
-    errors::ErrorElements,
-    fields::{limit, time_of},
+    errors::{S3Result, s3_error},
+    fields::limit,
     multipart::{PartsPage, parts_page},
+    response::{
+        object_headers::{insert_last_modified, insert_version_id},
+        xml::{Xml, respond},
+    },
 };
 use crate::metadata::{encryption::envelope::DataKey, rows::CompletedUpload, store::Store};
 
 const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
+const HEADER: &str = "x-amz-object-attributes";
 
-pub(super) async fn attributes(
-    cx: &Context,
-    input: GetObjectAttributesInput,
-) -> S3Result<GetObjectAttributesOutput> {
+pub(super) async fn attributes(cx: &Context) -> S3Result<Response> {
+    let after = cx.integer("x-amz-part-number-marker")?.unwrap_or(0);
+    let max = cx.integer("x-amz-max-parts")?;
+    if !cx.head.headers.contains_key(HEADER) {
+        return Err(s3_error!(InvalidRequest, "GetObjectAttributes requires the header {HEADER}"));
+    }
     let mut object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
     let key = encryption::unlock(cx, &mut object)?;
     check_read(&cx.head, &object)?;
-    let requested =
-        input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
+    let requested = cx.member(HEADER).unwrap_or_default().split(',');
     let requested: Vec<&str> = requested.map(str::trim).collect();
     if let Some(name) = requested.iter().find(|name| !ATTRIBUTES.contains(name)) {
         return Err(s3_error!(
@@ -39,61 +38,55 @@ pub(super) async fn attributes(
             "invalid object attribute {name:?}: use {}",
             ATTRIBUTES.join(", ")
         )
-        .with_argument("x-amz-object-attributes", name));
+        .with_argument(HEADER, name));
     }
-    // Here alone, S3 gives an ETag without quotes.
-    cx.additions.edit_xml(|xml| xml.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>"));
-    let is_requested = |name: &str| requested.contains(&name);
-    let checksum =
-        (is_requested(ObjectAttributes::CHECKSUM) && !object.checksums.is_empty()).then(|| {
-            let checksum_type = type_of(&object.checksums);
-            let mut checksum = dto::Checksum { checksum_type, ..dto::Checksum::default() };
-            set_checksums!(object.checksums, checksum);
-            checksum
-        });
-    let object_parts = match &object.upload {
-        Some(parts) if is_requested(ObjectAttributes::OBJECT_PARTS) => {
-            Some(object_parts(cx.store(), parts, key.as_ref(), &input).await?)
-        }
-        _ => None,
+    let is_requested = |name| requested.contains(&name);
+    let parts = match object.upload.as_ref().filter(|_| is_requested("ObjectParts")) {
+        Some(upload) => object_parts(cx.store(), upload, key.as_ref(), after, limit(max)?).await?,
+        None => Xml::default(),
     };
-    let storage_class = dto::StorageClass::from_static(dto::StorageClass::STANDARD);
-    Ok(GetObjectAttributesOutput {
-        checksum,
-        object_parts,
-        e_tag: is_requested(ObjectAttributes::ETAG).then(|| ETag::Strong(object.etag.clone())),
-        last_modified: Some(time_of(object.stored_ms())),
-        object_size: is_requested(ObjectAttributes::OBJECT_SIZE)
-            .then_some(object.size.cast_signed()),
-        storage_class: is_requested(ObjectAttributes::STORAGE_CLASS).then_some(storage_class),
-        version_id: object.version_id(),
-        ..GetObjectAttributesOutput::default()
-    })
+    let mut response = respond("GetObjectAttributesResponse", |xml| {
+        // Here alone, S3 gives an ETag without quotes.
+        xml.optional("ETag", is_requested("ETag").then_some(&object.etag));
+        if let Some(kind) = type_of(&object.checksums).filter(|_| is_requested("Checksum")) {
+            xml.open("Checksum")
+                .checksums(&object.checksums)
+                .text("ChecksumType", kind)
+                .close("Checksum");
+        }
+        xml.append(&parts);
+        if is_requested("StorageClass") {
+            xml.storage_class();
+        }
+        xml.optional_value("ObjectSize", is_requested("ObjectSize").then_some(object.size));
+    });
+    insert_last_modified(response.headers_mut(), &object)?;
+    insert_version_id(response.headers_mut(), &object)?;
+    Ok(response)
 }
 
 async fn object_parts(
     store: &Store,
     upload: &CompletedUpload,
     key: Option<&DataKey>,
-    input: &GetObjectAttributesInput,
-) -> S3Result<GetObjectAttributesParts> {
-    let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
+    after: i32,
+    max: i32,
+) -> S3Result<Xml> {
     let PartsPage { parts, is_truncated } = parts_page(store, &upload.id, key, after, max).await?;
-    let entries = parts.iter().map(|(number, part)| {
-        let mut entry = ObjectPart {
-            part_number: Some(*number),
-            size: Some(part.size.cast_signed()),
-            ..ObjectPart::default()
-        };
-        set_checksums!(part.checksums, entry);
-        entry
-    });
-    Ok(GetObjectAttributesParts {
-        parts: Some(entries.collect()),
-        is_truncated: Some(is_truncated),
-        max_parts: Some(max),
-        part_number_marker: Some(after),
-        next_part_number_marker: parts.last().map(|(number, _)| *number),
-        total_parts_count: Some(upload.count.cast_signed()),
-    })
+    let mut xml = Xml::default();
+    xml.open("ObjectParts")
+        .value("PartsCount", upload.count)
+        .value("PartNumberMarker", after)
+        .optional_value("NextPartNumberMarker", parts.last().map(|(number, _)| number))
+        .value("MaxParts", max)
+        .value("IsTruncated", is_truncated);
+    for (number, part) in &parts {
+        xml.open("Part")
+            .value("PartNumber", number)
+            .value("Size", part.size)
+            .checksums(&part.checksums)
+            .close("Part");
+    }
+    xml.close("ObjectParts");
+    Ok(xml)
 }

@@ -2,9 +2,14 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use s3s::{S3Result, dto::*, s3_error};
 
-use super::{context::Context, errors::with_status, xml_body::document};
+use super::{
+    context::Context,
+    errors::{S3Result, s3_error},
+    response::xml::respond,
+    schema::{Schema, parent, text},
+    xml_body::required_document,
+};
 use crate::{
     auth::admission,
     error::{Error, Result},
@@ -15,6 +20,18 @@ use crate::{
         rows,
     },
 };
+
+const OWNERSHIP_RULE: Schema = parent("Rule", &[text("ObjectOwnership").required()]);
+const OWNERSHIP: Schema = parent("OwnershipControls", &[OWNERSHIP_RULE.required().repeated()]);
+const BLOCK: Schema = parent(
+    "PublicAccessBlockConfiguration",
+    &[
+        text("BlockPublicAcls"),
+        text("IgnorePublicAcls"),
+        text("BlockPublicPolicy"),
+        text("RestrictPublicBuckets"),
+    ],
+);
 
 pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response> {
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
@@ -35,21 +52,23 @@ pub(super) async fn policy(cx: &Context) -> S3Result<Response> {
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
 
-pub(super) async fn delete_policy(cx: &Context) -> S3Result<()> {
-    Ok(bucket_policies::set(cx.store(), &cx.head.bucket, None, |_| Ok(())).await?)
+pub(super) async fn delete_policy(cx: &Context) -> S3Result<Response> {
+    bucket_policies::set(cx.store(), &cx.head.bucket, None, |_| Ok(())).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) fn policy_status(cx: &Context) -> GetBucketPolicyStatusOutput {
+pub(super) async fn policy_status(cx: &Context) -> S3Result<Response> {
     let (bucket, policy) = (&cx.grounds.rules.bucket, &cx.grounds.rules.policy);
     let by_acl = bucket.acl.is_public() && !bucket.blocks().ignore_public_acls;
-    let is_public = Some(by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()));
-    GetBucketPolicyStatusOutput { policy_status: Some(PolicyStatus { is_public }) }
+    Ok(respond("PolicyStatus", |xml| {
+        xml.value("IsPublic", by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()));
+    }))
 }
 
 const OWNERSHIPS: [(&str, Ownership); 3] = [
-    (ObjectOwnership::BUCKET_OWNER_ENFORCED, Ownership::BucketOwnerEnforced),
-    (ObjectOwnership::BUCKET_OWNER_PREFERRED, Ownership::BucketOwnerPreferred),
-    (ObjectOwnership::OBJECT_WRITER, Ownership::ObjectWriter),
+    ("BucketOwnerEnforced", Ownership::BucketOwnerEnforced),
+    ("BucketOwnerPreferred", Ownership::BucketOwnerPreferred),
+    ("ObjectWriter", Ownership::ObjectWriter),
 ];
 
 pub(super) fn parse_ownership(name: &str) -> S3Result<Ownership> {
@@ -71,42 +90,52 @@ pub(super) fn apply_ownership(
     if bucket.has_acls() || bucket.acl == Acl::Private { Ok(()) } else { Err(Error::AclInUse) }
 }
 
-pub(super) async fn put_ownership(cx: &Context, controls: OwnershipControls) -> S3Result<()> {
-    let [rule] = &document(cx, Some(controls))?.rules[..] else {
+pub(super) async fn put_ownership(cx: &Context) -> S3Result<Response> {
+    let [rule] = &required_document(cx, &OWNERSHIP)?.children[..] else {
         return Err(s3_error!(MalformedXML, "OwnershipControls must have exactly one Rule"));
     };
-    let ownership = parse_ownership(rule.object_ownership.as_str())?;
+    let ownership = parse_ownership(rule.text_of("ObjectOwnership").unwrap_or_default())?;
     require_access_control(cx.store().catalog()).await?;
-    edit(cx, |bucket| apply_ownership(bucket, Some(ownership))).await
+    edit(cx, |bucket| apply_ownership(bucket, Some(ownership))).await?;
+    Ok(Response::default())
 }
 
-pub(super) async fn delete_ownership(cx: &Context) -> S3Result<()> {
-    edit(cx, |bucket| apply_ownership(bucket, None)).await
+pub(super) async fn delete_ownership(cx: &Context) -> S3Result<Response> {
+    edit(cx, |bucket| apply_ownership(bucket, None)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) fn ownership(cx: &Context) -> S3Result<OwnershipControls> {
+pub(super) async fn ownership(cx: &Context) -> S3Result<Response> {
     let stored = cx.grounds.rules.bucket.ownership;
     let (name, _) =
         OWNERSHIPS.into_iter().find(|(_, it)| Some(*it) == stored).ok_or_else(|| {
             s3_error!(OwnershipControlsNotFoundError, "the bucket has no ownership controls")
         })?;
-    let rule = OwnershipControlsRule { object_ownership: ObjectOwnership::from_static(name) };
-    Ok(OwnershipControls { rules: vec![rule] })
+    Ok(respond(OWNERSHIP.name, |xml| {
+        xml.open("Rule").text("ObjectOwnership", name).close("Rule");
+    }))
 }
 
-pub(super) async fn put_block(cx: &Context, sent: PublicAccessBlockConfiguration) -> S3Result<()> {
-    let sent = document(cx, Some(sent))?;
+pub(super) async fn put_block(cx: &Context) -> S3Result<Response> {
+    let sent = required_document(cx, &BLOCK)?;
+    let is_on = |name| sent.text_of(name) == Some("true");
     let block = PublicAccessBlock {
-        block_public_acls: sent.block_public_acls == Some(true),
-        ignore_public_acls: sent.ignore_public_acls == Some(true),
-        block_public_policy: sent.block_public_policy == Some(true),
-        restrict_public_buckets: sent.restrict_public_buckets == Some(true),
+        block_public_acls: is_on("BlockPublicAcls"),
+        ignore_public_acls: is_on("IgnorePublicAcls"),
+        block_public_policy: is_on("BlockPublicPolicy"),
+        restrict_public_buckets: is_on("RestrictPublicBuckets"),
     };
     require_access_control(cx.store().catalog()).await?;
-    set_block(cx, Some(block)).await
+    set_block(cx, Some(block)).await?;
+    Ok(Response::default())
 }
 
-pub(super) async fn set_block(cx: &Context, block: Option<PublicAccessBlock>) -> S3Result<()> {
+pub(super) async fn delete_block(cx: &Context) -> S3Result<Response> {
+    set_block(cx, None).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn set_block(cx: &Context, block: Option<PublicAccessBlock>) -> S3Result<()> {
     let change = |bucket: &mut rows::Bucket| {
         bucket.public_access_block = block;
         Ok(())
@@ -114,17 +143,15 @@ pub(super) async fn set_block(cx: &Context, block: Option<PublicAccessBlock>) ->
     edit(cx, change).await
 }
 
-pub(super) fn block(cx: &Context) -> S3Result<PublicAccessBlockConfiguration> {
-    let block = cx.grounds.rules.bucket.public_access_block.ok_or_else(|| {
-        let message = "the bucket has no public access block".to_owned();
-        with_status(StatusCode::NOT_FOUND, "NoSuchPublicAccessBlockConfiguration", message)
-    })?;
-    Ok(PublicAccessBlockConfiguration {
-        block_public_acls: Some(block.block_public_acls),
-        ignore_public_acls: Some(block.ignore_public_acls),
-        block_public_policy: Some(block.block_public_policy),
-        restrict_public_buckets: Some(block.restrict_public_buckets),
-    })
+pub(super) async fn block(cx: &Context) -> S3Result<Response> {
+    let block = cx.grounds.rules.bucket.public_access_block;
+    let block = block.ok_or_else(|| s3_error!(NoSuchPublicAccessBlockConfiguration))?;
+    Ok(respond(BLOCK.name, |xml| {
+        xml.value("BlockPublicAcls", block.block_public_acls)
+            .value("IgnorePublicAcls", block.ignore_public_acls)
+            .value("BlockPublicPolicy", block.block_public_policy)
+            .value("RestrictPublicBuckets", block.restrict_public_buckets);
+    }))
 }
 
 /// Changes the bucket that the request was authorized for.

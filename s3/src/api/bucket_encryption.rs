@@ -1,37 +1,50 @@
 //! PutBucketEncryption, which accepts only a default that uploads can be encrypted with.
 
-use s3s::{
-    S3Result,
-    dto::{PutBucketEncryptionInput, ServerSideEncryptionConfiguration, ServerSideEncryptionRule},
-};
+use axum::response::Response;
 
 use super::{
     context::Context,
-    encryption, settings,
-    xml_body::{document, malformed},
+    encryption,
+    error_codes::ErrorCode,
+    errors::S3Result,
+    schema::{Schema, parent, text},
+    settings::Setting,
+    xml_body::{malformed, required_document},
 };
 use crate::metadata::{
-    buckets,
     encryption::{bucket_default, envelope::Sse},
+    xml::Element,
 };
 
-pub(super) fn default_of(configuration: &ServerSideEncryptionConfiguration) -> S3Result<Sse> {
-    let [ServerSideEncryptionRule { apply_server_side_encryption_by_default: Some(default), .. }] =
-        &configuration.rules[..]
-    else {
-        return Err(malformed("expected one Rule, with ApplyServerSideEncryptionByDefault"));
+const DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
+const RULE: Schema = parent(
+    "Rule",
+    &[
+        parent(DEFAULT, &[text("SSEAlgorithm").required(), text("KMSMasterKeyID")]),
+        text("BucketKeyEnabled"),
+    ],
+);
+pub(super) const ENCRYPTION: Setting = Setting {
+    schema: parent(bucket_default::SETTING, &[RULE.required().repeated()]),
+    absent: ErrorCode::ServerSideEncryptionConfigurationNotFoundError,
+};
+
+pub(super) fn default_of(configuration: &Element) -> S3Result<Sse> {
+    let default = match &configuration.children[..] {
+        [rule] => rule.child(DEFAULT),
+        _ => None,
     };
+    let default = default.ok_or_else(|| malformed(format!("expected one Rule, with {DEFAULT}")))?;
     // Terraform sends an empty key id for none.
-    let key_id = default.kms_master_key_id.as_deref().filter(|id| !id.is_empty());
-    encryption::parse(default.sse_algorithm.as_str(), key_id)
+    let key_id = default.text_of("KMSMasterKeyID").filter(|id| !id.is_empty());
+    encryption::parse(default.text_of("SSEAlgorithm").unwrap_or_default(), key_id)
 }
 
-pub(super) async fn put(cx: &Context, input: PutBucketEncryptionInput) -> S3Result<()> {
-    let configuration = document(cx, Some(input.server_side_encryption_configuration))?;
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &ENCRYPTION.schema)?;
     let sse = default_of(&configuration)?;
-    buckets::find(cx.store(), &input.bucket).await?;
     cx.store().now().await?;
     bucket_default::require_level(cx.store())?;
     sse.wrapping_key(&cx.store().keyring)?;
-    settings::put(cx.store(), &input.bucket, configuration).await
+    ENCRYPTION.put(cx, configuration).await
 }

@@ -1,21 +1,19 @@
-//! CreateBucket, ListBuckets and bucket versioning.
+//! The operations on buckets themselves, and on their versioning.
 
-use s3s::{
-    S3Result,
-    dto::{self, *},
-    s3_error,
-};
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
 
 use super::{
     access::{decide, require},
     bucket_access::{apply_ownership, parse_ownership},
     context::Context,
-    errors::ErrorElements,
-    fields::{owner, time_of},
+    errors::{S3Result, s3_error},
     grants,
-    settings::Setting,
-    tagging::check_bucket_tags,
-    xml_body::{document, malformed, to_xml},
+    response::xml::respond,
+    schema::{Schema, parent, text},
+    settings::stored_form,
+    tagging::{TAGGING, check_bucket_tags},
+    xml_body::{malformed, required_document},
 };
 use crate::{
     auth::{
@@ -30,7 +28,6 @@ use crate::{
         level::require_access_control,
         object_lock,
         rows::{Bucket, Versioning},
-        store::Store,
         xml::Element,
     },
 };
@@ -38,8 +35,10 @@ use crate::{
 const MAX_LISTED: i32 = 10_000;
 /// What responses report. Requests may name any region.
 pub(super) const REGION: &str = "us-east-1";
+const VERSIONING: Schema = parent("VersioningConfiguration", &[text("Status"), text("MfaDelete")]);
 
-pub(super) async fn create(cx: &Context, input: CreateBucketInput) -> S3Result<CreateBucketOutput> {
+pub(super) async fn create(cx: &Context) -> S3Result<Response> {
+    let has_object_lock = cx.switch("x-amz-bucket-object-lock-enabled")?;
     let mut bucket = Bucket {
         created_ms: cx.store().now().await?.latest_ms(),
         owner: cx.principal.user_name().unwrap_or_default().to_owned(),
@@ -54,22 +53,37 @@ pub(super) async fn create(cx: &Context, input: CreateBucketInput) -> S3Result<C
             result => result?,
         }
     }
-    if input.object_lock_enabled_for_bucket == Some(true) {
+    if has_object_lock {
         object_lock::enable(&mut bucket);
     }
     let configuration = cx.document.as_ref();
     configuration.map_or(Ok(()), |configuration| configure(&mut bucket, configuration))?;
-    let is_new = buckets::create(cx.store(), &input.bucket, &bucket).await?;
+    let is_new = buckets::create(cx.store(), &cx.head.bucket, &bucket).await?;
     // AWS lets an owner repeat the request only in its first region.
     let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
     if !is_new && !["", REGION].contains(&region) {
         return Err(s3_error!(
             BucketAlreadyOwnedByYou,
             "cannot create bucket {}: you already own it",
-            input.bucket
+            cx.head.bucket
         ));
     }
-    Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+    Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())
+}
+
+/// Authorization has found the bucket.
+pub(super) async fn head() -> S3Result<Response> {
+    Ok([("x-amz-bucket-region", REGION)].into_response())
+}
+
+/// AWS's first region has no name here.
+pub(super) async fn location() -> S3Result<Response> {
+    Ok(respond("LocationConstraint", |_| {}))
+}
+
+pub(super) async fn delete(cx: &Context) -> S3Result<Response> {
+    buckets::delete(cx.store(), &cx.head.bucket).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
@@ -81,14 +95,13 @@ fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
     }
     configuration.check_children(&["LocationConstraint", "Tags"]).map_err(malformed)?;
     if let Some(tags) = configuration.child("Tags").filter(|tags| !tags.children.is_empty()) {
-        let tag = |(key, value): (&str, &str)| Tag {
-            key: Some(key.to_owned()),
-            value: Some(value.to_owned()),
+        let tag = |(key, value)| {
+            Element::parent("Tag", [Element::leaf("Key", key), Element::leaf("Value", value)])
         };
-        let tagging =
-            Tagging { tag_set: tags.tags().map_err(malformed)?.into_iter().map(tag).collect() };
+        let set = Element::parent("TagSet", tags.tags().map_err(malformed)?.into_iter().map(tag));
+        let tagging = Element::parent(TAGGING.schema.name, [set]);
         check_bucket_tags(&tagging)?;
-        bucket.settings.insert(Tagging::NAME.to_owned(), to_xml(Tagging::NAME, &tagging)?);
+        bucket.settings.insert(tagging.name.clone(), stored_form(tagging));
     }
     Ok(())
 }
@@ -104,8 +117,8 @@ fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
 }
 
 /// All buckets with `s3:ListAllMyBuckets`, and without it those that the caller uses.
-pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
-    let limit = match input.max_buckets.unwrap_or(MAX_LISTED) {
+pub(super) async fn list(cx: &Context) -> S3Result<Response> {
+    let limit = match cx.integer("max-buckets")?.unwrap_or(MAX_LISTED) {
         limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,
         limit => {
             let error = s3_error!(InvalidArgument, "max-buckets must be positive");
@@ -116,45 +129,51 @@ pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<List
         Decision::NotAllowed | Decision::OutsideSession => false,
         _ => require(cx, Action::ListAllMyBuckets, Resource::default()).map(|()| true)?,
     };
-    let prefix = keys::bucket(input.prefix.as_deref().unwrap_or_default());
-    let from = input.continuation_token.as_ref().map(|last| keys::bucket(last) + "\0");
-    let mut walk = cx.store().walk(prefix).starting_at(from.unwrap_or_default());
-    let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
+    let prefix = cx.head.query.get("prefix");
+    let from = cx.head.query.get("continuation-token").map(|last| keys::bucket(last) + "\0");
+    let walk = cx.store().walk(keys::bucket(prefix.unwrap_or_default()));
+    let mut walk = walk.starting_at(from.unwrap_or_default());
+    let (mut buckets, mut continuation_token) = (Vec::<(String, u64)>::new(), None);
     while let Some(row) = walk.next::<Bucket>().await? {
         let (name, created_ms) = (keys::name_of(&row.key), row.value.created_ms);
         if !lists_all && !is_listed(cx, name, row.value)? {
             continue;
         }
         if buckets.len() == limit {
-            continuation_token = buckets.last().and_then(|last| last.name.clone());
+            continuation_token = buckets.last().map(|(name, _)| name.clone());
             break;
         }
-        buckets.push(dto::Bucket {
-            name: Some(name.to_owned()),
-            creation_date: Some(time_of(created_ms)),
-            bucket_region: Some(REGION.to_owned()),
-        });
+        buckets.push((name.to_owned(), created_ms));
     }
-    Ok(ListBucketsOutput {
-        buckets: Some(buckets),
-        continuation_token,
-        owner: cx.principal.user_name().map(owner),
-        prefix: input.prefix.clone(),
-    })
+    Ok(respond("ListAllMyBucketsResult", |xml| {
+        if let Some(name) = cx.principal.user_name() {
+            xml.user("Owner", name);
+        }
+        xml.open("Buckets");
+        for (name, created_ms) in buckets {
+            xml.open("Bucket")
+                .text("Name", &name)
+                .time("CreationDate", created_ms)
+                .text("BucketRegion", REGION)
+                .close("Bucket");
+        }
+        xml.close("Buckets")
+            .optional("ContinuationToken", continuation_token)
+            .optional("Prefix", prefix);
+    }))
 }
 
-pub(super) async fn put_versioning(cx: &Context, input: PutBucketVersioningInput) -> S3Result<()> {
-    let VersioningConfiguration { status, mfa_delete } =
-        document(cx, Some(input.versioning_configuration))?;
-    if mfa_delete.is_some_and(|it| it.as_str() != MFADelete::DISABLED) {
+pub(super) async fn put_versioning(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &VERSIONING)?;
+    if configuration.text_of("MfaDelete").is_some_and(|it| it != "Disabled") {
         return Err(s3_error!(
             NotImplemented,
             "MFA delete is not implemented: use object lock to protect versions"
         ));
     }
-    let versioning = match status.as_ref().map(BucketVersioningStatus::as_str) {
-        Some(BucketVersioningStatus::ENABLED) => Versioning::Enabled,
-        Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
+    let versioning = match configuration.text_of("Status") {
+        Some("Enabled") => Versioning::Enabled,
+        Some("Suspended") => Versioning::Suspended,
         _ => {
             return Err(s3_error!(
                 MalformedXML,
@@ -162,15 +181,16 @@ pub(super) async fn put_versioning(cx: &Context, input: PutBucketVersioningInput
             ));
         }
     };
-    Ok(buckets::set_versioning(cx.store(), &input.bucket, versioning).await?)
+    buckets::set_versioning(cx.store(), &cx.head.bucket, versioning).await?;
+    Ok(Response::default())
 }
 
-pub(super) async fn versioning(store: &Store, name: &str) -> S3Result<GetBucketVersioningOutput> {
-    let status = buckets::find(store, name).await?.versioning.map(|versioning| {
-        BucketVersioningStatus::from_static(match versioning {
-            Versioning::Enabled => BucketVersioningStatus::ENABLED,
-            Versioning::Suspended => BucketVersioningStatus::SUSPENDED,
-        })
+pub(super) async fn versioning(cx: &Context) -> S3Result<Response> {
+    let status = cx.grounds.rules.bucket.versioning.map(|versioning| match versioning {
+        Versioning::Enabled => "Enabled",
+        Versioning::Suspended => "Suspended",
     });
-    Ok(GetBucketVersioningOutput { status, ..GetBucketVersioningOutput::default() })
+    Ok(respond(VERSIONING.name, |xml| {
+        xml.optional("Status", status);
+    }))
 }

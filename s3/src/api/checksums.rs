@@ -1,45 +1,26 @@
-//! Checksums in requests and responses, where each algorithm has a field of its own.
+//! The algorithms and types of checksums, as requests and responses name them.
 
-use s3s::{S3Result, dto::ChecksumType, s3_error};
-
+use super::errors::{S3Result, s3_error};
 use crate::{data::checksums::ALGORITHMS, metadata::rows::Checksums};
 
-macro_rules! checksums_of {
-    ($input:expr) => {
-        [
-            ("CRC32", &$input.checksum_crc32),
-            ("CRC32C", &$input.checksum_crc32c),
-            ("CRC64NVME", &$input.checksum_crc64nvme),
-            ("SHA1", &$input.checksum_sha1),
-            ("SHA256", &$input.checksum_sha256),
-        ]
-        .into_iter()
-        .filter_map(|(algorithm, value)| Some((algorithm.to_owned(), value.clone()?)))
-        .collect()
-    };
+pub(super) const COMPOSITE: &str = "COMPOSITE";
+pub(super) const FULL_OBJECT: &str = "FULL_OBJECT";
+
+/// `value_of` finds the header or element of an algorithm.
+pub(super) fn collect_checksums<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Checksums {
+    let checksum = |algorithm: &str| Some((algorithm.to_owned(), value_of(algorithm)?.to_owned()));
+    ALGORITHMS.into_iter().filter_map(checksum).collect()
 }
 
-macro_rules! set_checksums {
-    ($checksums:expr, $output:expr) => {
-        $output.checksum_crc32 = $checksums.get("CRC32").cloned();
-        $output.checksum_crc32c = $checksums.get("CRC32C").cloned();
-        $output.checksum_crc64nvme = $checksums.get("CRC64NVME").cloned();
-        $output.checksum_sha1 = $checksums.get("SHA1").cloned();
-        $output.checksum_sha256 = $checksums.get("SHA256").cloned();
-    };
+pub(super) fn checksum_header(algorithm: &str) -> String {
+    format!("x-amz-checksum-{}", algorithm.to_ascii_lowercase())
 }
 
-pub(super) use {checksums_of, set_checksums};
-
-pub(super) fn checksum_type(is_composite: bool) -> ChecksumType {
-    ChecksumType::from_static(if is_composite {
-        ChecksumType::COMPOSITE
-    } else {
-        ChecksumType::FULL_OBJECT
-    })
+pub(super) fn checksum_type(is_composite: bool) -> &'static str {
+    if is_composite { COMPOSITE } else { FULL_OBJECT }
 }
 
-pub(super) fn type_of(checksums: &Checksums) -> Option<ChecksumType> {
+pub(super) fn type_of(checksums: &Checksums) -> Option<&'static str> {
     checksums.values().next().map(|checksum| checksum_type(checksum.contains('-')))
 }
 

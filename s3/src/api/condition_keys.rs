@@ -5,21 +5,23 @@
 
 use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
-use s3s::dto::{CopySource, Timestamp, TimestampFormat};
-
 use super::{
     context::Context,
     request::{
+        copy_source::CopySource,
+        operation::Access,
         origin::{LOOKUP_STEPS, PRESIGNED, format_time},
         query::Query,
-        routes::Access,
     },
     signing::sigv4::{CONTENT_SHA256, UNSIGNED_PAYLOAD},
 };
-use crate::auth::policy::{
-    action::Action,
-    key::{self, Key},
-    work::Work,
+use crate::{
+    auth::policy::{
+        action::Action,
+        key::{self, Key},
+        work::Work,
+    },
+    protocol::timestamp::Timestamp,
 };
 
 const LOCK_MODE: &str = "x-amz-object-lock-mode";
@@ -95,9 +97,7 @@ impl<'a> RequestKeys<'a> {
     fn retain_until_secs(&self) -> Option<u64> {
         let text = self.element_or_header("Retention", "RetainUntilDate", RETAIN_UNTIL)?;
         self.cx.grounds.work.spend(LOOKUP_STEPS + text.len());
-        let time =
-            time::OffsetDateTime::from(Timestamp::parse(TimestampFormat::DateTime, text).ok()?);
-        time.unix_timestamp().try_into().ok()
+        Timestamp::parse(text)?.unix_secs()
     }
 
     /// Invalid tags are refused later.
@@ -121,12 +121,8 @@ impl<'a> RequestKeys<'a> {
             }
             // As it is resolved, and without a version id, so that it has one spelling.
             Key::Header(name @ "x-amz-copy-source") => {
-                match CopySource::parse(self.header(name)?).ok()? {
-                    CopySource::Bucket { bucket, key, .. } => {
-                        Some(format!("{bucket}/{key}").into())
-                    }
-                    _ => None,
-                }
+                let CopySource { bucket, key, .. } = CopySource::parse(self.header(name)?).ok()?;
+                Some(format!("{bucket}/{key}").into())
             }
             Key::Header(name) => self.header(name).map(Cow::from),
             Key::CreatesObject => {

@@ -1,10 +1,9 @@
 //! The conditional headers of reads and writes, by RFC 9110. S3 clients may omit an ETag's quotes. Pure.
 
 use dulse_shared::net::conditional::{Conditions, Validators, Verdict, http_date, parse_http_date};
-use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
-    errors::{ErrorElements, with_headers},
+    errors::{S3Error, S3Result, s3_error},
     request::head::Head,
 };
 use crate::metadata::{
@@ -43,7 +42,7 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
                 stored("expires"),
             ];
             let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));
-            Err(with_headers(s3_error!(NotModified), headers))
+            Err(s3_error!(NotModified).with_headers(headers))
         }
     }
 }

@@ -1,17 +1,19 @@
-//! What handlers know about a request besides the fields that `s3s` has parsed.
+//! What handlers know about a request.
 
 use std::{
     collections::BTreeMap,
+    str::FromStr,
     sync::{Arc, OnceLock},
 };
 
 use parking_lot::Mutex;
 
 use super::{
+    errors::{S3Result, s3_error},
     request::{
         head::Head,
+        operation::{Access, Operation},
         origin::Origin,
-        routes::{Access, Operation},
     },
     response::additions::Additions,
 };
@@ -19,7 +21,6 @@ use crate::{
     auth::{
         authorize::Resource, bucket_rules::BucketRules, policy::work::Work, principals::Principal,
     },
-    data::ingest::Payload,
     error::{Error, Result},
     gateway::Gateway,
     metadata::{
@@ -41,7 +42,6 @@ pub(super) struct Context {
     pub(super) grounds: Grounds,
     /// The verified XML body.
     pub(super) document: Option<Element>,
-    pub(super) payload: Mutex<Option<Payload>>,
     pub(super) additions: Arc<Additions>,
 }
 
@@ -118,9 +118,28 @@ impl Context {
         self.head.header(name).filter(|_| self.operation.takes_header(name))
     }
 
-    pub(super) fn take_payload(&self) -> Result<Payload> {
-        self.payload.lock().take().ok_or_else(|| {
-            Error::internal("internal error: the upload's body was already consumed")
+    /// The id of the multipart upload that selected the operation.
+    pub(super) fn upload_id(&self) -> &str {
+        self.head.query.get("uploadId").unwrap_or_default()
+    }
+
+    /// A boolean header, which is off unless it is sent.
+    pub(super) fn switch(&self, name: &str) -> S3Result<bool> {
+        let text = self.member(name).unwrap_or("false");
+        text.parse().map_err(|_| {
+            s3_error!(InvalidArgument, "{name} must be true or false").with_argument(name, text)
         })
+    }
+
+    /// A header or a query parameter that the operation lists as its own.
+    pub(super) fn integer<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
+        let parameter = self.head.query.get(name).filter(|_| self.operation.takes_parameter(name));
+        let parse = |text: &str| {
+            text.parse().map_err(|_| {
+                s3_error!(InvalidArgument, "{name} is not an integer, or is out of range")
+                    .with_argument(name, text)
+            })
+        };
+        parameter.or_else(|| self.member(name)).map(parse).transpose()
     }
 }

@@ -3,25 +3,75 @@
 //! A presigned URL works without a browser too, so any page may use one, as the masters' file browser does.
 
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use s3s::{
-    S3Result,
-    dto::{CORSConfiguration, CORSRule},
-    s3_error,
-};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
-use super::{errors::with_status, request::head::Head, settings};
-use crate::gateway::Gateway;
+use super::{
+    context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
+    request::head::Head,
+    schema::{Schema, int32, parent, text},
+    settings::Setting,
+    xml_body::{integer, required_document},
+};
+use crate::{
+    gateway::Gateway,
+    metadata::{buckets, xml::Element},
+};
 
 const MAX_RULES: usize = 100;
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
+const RULE: Schema = parent(
+    "CORSRule",
+    &[
+        text("ID"),
+        text("AllowedHeader").repeated(),
+        text("AllowedMethod").required().repeated(),
+        text("AllowedOrigin").required().repeated(),
+        text("ExposeHeader").repeated(),
+        int32("MaxAgeSeconds"),
+    ],
+);
+pub(super) const CORS: Setting = Setting {
+    schema: parent("CORSConfiguration", &[RULE.required().repeated()]),
+    absent: ErrorCode::NoSuchCORSConfiguration,
+};
+
+#[derive(Default)]
+struct Rule {
+    allowed_headers: Vec<String>,
+    allowed_methods: Vec<String>,
+    allowed_origins: Vec<String>,
+    expose_headers: Vec<String>,
+    max_age_secs: Option<i64>,
+}
+
+impl Rule {
+    fn of(rule: &Element) -> Self {
+        let texts = |name| rule.children_named(name).map(|child| child.text.clone()).collect();
+        Self {
+            allowed_headers: texts("AllowedHeader"),
+            allowed_methods: texts("AllowedMethod"),
+            allowed_origins: texts("AllowedOrigin"),
+            expose_headers: texts("ExposeHeader"),
+            max_age_secs: integer(rule, "MaxAgeSeconds"),
+        }
+    }
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &CORS.schema)?;
+    validate(&configuration)?;
+    CORS.put(cx, configuration).await
+}
+
 /// Refuses rules that could never match as they are written.
-pub(super) fn validate(configuration: &CORSConfiguration) -> S3Result<()> {
-    if configuration.cors_rules.len() > MAX_RULES {
+pub(super) fn validate(configuration: &Element) -> S3Result<()> {
+    if configuration.children.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most {MAX_RULES} CORS rules"));
     }
-    for rule in &configuration.cors_rules {
+    for rule in configuration.children.iter().map(Rule::of) {
         if let Some(method) = rule
             .allowed_methods
             .iter()
@@ -33,7 +83,7 @@ pub(super) fn validate(configuration: &CORSConfiguration) -> S3Result<()> {
                 METHODS.join(", ")
             ));
         }
-        let mut patterns = rule.allowed_origins.iter().chain(rule.allowed_headers.iter().flatten());
+        let mut patterns = rule.allowed_origins.iter().chain(&rule.allowed_headers);
         if let Some(pattern) = patterns.find(|pattern| pattern.matches('*').count() > 1) {
             return Err(s3_error!(
                 InvalidRequest,
@@ -72,8 +122,8 @@ impl CorsRequest {
         })
     }
 
-    fn is_allowed_by(&self, rule: &CORSRule) -> bool {
-        let names = rule.allowed_headers.as_deref().unwrap_or_default();
+    fn is_allowed_by(&self, rule: &Rule) -> bool {
+        let names = &rule.allowed_headers;
         rule.allowed_methods.iter().any(|method| method.as_str() == self.method)
             && rule.allowed_origins.iter().any(|origin| matches(origin, &self.origin))
             && self
@@ -105,18 +155,17 @@ pub(super) async fn preflight(gateway: &Gateway, head: &Head) -> S3Result<Respon
     let mut headers = HeaderMap::new();
     match allow(gateway, &asked, &mut headers).await {
         true => Ok(headers.into_response()),
-        false => Err(with_status(
-            StatusCode::FORBIDDEN,
-            "AccessForbidden",
-            "no CORS rule of the bucket allows this origin, method and headers".to_owned(),
+        false => Err(s3_error!(
+            AccessForbidden,
+            "no CORS rule of the bucket allows this origin, method and headers"
         )),
     }
 }
 
-async fn bucket_rule(gateway: &Gateway, asked: &CorsRequest) -> Option<CORSRule> {
-    let CORSConfiguration { cors_rules } =
-        settings::get(gateway.store(), &asked.bucket).await.ok()?;
-    cors_rules.into_iter().find(|rule| asked.is_allowed_by(rule))
+async fn bucket_rule(gateway: &Gateway, asked: &CorsRequest) -> Option<Rule> {
+    let bucket = buckets::find(gateway.store(), &asked.bucket).await.ok()?;
+    let configuration = CORS.of(&asked.bucket, &bucket).ok()?;
+    configuration.children.iter().map(Rule::of).find(|rule| asked.is_allowed_by(rule))
 }
 
 /// Says in the headers of an answer what a page may do with it; whether it may have sent the request.
@@ -124,25 +173,24 @@ pub(super) async fn allow(gateway: &Gateway, asked: &CorsRequest, headers: &mut 
     let mut rule = match bucket_rule(gateway, asked).await {
         Some(rule) => rule,
         None if asked.is_presigned => {
-            CORSRule { allowed_methods: vec![asked.method.clone()], ..CORSRule::default() }
+            Rule { allowed_methods: vec![asked.method.clone()], ..Rule::default() }
         }
         None => return false,
     };
     if asked.is_presigned {
-        rule.expose_headers.get_or_insert_default().push("*".to_owned());
+        rule.expose_headers.push("*".to_owned());
     }
     let is_named =
         rule.allowed_origins.iter().any(|origin| origin != "*" && matches(origin, &asked.origin));
     let is_any = !is_named && !asked.is_presigned;
     let origin = if is_any { "*" } else { &asked.origin };
-    let methods: Vec<&str> = rule.allowed_methods.iter().map(|method| method.as_str()).collect();
     let mut set = |name: HeaderName, text: String| {
         if let Ok(value) = HeaderValue::try_from(text) {
             headers.insert(name, value);
         }
     };
     set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned());
-    set(header::ACCESS_CONTROL_ALLOW_METHODS, methods.join(", "));
+    set(header::ACCESS_CONTROL_ALLOW_METHODS, rule.allowed_methods.join(", "));
     set(header::VARY, "Origin".to_owned());
     if is_named {
         set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned());
@@ -150,10 +198,10 @@ pub(super) async fn allow(gateway: &Gateway, asked: &CorsRequest, headers: &mut 
     if !asked.headers.is_empty() {
         set(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.headers.join(", "));
     }
-    if let Some(names) = &rule.expose_headers {
-        set(header::ACCESS_CONTROL_EXPOSE_HEADERS, names.join(", "));
+    if !rule.expose_headers.is_empty() {
+        set(header::ACCESS_CONTROL_EXPOSE_HEADERS, rule.expose_headers.join(", "));
     }
-    if let Some(secs) = rule.max_age_seconds {
+    if let Some(secs) = rule.max_age_secs {
         set(header::ACCESS_CONTROL_MAX_AGE, secs.to_string());
     }
     true

@@ -1,44 +1,43 @@
 //! The operation DeleteObject, which DeleteObjects repeats for each key.
 
-use s3s::{S3Error, S3Result, dto::*, s3_error};
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
 
-use super::fields::{governance, path_of};
-use crate::metadata::{history::Preconditions, objects, store::Store};
+use super::{
+    conditions::preconditions, context::Context, errors::S3Result, object_lock::governance,
+    response::object_headers::insert,
+};
+use crate::{
+    error::Result,
+    metadata::{
+        history::Preconditions, keys::ObjectPath, object_lock::Governance, objects, store::Store,
+    },
+};
 
-/// Deleting what does not exist succeeds.
-pub(super) async fn delete_object(
-    store: &Store,
-    input: &DeleteObjectInput,
-    preconditions: Preconditions,
-) -> S3Result<DeleteObjectOutput> {
-    if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
-        return Err(unimplemented_condition());
+pub(super) async fn delete_object(cx: &Context) -> S3Result<Response> {
+    let (conditions, governance) = (preconditions(&cx.head), governance(cx)?);
+    let marker_id = delete(cx.store(), cx.path(), cx.version_id(), &conditions, governance).await?;
+    let mut response = StatusCode::NO_CONTENT.into_response();
+    if marker_id.is_some() {
+        insert(response.headers_mut(), "x-amz-delete-marker", "true")?;
     }
-    let path = path_of!(input);
-    let version = match &input.version_id {
-        Some(id) => {
-            objects::delete_version(
-                store,
-                path,
-                id,
-                &preconditions,
-                governance(input.bypass_governance_retention),
-            )
-            .await?
-        }
-        None => objects::delete(store, path, &preconditions).await?,
-    };
-    let marker = version.filter(|version| version.is_marker);
-    Ok(DeleteObjectOutput {
-        delete_marker: marker.is_some().then_some(true),
-        version_id: input.version_id.clone().or(marker.map(|marker| marker.version())),
-        request_charged: None,
-    })
+    if let Some(id) = cx.version_id().or(marker_id.as_deref()) {
+        insert(response.headers_mut(), "x-amz-version-id", id)?;
+    }
+    Ok(response)
 }
 
-pub(super) fn unimplemented_condition() -> S3Error {
-    s3_error!(
-        NotImplemented,
-        "delete conditions on Size and LastModifiedTime are not implemented: use ETag"
-    )
+/// Returns the id of the delete marker that was added or removed. Deleting what does not exist succeeds.
+pub(super) async fn delete(
+    store: &Store,
+    path: ObjectPath<'_>,
+    version_id: Option<&str>,
+    preconditions: &Preconditions,
+    governance: Governance,
+) -> Result<Option<String>> {
+    let version = match version_id {
+        Some(id) => objects::delete_version(store, path, id, preconditions, governance).await?,
+        None => objects::delete(store, path, preconditions).await?,
+    };
+    Ok(version.filter(|version| version.is_marker).map(|marker| marker.version()))
 }

@@ -1,31 +1,29 @@
 //! The operation DeleteObjects.
 //!
-//! Its documents hold up to a megabyte of keys, so they are read and written once, without `s3s`.
+//! Its documents hold up to a megabyte of keys, so they are read and written without a copy.
 
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
-use s3s::{
-    S3Result,
-    dto::{DeleteObjectInput, DeleteObjectOutput, ETag, ParseETagError},
-    s3_error,
-};
 
 use super::{
-    access::{BYPASS, require_delete},
+    access::require_delete,
     context::Context,
-    delete::{delete_object, unimplemented_condition},
-    fields::path_of,
+    delete::delete,
+    errors::{S3Result, s3_error},
+    object_lock::governance,
     request::head::check_key,
     response::{
         error_messages::message_of,
-        xml_document::{NAMESPACE, XML_DECLARATION, optional, push_element, respond_with_document},
+        xml::{Xml, respond},
     },
-    xml_body::malformed,
+    xml_body::{malformed, parse_etag, require_body},
 };
 use crate::{
     auth::policy::work::MAX_VALUE_BYTES,
     metadata::{
         history::{EtagPattern, Preconditions},
+        keys::ObjectPath,
+        object_lock::Governance,
         objects,
         xml::Element,
     },
@@ -46,45 +44,35 @@ struct Listed<'a> {
 }
 
 pub(super) async fn delete_objects(cx: &Context) -> S3Result<Response> {
-    let document = cx
-        .document
-        .as_ref()
-        .ok_or_else(|| s3_error!(MissingRequestBodyError, "DeleteObjects requires an XML body"))?;
-    let (objects, is_quiet) = read_request(document).map_err(malformed)?;
-    let bypass = cx.member(BYPASS).map(str::parse).transpose();
-    let bypass =
-        bypass.map_err(|_| s3_error!(InvalidArgument, "{BYPASS} must be true or false"))?;
-    let deletions: Vec<_> = objects.iter().map(|it| delete_listed(cx, it, bypass)).collect();
+    let (objects, is_quiet) = read_request(require_body(cx)?).map_err(malformed)?;
+    let governance = governance(cx)?;
+    let deletions: Vec<_> = objects.iter().map(|it| delete_listed(cx, it, governance)).collect();
     let outcomes: Vec<_> = stream::iter(deletions).buffered(CONCURRENT_KEYS).collect().await;
 
     let mut results: Vec<_> = objects.iter().zip(outcomes).collect();
     results.retain(|(_, outcome)| !is_quiet || outcome.is_err());
     results.sort_by_key(|(_, outcome)| outcome.is_err());
-    let capacity = results.iter().map(|(object, _)| object.key.len() + ENTRY_BYTES).sum();
-    let mut xml = String::with_capacity(capacity);
-    xml.extend([XML_DECLARATION, "<DeleteResult xmlns=\"", NAMESPACE, "\">"]);
-    for (object, outcome) in results {
-        write_result(&mut xml, object, outcome);
-    }
-    Ok(respond_with_document(xml + "</DeleteResult>"))
+    Ok(respond("DeleteResult", |xml| {
+        xml.reserve(results.iter().map(|(object, _)| object.key.len() + ENTRY_BYTES).sum());
+        for (object, outcome) in results {
+            write_result(xml, object, outcome);
+        }
+    }))
 }
 
-fn write_result(xml: &mut String, object: &Listed<'_>, outcome: S3Result<DeleteObjectOutput>) {
+fn write_result(xml: &mut Xml, object: &Listed<'_>, outcome: S3Result<Option<String>>) {
     let name = if outcome.is_ok() { "Deleted" } else { "Error" };
-    xml.extend(["<", name, ">"]);
-    push_element(xml, "Key", object.key);
-    *xml += &optional("VersionId", object.version_id);
+    xml.open(name).text("Key", object.key).optional("VersionId", object.version_id);
     match outcome {
-        Ok(DeleteObjectOutput { delete_marker, version_id, .. }) => {
-            *xml += &optional("DeleteMarker", delete_marker);
-            *xml += &optional("DeleteMarkerVersionId", delete_marker.and(version_id));
+        Ok(Some(marker_id)) => {
+            xml.value("DeleteMarker", true).text("DeleteMarkerVersionId", &marker_id);
         }
+        Ok(None) => {}
         Err(error) => {
-            push_element(xml, "Code", error.code().as_str());
-            push_element(xml, "Message", &message_of(&error));
+            xml.text("Code", error.code().as_str()).text("Message", &message_of(&error));
         }
     }
-    xml.extend(["</", name, ">"]);
+    xml.close(name);
 }
 
 /// The objects, and whether only errors are to be reported.
@@ -99,7 +87,7 @@ fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
             "Quiet" if quiet.is_none() && child.children.is_empty() => {
                 quiet = Some(child.text == "true");
             }
-            _ if !has_text(child) => {}
+            _ if !child.has_text() => {}
             name => return Err(format!("unexpected content in Delete/{name}")),
         }
     }
@@ -108,10 +96,6 @@ fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
         0 => Err("it names no object".to_owned()),
         _ => Err(format!("one request can delete at most {MAX_KEYS} objects")),
     }
-}
-
-fn has_text(element: &Element) -> bool {
-    !element.text.trim().is_empty() || element.children.iter().any(has_text)
 }
 
 fn read_object(object: &Element) -> Result<Listed<'_>, String> {
@@ -127,22 +111,19 @@ fn read_object(object: &Element) -> Result<Listed<'_>, String> {
     })
 }
 
-/// The quotes are optional.
 fn read_etag(text: &str) -> Result<EtagPattern, String> {
-    let etag = match ETag::parse_http_header(text.as_bytes()) {
-        Ok(etag) => etag.into_value(),
-        Err(ParseETagError::InvalidFormat) => text.to_owned(),
-        Err(ParseETagError::InvalidChar) => return Err("invalid ETag".to_owned()),
-    };
-    Ok(if etag == "*" { EtagPattern::Any } else { EtagPattern::OneOf(vec![etag]) })
+    Ok(match parse_etag(text)? {
+        "*" => EtagPattern::Any,
+        etag => EtagPattern::OneOf(vec![etag.to_owned()]),
+    })
 }
 
-/// Each key is validated and authorized as in DeleteObject.
+/// Each key is validated and authorized as in DeleteObject. Returns the id of its delete marker.
 async fn delete_listed(
     cx: &Context,
     object: &Listed<'_>,
-    bypass: Option<bool>,
-) -> S3Result<DeleteObjectOutput> {
+    governance: Governance,
+) -> S3Result<Option<String>> {
     let &Listed { key, version_id, ref if_match, has_other_condition } = object;
     if key.is_empty() && version_id.is_none() {
         return Err(s3_error!(
@@ -156,33 +137,30 @@ async fn delete_listed(
     }
     require_delete(cx, key, version_id, if_match.as_ref()).await?;
     if has_other_condition {
-        return Err(unimplemented_condition());
+        return Err(s3_error!(
+            NotImplemented,
+            "delete conditions on Size and LastModifiedTime are not implemented: use ETag"
+        ));
     }
-    let input = DeleteObjectInput {
-        bucket: cx.head.bucket.clone(),
-        key: key.to_owned(),
-        version_id: version_id.map(str::to_owned),
-        bypass_governance_retention: bypass,
-        ..DeleteObjectInput::default()
-    };
-    let preconditions = Preconditions { if_match: if_match.clone(), if_none_match: None };
     // Boxed, so that the thousand waiting futures stay small.
-    Box::pin(delete_authorized(cx, &input, preconditions)).await
+    Box::pin(delete_authorized(cx, object, governance)).await
 }
 
 async fn delete_authorized(
     cx: &Context,
-    input: &DeleteObjectInput,
-    preconditions: Preconditions,
-) -> S3Result<DeleteObjectOutput> {
+    object: &Listed<'_>,
+    governance: Governance,
+) -> S3Result<Option<String>> {
+    let path = ObjectPath { key: object.key, ..cx.path() };
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
-    if let Err(error) = check_key(&input.key)
-        && input.version_id.is_none()
-        && objects::find(cx.store(), path_of!(input), None).await.is_err()
+    if let Err(error) = check_key(object.key)
+        && object.version_id.is_none()
+        && objects::find(cx.store(), path, None).await.is_err()
     {
         return Err(error);
     }
-    delete_object(cx.store(), input, preconditions).await
+    let preconditions = Preconditions { if_match: object.if_match.clone(), if_none_match: None };
+    Ok(delete(cx.store(), path, object.version_id, &preconditions, governance).await?)
 }
 
 #[cfg(test)]
@@ -190,7 +168,6 @@ mod tests {
     use proptest::{collection::vec, prelude::*, sample::Index};
 
     use super::*;
-    use crate::api::{response::xml_document::element, xml_body::from_xml};
 
     fn root(content: &str) -> Element {
         Element::parse(format!("<Delete>{content}</Delete>").as_bytes()).unwrap()
@@ -230,13 +207,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_deletions_name_the_versions_that_s3s_reads(
+        fn fuzz_deletions_name_the_versions_that_were_sent(
             objects in vec(("[a é&<]{0,4}", proptest::option::of("[0-9a-f]{0,3}"), "[\"*W/a]{0,4}"), 1..4),
             edits in vec((any::<Index>(), 0..12_usize, "|[<>/a ]{1,3}|</?(Key|Object|Quiet)/?>"), 0..3),
         ) {
             let entry = |(key, id, etag): &(String, Option<String>, String)| {
-                let fields = [element("Key", key), optional("VersionId", id.as_ref()), element("ETag", etag)];
-                format!("<Object>{}</Object>", fields.concat())
+                let fields = [("Key", Some(key)), ("VersionId", id.as_ref()), ("ETag", Some(etag))];
+                let fields = fields.map(|(name, text)| Some(Element::leaf(name, text?)));
+                Element::parent("Object", fields.into_iter().flatten()).to_xml()
             };
             let entries: String = objects.iter().map(entry).collect();
             let mut document = format!("<Delete>{entries}</Delete>").into_bytes();
@@ -245,11 +223,11 @@ mod tests {
                 document.splice(at..document.len().min(at + len), junk.bytes());
             }
             let root = Element::parse(&document).unwrap_or_default();
-            if let Ok((listed, _)) = read_request(&root)
-                && let Ok(other) = from_xml::<s3s::dto::Delete>("Delete", &root.to_xml())
-            {
-                let other = other.objects.iter().map(|it| (&*it.key, it.version_id.as_deref()));
-                prop_assert!(listed.iter().map(|it| (it.key, it.version_id)).eq(other));
+            if let Ok((listed, _)) = read_request(&root) {
+                let listed = listed.iter().map(|it| (it.key, it.version_id));
+                let sent = objects.iter().map(|(key, id, _)| (&**key, id.as_deref()));
+                prop_assert_eq!(listed.len(), root.children_named("Object").count());
+                prop_assert!(!edits.is_empty() || listed.eq(sent));
             } else {
                 prop_assert!(!edits.is_empty(), "a valid request was refused");
             }

@@ -5,9 +5,13 @@
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use http::HeaderValue;
 use md5::{Digest, Md5};
-use s3s::{S3Result, s3_error};
 
-use super::{context::Context, request::head::Head, response::additions::Additions};
+use super::{
+    context::Context,
+    errors::{S3Result, s3_error},
+    request::head::Head,
+    response::additions::Additions,
+};
 use crate::{
     error::{Error, Result},
     metadata::{

@@ -1,58 +1,100 @@
-//! The one mapping from the gateway's errors to S3's error codes, and what an error carries besides.
+//! The error of an S3 request, and the one mapping from the gateway's errors to it.
 
 use dulse_shared::{net::conditional::http_date, wire::Code};
-use http::{HeaderName, HeaderValue, StatusCode};
-use s3s::{S3Error, S3ErrorCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
-use crate::{
-    error::{AccountFault, Error},
-    metadata::xml::Element,
-};
+use super::error_codes::ErrorCode;
+use crate::error::{AccountFault, Error};
 
-/// The elements that AWS adds to an error body, of those that only the failing code knows.
-/// `response::error_document` adds the ones that repeat the request.
-#[derive(Clone, Debug, Default, thiserror::Error)]
-#[error("{0:?}")]
-struct Elements(Vec<(&'static str, String)>);
+pub(crate) type S3Result<T> = Result<T, S3Error>;
 
-pub(super) trait ErrorElements: Sized {
-    fn elements(&self) -> &[(&'static str, String)];
+/// Boxed, because every step of a request returns it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {}", self.code().as_str(), self.message())]
+pub(crate) struct S3Error(Box<Details>);
 
-    fn with_element(self, name: &'static str, text: impl ToString) -> Self;
-
-    /// Names the input that an InvalidArgument error is about. Its value must not be a secret.
-    fn with_argument(self, name: &str, value: impl ToString) -> Self {
-        self.with_element("ArgumentName", name).with_element("ArgumentValue", value)
-    }
+#[derive(Debug)]
+struct Details {
+    code: ErrorCode,
+    message: String,
+    /// The elements that AWS adds to an error body, of those that only the failing code knows.
+    /// `response::error_document` adds the ones that repeat the request.
+    elements: Vec<(&'static str, String)>,
+    headers: HeaderMap,
 }
 
-/// An `S3Error` has no other place for them than its source.
-impl ErrorElements for S3Error {
-    fn elements(&self) -> &[(&'static str, String)] {
-        let elements = self.source().and_then(|source| source.downcast_ref::<Elements>());
-        elements.map_or(&[], |elements| &elements.0)
+/// An error with a code, and with a formatted message unless AWS's own says everything.
+macro_rules! s3_error {
+    ($code:ident) => {
+        $crate::api::errors::S3Error::new($crate::api::error_codes::ErrorCode::$code, String::new())
+    };
+    ($code:ident, $($message:tt)+) => {
+        $crate::api::errors::S3Error::new(
+            $crate::api::error_codes::ErrorCode::$code,
+            format!($($message)+),
+        )
+    };
+}
+
+pub(crate) use s3_error;
+
+impl S3Error {
+    pub(crate) fn new(code: ErrorCode, message: String) -> Self {
+        Self(Box::new(Details { code, message, elements: Vec::new(), headers: HeaderMap::new() }))
     }
 
-    fn with_element(mut self, name: &'static str, text: impl ToString) -> Self {
-        let elements = [self.elements(), &[(name, text.to_string())]].concat();
-        self.set_source(Box::new(Elements(elements)));
+    pub(crate) fn code(&self) -> ErrorCode {
+        self.0.code
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        self.0.code.status()
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    pub(crate) fn elements(&self) -> &[(&'static str, String)] {
+        &self.0.elements
+    }
+
+    pub(crate) fn headers(&self) -> &HeaderMap {
+        &self.0.headers
+    }
+
+    pub(crate) fn with_element(mut self, name: &'static str, text: impl ToString) -> Self {
+        self.0.elements.push((name, text.to_string()));
+        self
+    }
+
+    /// Names the input that an InvalidArgument error is about. Its value must not be a secret.
+    pub(crate) fn with_argument(self, name: &str, value: impl ToString) -> Self {
+        self.with_element("ArgumentName", name).with_element("ArgumentValue", value)
+    }
+
+    pub(crate) fn with_headers(
+        mut self,
+        headers: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Self {
+        let header = |(name, value): (_, String)| {
+            Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?))
+        };
+        self.0.headers.extend(headers.into_iter().filter_map(header));
         self
     }
 }
 
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
-        let mut mapped = Self::with_message(code_of(&error), message_of(&error));
-        status_of(&error).into_iter().for_each(|status| mapped.set_status_code(status));
+        let mapped = Self::new(code_of(&error), message_of(&error));
         match error {
-            Error::NoSuchKey { delete_marker: Some(id) } => {
-                with_headers(mapped, marker_headers(id))
-            }
+            Error::NoSuchKey { delete_marker: Some(id) } => mapped.with_headers(marker_headers(id)),
             Error::DeleteMarker { version_id, stored_ms } => {
                 let allow = ("allow", "DELETE".to_owned());
                 let modified = http_date(stored_ms / 1_000).map(|date| ("last-modified", date));
                 let headers = marker_headers(version_id).into_iter().chain([allow]).chain(modified);
-                with_headers(mapped, headers).with_element("ResourceType", "DeleteMarker")
+                mapped.with_headers(headers).with_element("ResourceType", "DeleteMarker")
             }
             Error::PreconditionFailed(condition) => mapped.with_element("Condition", condition),
             Error::InvalidPart { number, .. } => mapped.with_element("PartNumber", number),
@@ -89,107 +131,49 @@ fn marker_headers(version_id: String) -> [(&'static str, String); 2] {
     [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", version_id)]
 }
 
-pub(super) fn with_headers(
-    mut error: S3Error,
-    headers: impl IntoIterator<Item = (&'static str, String)>,
-) -> S3Error {
-    let header = |(name, value): (_, String)| {
-        Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?))
-    };
-    error.set_headers(headers.into_iter().filter_map(header).collect());
-    error
-}
-
-/// A 400 with a code that `s3s` does not know.
-pub(super) fn bad_request(code: &'static str, message: String) -> S3Error {
-    with_status(StatusCode::BAD_REQUEST, code, message)
-}
-
-pub(super) fn with_status(status: StatusCode, code: &'static str, message: String) -> S3Error {
-    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
-    error.set_status_code(status);
-    error
-}
-
-/// `s3s` returns its own errors only as responses, and some without a message.
-pub(super) fn from_response(response: s3s::HttpResponse, operation: &str) -> S3Error {
-    let (parts, body) = response.into_parts();
-    let xml = Element::parse(&body.bytes().unwrap_or_default()).unwrap_or_default();
-    let code = xml.text_of("Code").unwrap_or("InternalError");
-    let message = match (xml.text_of("Message"), code) {
-        (Some(message), _) => message.to_owned(),
-        (None, "MissingRequestBodyError") => format!("{operation} requires an XML body"),
-        (None, "MalformedXML") => format!(
-            "invalid XML body for {operation}: an element is missing, repeated, misplaced or has an invalid value"
-        ),
-        (None, _) => format!("{operation} failed with {code}"),
-    };
-    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
-    error.set_status_code(parts.status);
-    error.set_headers(parts.headers);
-    error
-}
-
-/// For the codes that `s3s` does not know.
-fn status_of(error: &Error) -> Option<StatusCode> {
-    match error {
-        Error::QuotaExceeded(_) => Some(StatusCode::FORBIDDEN),
-        Error::NoSuchMasterKey(_) => Some(StatusCode::BAD_REQUEST),
-        Error::Account(AccountFault::NotFound, _) => Some(StatusCode::NOT_FOUND),
-        Error::Account(AccountFault::InvalidInput, _) => Some(StatusCode::BAD_REQUEST),
-        Error::Account(..) => Some(StatusCode::CONFLICT),
-        _ => None,
-    }
-}
-
 /// Transient failures are 503, which clients retry.
-fn code_of(error: &Error) -> S3ErrorCode {
+fn code_of(error: &Error) -> ErrorCode {
     match error {
-        Error::NoSuchBucket => S3ErrorCode::NoSuchBucket,
-        Error::NoSuchKey { .. } => S3ErrorCode::NoSuchKey,
-        Error::NoSuchVersion => S3ErrorCode::NoSuchVersion,
-        Error::DeleteMarker { .. } => S3ErrorCode::MethodNotAllowed,
-        Error::NoSuchUpload => S3ErrorCode::NoSuchUpload,
-        Error::BucketNotEmpty => S3ErrorCode::BucketNotEmpty,
-        Error::BucketAlreadyExists => S3ErrorCode::BucketAlreadyExists,
-        Error::BucketAlreadyOwned => S3ErrorCode::BucketAlreadyOwnedByYou,
-        Error::PreconditionFailed(_) => S3ErrorCode::PreconditionFailed,
-        Error::Locked => S3ErrorCode::AccessDenied,
-        Error::InvalidArgument(_) | Error::EventSetting(_) => S3ErrorCode::InvalidArgument,
-        Error::InvalidRequest(_) => S3ErrorCode::InvalidRequest,
-        Error::InvalidBucketState(_) => S3ErrorCode::InvalidBucketState,
-        Error::InvalidPart { .. } => S3ErrorCode::InvalidPart,
-        Error::InvalidPartOrder => S3ErrorCode::InvalidPartOrder,
-        Error::PartTooSmall { .. } => S3ErrorCode::EntityTooSmall,
-        Error::BadDigest { .. } => S3ErrorCode::BadDigest,
-        Error::IncompleteBody(_) => S3ErrorCode::IncompleteBody,
-        Error::QuotaExceeded(_) => S3ErrorCode::Custom("QuotaExceeded".into()),
-        Error::BlockedPublicAccess(_) => S3ErrorCode::AccessDenied,
-        Error::AclsDisabled => S3ErrorCode::AccessControlListNotSupported,
-        Error::AclInUse => S3ErrorCode::InvalidBucketAclWithObjectOwnership,
-        Error::MalformedPolicy(_) => S3ErrorCode::MalformedPolicy,
-        Error::Account(fault, _) => S3ErrorCode::Custom(
-            match fault {
-                AccountFault::NotFound => "NoSuchEntity",
-                AccountFault::Exists => "EntityAlreadyExists",
-                AccountFault::InUse => "DeleteConflict",
-                AccountFault::OverLimit => "LimitExceeded",
-                AccountFault::InvalidInput => "ValidationError",
-            }
-            .into(),
-        ),
-        Error::NoSuchMasterKey(_) => S3ErrorCode::Custom("KMS.NotFoundException".into()),
-        Error::MasterKeyUnavailable(_) => S3ErrorCode::ServiceUnavailable,
-        Error::Contention | Error::QueueFull | Error::TooManyListeners(_) => S3ErrorCode::SlowDown,
-        Error::CompletionSuperseded => S3ErrorCode::OperationAborted,
-        Error::BatchSealed | Error::OutcomeUnknown(_) => S3ErrorCode::ServiceUnavailable,
-        Error::Corrupt(_) | Error::NewerFormat { .. } => S3ErrorCode::InternalError,
+        Error::NoSuchBucket => ErrorCode::NoSuchBucket,
+        Error::NoSuchKey { .. } => ErrorCode::NoSuchKey,
+        Error::NoSuchVersion => ErrorCode::NoSuchVersion,
+        Error::DeleteMarker { .. } => ErrorCode::MethodNotAllowed,
+        Error::NoSuchUpload => ErrorCode::NoSuchUpload,
+        Error::BucketNotEmpty => ErrorCode::BucketNotEmpty,
+        Error::BucketAlreadyExists => ErrorCode::BucketAlreadyExists,
+        Error::BucketAlreadyOwned => ErrorCode::BucketAlreadyOwnedByYou,
+        Error::PreconditionFailed(_) => ErrorCode::PreconditionFailed,
+        Error::Locked => ErrorCode::AccessDenied,
+        Error::InvalidArgument(_) | Error::EventSetting(_) => ErrorCode::InvalidArgument,
+        Error::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        Error::InvalidBucketState(_) => ErrorCode::InvalidBucketState,
+        Error::InvalidPart { .. } => ErrorCode::InvalidPart,
+        Error::InvalidPartOrder => ErrorCode::InvalidPartOrder,
+        Error::PartTooSmall { .. } => ErrorCode::EntityTooSmall,
+        Error::BadDigest { .. } => ErrorCode::BadDigest,
+        Error::IncompleteBody(_) => ErrorCode::IncompleteBody,
+        Error::QuotaExceeded(_) => ErrorCode::QuotaExceeded,
+        Error::BlockedPublicAccess(_) => ErrorCode::AccessDenied,
+        Error::AclsDisabled => ErrorCode::AccessControlListNotSupported,
+        Error::AclInUse => ErrorCode::InvalidBucketAclWithObjectOwnership,
+        Error::MalformedPolicy(_) => ErrorCode::MalformedPolicy,
+        Error::Account(AccountFault::NotFound, _) => ErrorCode::NoSuchEntity,
+        Error::Account(AccountFault::Exists, _) => ErrorCode::EntityAlreadyExists,
+        Error::Account(AccountFault::InUse, _) => ErrorCode::DeleteConflict,
+        Error::Account(AccountFault::OverLimit, _) => ErrorCode::LimitExceeded,
+        Error::Account(AccountFault::InvalidInput, _) => ErrorCode::ValidationError,
+        Error::NoSuchMasterKey(_) => ErrorCode::KmsNotFound,
+        Error::MasterKeyUnavailable(_) => ErrorCode::ServiceUnavailable,
+        Error::Contention | Error::QueueFull | Error::TooManyListeners(_) => ErrorCode::SlowDown,
+        Error::CompletionSuperseded => ErrorCode::OperationAborted,
+        Error::BatchSealed | Error::OutcomeUnknown(_) => ErrorCode::ServiceUnavailable,
+        Error::Corrupt(_) | Error::NewerFormat { .. } => ErrorCode::InternalError,
         Error::Cluster(problem) => match problem.code {
-            Code::TooSlow => S3ErrorCode::RequestTimeout,
-            Code::BadRequest => S3ErrorCode::IncompleteBody,
-            Code::TooLarge => S3ErrorCode::EntityTooLarge,
-            Code::Internal | Code::Corrupt => S3ErrorCode::InternalError,
-            _ => S3ErrorCode::ServiceUnavailable,
+            Code::TooSlow => ErrorCode::RequestTimeout,
+            Code::BadRequest => ErrorCode::IncompleteBody,
+            Code::TooLarge => ErrorCode::EntityTooLarge,
+            Code::Internal | Code::Corrupt => ErrorCode::InternalError,
+            _ => ErrorCode::ServiceUnavailable,
         },
     }
 }

@@ -1,24 +1,33 @@
 //! Holds the settings and metadata of another store to the rules of the requests that would set them here.
 
-use s3s::{S3Error, S3Result, dto::*};
-
 use super::{
-    bucket_encryption, cors, headers, lifecycle, object_lock,
-    request::{head::MAX_KEY_BYTES, spelling::normalize_xml},
-    settings::Setting,
-    tagging,
-    xml_body::{check_implemented, check_kept, from_xml, malformed, to_xml},
+    bucket_encryption::{self, ENCRYPTION},
+    cors::{self, CORS},
+    errors::{S3Error, S3Result},
+    headers,
+    lifecycle::{self, LIFECYCLE},
+    object_lock::{self, OBJECT_LOCK},
+    request::head::MAX_KEY_BYTES,
+    settings::{Setting, stored_form},
+    tagging::{self, TAGGING},
+    xml_body::{malformed, normalized},
 };
 use crate::metadata::{rows::ObjectMetadata, store::Store, xml::Element};
 
 /// A bucket setting as it would be stored.
 pub(crate) fn admit_setting(store: &Store, document: Element) -> Result<String, String> {
     let admitted = match document.name.as_str() {
-        CORSConfiguration::NAME => admit(document, |it| cors::validate(it)),
-        Tagging::NAME => admit(document, |it| tagging::check_bucket_tags(it)),
-        ObjectLockConfiguration::NAME => admit(document, |it| object_lock::validate(it)),
-        BucketLifecycleConfiguration::NAME => admit(document, |it| lifecycle::validate(store, it)),
-        ServerSideEncryptionConfiguration::NAME => admit(document, |it| {
+        name if name == CORS.schema.name => admit(&CORS, document, |it| cors::validate(it)),
+        name if name == TAGGING.schema.name => {
+            admit(&TAGGING, document, |it| tagging::check_bucket_tags(it))
+        }
+        name if name == OBJECT_LOCK.schema.name => {
+            admit(&OBJECT_LOCK, document, |it| object_lock::validate(it))
+        }
+        name if name == LIFECYCLE.schema.name => {
+            admit(&LIFECYCLE, document, |it| lifecycle::validate(store, it))
+        }
+        name if name == ENCRYPTION.schema.name => admit(&ENCRYPTION, document, |it| {
             bucket_encryption::default_of(it)?.wrapping_key(&store.keyring)?;
             Ok(())
         }),
@@ -27,16 +36,14 @@ pub(crate) fn admit_setting(store: &Store, document: Element) -> Result<String, 
     admitted.map_err(message)
 }
 
-fn admit<S: Setting>(
-    mut document: Element,
-    validate: impl FnOnce(&mut S) -> S3Result<()>,
+fn admit(
+    setting: &Setting,
+    document: Element,
+    validate: impl FnOnce(&mut Element) -> S3Result<()>,
 ) -> S3Result<String> {
-    normalize_xml(&mut document).map_err(malformed)?;
-    check_implemented(&document)?;
-    let mut setting = from_xml(S::NAME, &document.to_xml()).map_err(malformed)?;
-    check_kept(&document, &setting)?;
-    validate(&mut setting)?;
-    to_xml(S::NAME, &setting)
+    let mut document = setting.schema.read(&normalized(document)?).map_err(malformed)?;
+    validate(&mut document)?;
+    Ok(stored_form(document))
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), String> {
@@ -53,5 +60,5 @@ pub(crate) fn check_metadata(metadata: &ObjectMetadata) -> Result<(), String> {
 }
 
 fn message(error: S3Error) -> String {
-    error.message().unwrap_or(error.code().as_str()).to_owned()
+    error.message().to_owned()
 }

@@ -1,8 +1,10 @@
 //! The ACL that a request states: as a canned name, as `x-amz-grant-*` headers, or as a document.
 
-use s3s::{S3Error, S3Result, s3_error};
-
-use super::{context::Context, xml_body::malformed};
+use super::{
+    context::Context,
+    errors::{S3Error, S3Result, s3_error},
+    xml_body::malformed,
+};
 use crate::{
     error::{Error, Result},
     metadata::{

@@ -3,33 +3,38 @@
 use std::collections::BTreeMap;
 
 use http::HeaderValue;
-use s3s::{
-    S3Result,
-    dto::{self, Timestamp},
-    s3_error,
-};
 
 use super::{
     context::Context,
-    errors::ErrorElements,
+    errors::{S3Result, s3_error},
     grants,
     object_lock::{parse_legal_hold, parse_retention},
     request::head::Head,
     tagging,
 };
-use crate::{metadata::rows::ObjectMetadata, protocol::headers::STORED_HEADERS};
+use crate::{
+    metadata::rows::ObjectMetadata,
+    protocol::{
+        headers::{METADATA_PREFIX, STORED_HEADERS, decoded_words_in, text_of},
+        timestamp::Timestamp,
+    },
+};
 
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_STORED_HEADER_BYTES: usize = 8 << 10;
+const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
 
-/// For PutObject, CopyObject and CreateMultipartUpload, with the two fields that `s3s` has decoded.
-pub(super) async fn metadata_of(
-    cx: &Context,
-    user_defined: Option<dto::Metadata>,
-    retain_until: Option<Timestamp>,
-) -> S3Result<ObjectMetadata> {
+/// For PutObject, CopyObject and CreateMultipartUpload.
+pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     let head = &cx.head;
-    let user_defined: BTreeMap<_, _> = user_defined.into_iter().flatten().collect();
+    let parse_time = |text| {
+        Timestamp::parse(text).ok_or_else(|| {
+            s3_error!(InvalidArgument, "{RETAIN_UNTIL} must be a time such as 2030-01-31T12:00:00Z")
+                .with_argument(RETAIN_UNTIL, text)
+        })
+    };
+    let retain_until = head.header(RETAIN_UNTIL).map(parse_time).transpose()?;
+    let user_defined = user_defined(head)?;
     check_user_defined(&user_defined)?;
     let retention = match (head.header("x-amz-object-lock-mode"), retain_until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
@@ -53,6 +58,26 @@ pub(super) async fn metadata_of(
         acl,
         owner,
     })
+}
+
+/// A value that consists of RFC 2047's encoded words is stored decoded, as on AWS.
+fn user_defined(head: &Head) -> S3Result<BTreeMap<String, String>> {
+    let mut entries = BTreeMap::new();
+    for (header, value) in &head.headers {
+        let name = header.as_str().strip_prefix(METADATA_PREFIX);
+        let Some(name) = name.filter(|name| !name.is_empty()) else { continue };
+        let text = text_of(value.as_bytes());
+        let text = match text.trim() {
+            words if words.starts_with("=?") && words.ends_with("?=") => {
+                decoded_words_in(words, |_| true).ok_or_else(|| {
+                    s3_error!(InvalidArgument, "{header} has an invalid RFC 2047 encoded word")
+                })?
+            }
+            plain => plain.to_owned(),
+        };
+        entries.insert(name.to_owned(), text);
+    }
+    Ok(entries)
 }
 
 pub(super) fn check_user_defined(user_defined: &BTreeMap<String, String>) -> S3Result<()> {

@@ -4,16 +4,20 @@
 
 use std::collections::BTreeSet;
 
+use axum::response::Response;
 use dulse_shared::net::conditional::http_date;
 use percent_encoding::utf8_percent_encode;
-use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
     context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
     request::query::COMPONENT,
-    response::additions::Additions,
-    settings,
-    xml_body::{document, from_xml, to_xml},
+    response::{additions::Additions, object_headers::insert},
+    schema::{Schema, int32, parent, text, time},
+    settings::{Setting, stored_form},
+    tagging::TAG,
+    xml_body::{document, integer},
 };
 use crate::{
     error::{Error, Result},
@@ -21,53 +25,77 @@ use crate::{
         buckets, lifecycle,
         rows::{Bucket, Object},
         store::Store,
+        xml::Element,
     },
+    protocol::timestamp::Timestamp,
 };
 
 const MAX_RULES: usize = 1_000;
 const MAX_ID_CHARS: usize = 255;
-const MAX_NEWER_VERSIONS: i32 = 100;
+const MAX_NEWER_VERSIONS: i64 = 100;
 /// Has no effect without transitions, but Terraform waits until it reads back what it set.
 const MINIMUM_SIZE: &str = "TransitionDefaultMinimumObjectSize";
-const DEFAULT_MINIMUM_SIZE: &str = TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K;
+const MINIMUM_SIZE_HEADER: &str = "x-amz-transition-default-minimum-object-size";
+const DEFAULT_MINIMUM_SIZE: &str = "all_storage_classes_128K";
 
-pub(super) async fn put(
-    cx: &Context,
-    input: PutBucketLifecycleConfigurationInput,
-) -> S3Result<PutBucketLifecycleConfigurationOutput> {
-    let mut configuration = document(cx, input.lifecycle_configuration)?;
+const ABORT: &str = "AbortIncompleteMultipartUpload";
+const NONCURRENT: &str = "NoncurrentVersionExpiration";
+const ABOVE: &str = "ObjectSizeGreaterThan";
+const BELOW: &str = "ObjectSizeLessThan";
+const AND: Schema = parent("And", &[text("Prefix"), TAG.repeated(), text(ABOVE), text(BELOW)]);
+const RULE: Schema = parent(
+    "Rule",
+    &[
+        text("ID"),
+        text("Prefix"),
+        parent("Filter", &[AND, text(ABOVE), text(BELOW), text("Prefix"), TAG]),
+        text("Status").required(),
+        parent("Expiration", &[time("Date"), int32("Days"), text("ExpiredObjectDeleteMarker")]),
+        parent(NONCURRENT, &[int32("NoncurrentDays"), int32("NewerNoncurrentVersions")]),
+        parent(ABORT, &[int32("DaysAfterInitiation")]),
+        parent(
+            "NoncurrentVersionTransition",
+            &[int32("NewerNoncurrentVersions"), int32("NoncurrentDays"), text("StorageClass")],
+        )
+        .repeated(),
+        parent("Transition", &[time("Date"), int32("Days"), text("StorageClass")]).repeated(),
+    ],
+);
+pub(super) const LIFECYCLE: Setting = Setting {
+    schema: parent(lifecycle::SETTING, &[RULE.required().repeated()]),
+    absent: ErrorCode::NoSuchLifecycleConfiguration,
+};
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let mut configuration = document(cx, &LIFECYCLE.schema)?;
     validate(cx.store(), &mut configuration)?;
-    let minimum = input.transition_default_minimum_object_size;
-    let minimum = minimum.as_ref().map_or(DEFAULT_MINIMUM_SIZE, |it| it.as_str()).to_owned();
-    let stored = [
-        (lifecycle::SETTING, to_xml(lifecycle::SETTING, &configuration)?),
-        (MINIMUM_SIZE, to_xml(MINIMUM_SIZE, &minimum)?),
-    ];
+    let minimum = cx.member(MINIMUM_SIZE_HEADER).unwrap_or(DEFAULT_MINIMUM_SIZE);
+    let stored = [configuration, Element::leaf(MINIMUM_SIZE, minimum)]
+        .map(|document| (document.name.clone(), stored_form(document)));
     let change = |bucket: &mut Bucket| {
-        bucket.settings.extend(stored.clone().map(|(name, xml)| (name.to_owned(), xml)));
+        bucket.settings.extend(stored.clone());
         Ok(())
     };
-    buckets::edit(cx.store(), &input.bucket, change).await?;
-    Ok(PutBucketLifecycleConfigurationOutput {
-        transition_default_minimum_object_size: Some(minimum.into()),
-    })
+    buckets::edit(cx.store(), &cx.head.bucket, change).await?;
+    let mut response = Response::default();
+    insert(response.headers_mut(), MINIMUM_SIZE_HEADER, minimum)?;
+    Ok(response)
 }
 
 /// Also gives each rule an id.
-pub(super) fn validate(
-    store: &Store,
-    configuration: &mut BucketLifecycleConfiguration,
-) -> S3Result<()> {
-    if configuration.rules.len() > MAX_RULES {
+pub(super) fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
+    if configuration.children.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
     }
     let mut ids = BTreeSet::new();
-    for rule in &mut configuration.rules {
+    for rule in &mut configuration.children {
         check_actions(rule)?;
         check_filter(rule)?;
-        rule.id.take_if(|id| id.is_empty());
-        let id = rule.id.get_or_insert_with(|| format!("{:016x}", store.random()));
-        if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
+        let id = rule.children.extract_if(.., |child| child.name == "ID").next();
+        let id = id.map(|id| id.text).filter(|id| !id.is_empty());
+        let id = id.unwrap_or_else(|| format!("{:016x}", store.random()));
+        rule.children.push(Element::leaf("ID", &id));
+        if id.chars().count() > MAX_ID_CHARS || !ids.insert(id) {
             return Err(s3_error!(
                 InvalidArgument,
                 "lifecycle rule IDs must be unique and at most 255 characters long"
@@ -77,19 +105,14 @@ pub(super) fn validate(
     Ok(())
 }
 
-pub(super) async fn get(
-    cx: &Context,
-    bucket: &str,
-) -> S3Result<GetBucketLifecycleConfigurationOutput> {
-    let BucketLifecycleConfiguration { rules } = settings::get(cx.store(), bucket).await?;
-    let minimum = match buckets::find(cx.store(), bucket).await?.settings.get(MINIMUM_SIZE) {
-        Some(xml) => from_xml(MINIMUM_SIZE, xml).map_err(Error::Corrupt)?,
+pub(super) async fn get(cx: &Context) -> S3Result<Response> {
+    let mut response = LIFECYCLE.get(cx).await?;
+    let minimum = match cx.grounds.rules.bucket.settings.get(MINIMUM_SIZE) {
+        Some(xml) => Element::parse(xml.as_bytes()).map_err(Error::Corrupt)?.text,
         None => DEFAULT_MINIMUM_SIZE.to_owned(),
     };
-    Ok(GetBucketLifecycleConfigurationOutput {
-        rules: Some(rules),
-        transition_default_minimum_object_size: Some(minimum.into()),
-    })
+    insert(response.headers_mut(), MINIMUM_SIZE_HEADER, minimum)?;
+    Ok(response)
 }
 
 /// The value of `x-amz-expiration` for a current version.
@@ -117,60 +140,56 @@ pub(super) fn add_expiration(
     additions.set_header("x-amz-expiration", expiration(rules, bucket, key, object).as_deref())
 }
 
-fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
-    if ![ExpirationStatus::ENABLED, ExpirationStatus::DISABLED].contains(&rule.status.as_str()) {
+fn check_actions(rule: &Element) -> S3Result<()> {
+    if !matches!(rule.text_of("Status"), Some("Enabled" | "Disabled")) {
         return Err(s3_error!(
             MalformedXML,
             "a lifecycle rule's Status must be Enabled or Disabled"
         ));
     }
-    let expiration = rule.expiration.clone().unwrap_or_default();
-    let transition_dates = rule.transitions.iter().flatten().flat_map(|action| &action.date);
-    transition_dates.chain(&expiration.date).try_for_each(check_date)?;
-    if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
+    rule.children.iter().filter_map(|action| action.text_of("Date")).try_for_each(check_date)?;
+    if rule.child("Transition").or(rule.child("NoncurrentVersionTransition")).is_some() {
         return Err(s3_error!(
             NotImplemented,
             "lifecycle transitions are not implemented: there is one storage class"
         ));
     }
-    if expiration == LifecycleExpiration::default()
-        && rule.noncurrent_version_expiration.is_none()
-        && rule.abort_incomplete_multipart_upload.is_none()
-    {
+    let expiration = rule.child("Expiration").filter(|action| !action.children.is_empty());
+    if expiration.or(rule.child(NONCURRENT)).or(rule.child(ABORT)).is_none() {
         return Err(s3_error!(
             InvalidRequest,
             "At least one action needs to be specified in a rule: the rule with the ID {:?} has none",
-            rule.id.as_deref().unwrap_or_default()
+            rule.text_of("ID").unwrap_or_default()
         ));
     }
-    if let Some(action) = &rule.noncurrent_version_expiration {
+    if let Some(action) = rule.child(NONCURRENT) {
         check_noncurrent(action)?;
     }
-    if let Some(action) = &rule.abort_incomplete_multipart_upload {
-        check_days("DaysAfterInitiation", action.days_after_initiation)?;
+    if let Some(action) = rule.child(ABORT) {
+        check_days(action, "DaysAfterInitiation")?;
     }
-    match (expiration.days, expiration.date) {
-        (Some(_), Some(_)) => Err(s3_error!(
+    match expiration.filter(|action| action.child("Days").is_some()) {
+        Some(action) if action.child("Date").is_some() => Err(s3_error!(
             MalformedXML,
             "a lifecycle rule's Expiration takes Days or Date, not both"
         )),
-        (days @ Some(_), None) => check_days("Days", days),
-        (None, _) => Ok(()),
+        Some(action) => check_days(action, "Days"),
+        None => Ok(()),
     }
 }
 
-fn check_noncurrent(action: &NoncurrentVersionExpiration) -> S3Result<()> {
-    match (action.noncurrent_days, action.newer_noncurrent_versions.unwrap_or(0)) {
+fn check_noncurrent(action: &Element) -> S3Result<()> {
+    match integer(action, "NewerNoncurrentVersions").unwrap_or(0) {
         // As on MinIO, all further versions expire whatever their age. Every release reads it so.
-        (None, 1..=MAX_NEWER_VERSIONS) => Ok(()),
-        (days, 0..=MAX_NEWER_VERSIONS) => check_days("NoncurrentDays", days),
+        1..=MAX_NEWER_VERSIONS if action.child("NoncurrentDays").is_none() => Ok(()),
+        0..=MAX_NEWER_VERSIONS => check_days(action, "NoncurrentDays"),
         _ => Err(s3_error!(InvalidArgument, "NewerNoncurrentVersions must be between 0 and 100")),
     }
 }
 
-fn check_date(date: &Timestamp) -> S3Result<()> {
-    match time::OffsetDateTime::from(date.clone()).unix_timestamp() {
-        secs @ 0.. if secs % 86_400 == 0 => Ok(()),
+fn check_date(date: &str) -> S3Result<()> {
+    match Timestamp::parse(date).and_then(Timestamp::unix_secs) {
+        Some(secs) if secs % 86_400 == 0 => Ok(()),
         _ => Err(s3_error!(
             InvalidArgument,
             "a lifecycle rule's Date must be midnight UTC, and not before 1970"
@@ -178,8 +197,8 @@ fn check_date(date: &Timestamp) -> S3Result<()> {
     }
 }
 
-fn check_days(name: &str, days: Option<i32>) -> S3Result<()> {
-    match days {
+fn check_days(action: &Element, name: &str) -> S3Result<()> {
+    match integer(action, name) {
         Some(1..) => Ok(()),
         Some(_) => {
             Err(s3_error!(InvalidArgument, "invalid lifecycle rule: {name} must be positive"))
@@ -188,32 +207,27 @@ fn check_days(name: &str, days: Option<i32>) -> S3Result<()> {
     }
 }
 
-fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
-    let Some(filter) = &rule.filter else { return Ok(()) };
-    let and = filter.and.clone().unwrap_or_default();
-    let tags: Vec<&Tag> = filter.tag.iter().chain(and.tags.iter().flatten()).collect();
-    if tags.iter().any(|tag| tag.key.as_ref().is_none_or(String::is_empty)) {
+fn check_filter(rule: &Element) -> S3Result<()> {
+    let Some(filter) = rule.child("Filter") else { return Ok(()) };
+    let levels = || [filter].into_iter().chain(filter.child("And"));
+    let tags = levels().flat_map(|level| level.children_named("Tag"));
+    let keys: Vec<&str> = tags.map(|tag| tag.text_of("Key").unwrap_or_default()).collect();
+    if keys.contains(&"") {
         return Err(s3_error!(MalformedXML, "a Tag in a lifecycle filter requires a Key"));
     }
-    if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
+    if keys.iter().collect::<BTreeSet<_>>().len() < keys.len() {
         return Err(s3_error!(InvalidRequest, "a lifecycle filter has two tags with the same Key"));
     }
-    let sizes = [
-        filter.object_size_greater_than,
-        filter.object_size_less_than,
-        and.object_size_greater_than,
-        and.object_size_less_than,
-    ];
-    if sizes.into_iter().flatten().any(|size| size < 0) {
+    let bounds = |name| levels().filter_map(move |level| integer(level, name));
+    let sizes = || bounds(ABOVE).chain(bounds(BELOW));
+    if sizes().any(|size| size < 0) {
         return Err(s3_error!(
             InvalidArgument,
             "object sizes in a lifecycle filter must not be negative"
         ));
     }
-    let above = filter.object_size_greater_than.or(and.object_size_greater_than);
     // Earlier releases accepted an upper bound of 0, which matches no object.
-    if let (Some(above), Some(below @ 1..)) =
-        (above, filter.object_size_less_than.or(and.object_size_less_than))
+    if let (Some(above), Some(below @ 1..)) = (bounds(ABOVE).next(), bounds(BELOW).next())
         && above >= below
     {
         return Err(s3_error!(
@@ -221,8 +235,8 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
             "ObjectSizeGreaterThan must be less than ObjectSizeLessThan"
         ));
     }
-    let has_size = sizes.into_iter().flatten().any(|size| size > 0);
-    if rule.abort_incomplete_multipart_upload.is_some() && (has_size || !tags.is_empty()) {
+    let has_size = sizes().any(|size| size > 0);
+    if rule.child(ABORT).is_some() && (has_size || !keys.is_empty()) {
         return Err(s3_error!(
             InvalidRequest,
             "AbortIncompleteMultipartUpload can be filtered only by prefix"

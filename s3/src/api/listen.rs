@@ -12,14 +12,17 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{clock::BootTime, net::tasks::Tasks};
 use futures_util::stream;
-use s3s::{S3ErrorCode, S3Result, s3_error};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{sleep, timeout},
 };
 
 use super::{
-    access, context::Context, response::observation::Stopping,
+    access,
+    context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
+    response::observation::Stopping,
     signing::authenticate::reauthenticate,
 };
 use crate::{
@@ -143,12 +146,9 @@ impl Connection {
         loop {
             let Err(error) = self.step().await else { continue };
             let is_transient =
-                matches!(error.code(), S3ErrorCode::ServiceUnavailable | S3ErrorCode::SlowDown);
+                matches!(error.code(), ErrorCode::ServiceUnavailable | ErrorCode::SlowDown);
             if !is_transient || clock.since(self.renewed_at) > listeners::LIFETIME {
-                return format!(
-                    "a listener was disconnected: {}",
-                    error.message().unwrap_or_default()
-                );
+                return format!("a listener was disconnected: {}", error.message());
             }
             sleep(RETRY_PAUSE).await;
         }

@@ -1,6 +1,5 @@
-//! The S3 protocol. `pipeline` is the path of a request, and each family of operations has its file.
-//!
-//! Only this module uses `s3s`.
+//! The S3 protocol. `pipeline` is the path of a request, `routes` lists the operations, and each family
+//! of them has its file.
 
 mod absent_settings;
 mod access;
@@ -19,12 +18,13 @@ mod context;
 mod cors;
 mod delete;
 mod delete_objects;
-mod dispatch;
 mod encryption;
+mod error_codes;
 mod errors;
 mod fields;
 pub(crate) mod foreign;
 mod grants;
+mod handler;
 mod headers;
 mod lifecycle;
 mod listen;
@@ -32,7 +32,6 @@ mod listing;
 mod multipart;
 mod notifications;
 mod object_lock;
-mod operations;
 mod pipeline;
 mod port;
 mod post;
@@ -44,6 +43,8 @@ mod replication;
 mod reports;
 mod request;
 mod response;
+mod routes;
+mod schema;
 mod settings;
 mod signing;
 mod tagging;

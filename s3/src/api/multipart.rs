@@ -1,21 +1,34 @@
 //! The operations of multipart uploads.
 
+use axum::response::{IntoResponse, Response};
 use dulse_catalog::FeatureLevel;
-use s3s::{S3Result, dto::*, s3_error};
+use http::StatusCode;
 
 use super::{
-    checksums::{checksum_type, checksums_of, parse_algorithm, set_checksums, type_of},
+    checksums::{
+        COMPOSITE, FULL_OBJECT, checksum_header, checksum_type, collect_checksums, parse_algorithm,
+        type_of,
+    },
     condition_keys::upload_headers,
     conditions::preconditions,
     context::Context,
     encryption::{self, ResponseHeaders},
-    fields::{MAX_PARTS, initiator, limit, owner, part_number, path_of, time_of},
+    errors::{S3Result, s3_error},
+    fields::{MAX_PARTS, limit, part_number},
     headers::metadata_of,
     lifecycle::add_expiration,
-    put::copy_source,
+    put::{named_source, read_source},
     quota,
-    request::payload::MAX_BODY_BYTES,
-    xml_body::document,
+    request::{
+        copy_source::{SOURCE_RANGE, parse_range},
+        payload::MAX_BODY_BYTES,
+    },
+    response::{
+        object_headers::{insert, insert_checksums, insert_etag, insert_version_id},
+        xml::respond,
+    },
+    schema::{Schema, int32, parent, text},
+    xml_body::{document, malformed, parse_etag},
 };
 use crate::{
     data::{
@@ -34,14 +47,26 @@ use crate::{
         rows::{self, Upload},
         store::Store,
         uploads,
+        xml::Element,
     },
 };
 
-pub(super) async fn create(
-    cx: &Context,
-    input: CreateMultipartUploadInput,
-) -> S3Result<CreateMultipartUploadOutput> {
-    let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
+const PART: Schema = parent(
+    "Part",
+    &[
+        int32("PartNumber"),
+        text("ETag"),
+        text("ChecksumCRC32"),
+        text("ChecksumCRC32C"),
+        text("ChecksumCRC64NVME"),
+        text("ChecksumSHA1"),
+        text("ChecksumSHA256"),
+    ],
+);
+const COMPLETION: Schema = parent("CompleteMultipartUpload", &[PART.repeated()]);
+
+pub(super) async fn create(cx: &Context) -> S3Result<Response> {
+    let metadata = metadata_of(cx).await?;
     let initiator = cx.principal.user_name().unwrap_or_default().to_owned();
     let checksum = requested_checksum(cx)?;
     let sse = encryption::requested(&cx.head)?;
@@ -50,21 +75,20 @@ pub(super) async fn create(
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
         preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
     }
-    let checksum_type = checksum.as_ref().map(|(_, is_composite)| checksum_type(*is_composite));
     let mut upload = Upload { initiator, metadata, checksum, ..Upload::default() };
     if cx.store().has_level(FeatureLevel::ACCESS_CONTROL) {
         upload.condition_headers = upload_headers(cx);
     }
-    let (id, upload) = uploads::create(cx.store(), path_of!(input), upload, sse.as_ref()).await?;
+    let (id, upload) = uploads::create(cx.store(), cx.path(), upload, sse.as_ref()).await?;
     ResponseHeaders::new(&cx.head).add(&cx.additions, upload.encryption.as_deref())?;
-    Ok(CreateMultipartUploadOutput {
-        upload_id: Some(id),
-        bucket: Some(input.bucket),
-        key: Some(input.key),
-        checksum_algorithm: input.checksum_algorithm,
-        checksum_type,
-        ..CreateMultipartUploadOutput::default()
-    })
+    let mut response = respond("InitiateMultipartUploadResult", |xml| {
+        xml.text("Bucket", &cx.head.bucket).text("Key", &cx.head.key).text("UploadId", &id);
+    });
+    if let Some((algorithm, is_composite)) = &upload.checksum {
+        insert(response.headers_mut(), "x-amz-checksum-algorithm", algorithm)?;
+        insert(response.headers_mut(), "x-amz-checksum-type", checksum_type(*is_composite))?;
+    }
+    Ok(response)
 }
 
 /// The algorithm, and whether the checksum is composite.
@@ -77,108 +101,78 @@ fn requested_checksum(cx: &Context) -> S3Result<Option<(String, bool)>> {
                 "x-amz-checksum-type requires x-amz-checksum-algorithm"
             ));
         }
-        (Some("SHA1" | "SHA256"), Some(ChecksumType::FULL_OBJECT)) => {
+        (Some("SHA1" | "SHA256"), Some(FULL_OBJECT)) => {
             return Err(s3_error!(
                 InvalidRequest,
                 "a FULL_OBJECT checksum requires a CRC algorithm"
             ));
         }
-        (_, Some(kind)) => kind == ChecksumType::COMPOSITE,
+        (_, Some(kind)) => kind == COMPOSITE,
         (algorithm, None) => algorithm != Some("CRC64NVME"),
     };
     Ok(algorithm.map(|algorithm| (algorithm, is_composite)))
 }
 
-pub(super) async fn upload_part(
-    cx: &Context,
-    input: UploadPartInput,
-) -> S3Result<UploadPartOutput> {
-    let (storage, mut payload) = (&cx.gateway.storage, cx.take_payload()?);
-    payload.sse = encryption::continue_upload(cx, &input.upload_id).await?;
+pub(super) async fn upload_part(cx: &Context, mut payload: Payload) -> S3Result<Response> {
+    let number = cx.integer("partNumber")?.unwrap_or(0);
+    payload.sse = encryption::continue_upload(cx, cx.upload_id()).await?;
     quota::check_part(cx, payload.size).await?;
-    let part = put_part(
-        storage,
-        path_of!(input),
-        &input.upload_id,
-        part_number(input.part_number)?,
-        payload,
-    )
-    .await?;
-    let mut output =
-        UploadPartOutput { e_tag: Some(ETag::Strong(part.etag)), ..UploadPartOutput::default() };
-    set_checksums!(part.checksums, output);
-    Ok(output)
+    let storage = &cx.gateway.storage;
+    let part = put_part(storage, cx.path(), cx.upload_id(), part_number(number)?, payload).await?;
+    let mut response = Response::default();
+    insert_etag(response.headers_mut(), &part.etag)?;
+    insert_checksums(response.headers_mut(), &part.checksums)?;
+    Ok(response)
 }
 
-pub(super) async fn copy_part(
-    cx: &Context,
-    input: UploadPartCopyInput,
-) -> S3Result<UploadPartCopyOutput> {
-    let storage = &cx.gateway.storage;
-    let (from, source, key) = copy_source(cx, &input.copy_source).await?;
-    let range = match input.copy_source_range.as_deref().map(Range::parse) {
+pub(super) async fn copy_part(cx: &Context) -> S3Result<Response> {
+    let (named, number) = (named_source(cx)?, cx.integer("partNumber")?.unwrap_or(0));
+    let (source, key) = read_source(cx, &named).await?;
+    let range = match cx.member(SOURCE_RANGE) {
+        Some(header) => parse_range(header, source.size)?,
         None => 0..source.size,
-        Some(Ok(Range::Int { first, last: Some(last) })) if last < source.size => first..last + 1,
-        Some(Ok(_)) => {
-            return Err(s3_error!(
-                InvalidRange,
-                "x-amz-copy-source-range lies outside the source object"
-            ));
-        }
-        Some(Err(_)) => {
-            return Err(s3_error!(
-                InvalidArgument,
-                "x-amz-copy-source-range must be bytes=FIRST-LAST"
-            ));
-        }
     };
     let size = range.end - range.start;
     if size > MAX_BODY_BYTES {
         return Err(s3_error!(InvalidRequest, "a multipart upload part must not exceed 5 GiB"));
     }
     quota::check_part(cx, size).await?;
-    let sse = encryption::continue_upload(cx, &input.upload_id).await?;
-    let body = read_plaintext(storage, from, &source, key.as_ref(), range).await?;
+    let sse = encryption::continue_upload(cx, cx.upload_id()).await?;
+    let storage = &cx.gateway.storage;
+    let body = read_plaintext(storage, named.path(), &source, key.as_ref(), range).await?;
     let payload = Payload { sse, ..Payload::new(body, size) };
     cx.additions.accept(None)?;
-    let part = put_part(
-        storage,
-        path_of!(input),
-        &input.upload_id,
-        part_number(input.part_number)?,
-        payload,
-    )
-    .await?;
-    let mut result = CopyPartResult {
-        e_tag: Some(ETag::Strong(part.etag)),
-        last_modified: Some(time_of(part.stored_ms)),
-        ..CopyPartResult::default()
-    };
-    set_checksums!(part.checksums, result);
-    Ok(UploadPartCopyOutput { copy_part_result: Some(result), ..UploadPartCopyOutput::default() })
+    let part = put_part(storage, cx.path(), cx.upload_id(), part_number(number)?, payload).await?;
+    Ok(respond("CopyPartResult", |xml| {
+        xml.time("LastModified", part.stored_ms).etag(&part.etag).checksums(&part.checksums);
+    }))
 }
 
-pub(super) async fn complete(
-    cx: &Context,
-    input: CompleteMultipartUploadInput,
-) -> S3Result<CompleteMultipartUploadOutput> {
-    let CompletedMultipartUpload { parts } = document(cx, input.multipart_upload)?;
-    let listed = |part: CompletedPart| ListedPart {
-        number: part.part_number.unwrap_or(0).cast_unsigned(),
-        etag: part.e_tag.as_ref().map(|etag| etag.value().to_owned()),
-        checksums: checksums_of!(part),
-    };
-    let sse = encryption::continue_upload(cx, &input.upload_id).await?;
+fn listed_part(part: &Element) -> S3Result<ListedPart> {
+    let etag = part.text_of("ETag").map(parse_etag).transpose().map_err(malformed)?;
+    let number: Option<i32> = part.value("PartNumber").map_err(malformed)?;
+    Ok(ListedPart {
+        number: number.unwrap_or(0).cast_unsigned(),
+        etag: etag.map(str::to_owned),
+        checksums: collect_checksums(|algorithm| part.text_of(&["Checksum", algorithm].concat())),
+    })
+}
+
+pub(super) async fn complete(cx: &Context) -> S3Result<Response> {
+    let size = cx.integer("x-amz-mp-object-size")?;
+    let parts =
+        document(cx, &COMPLETION)?.children.iter().map(listed_part).collect::<S3Result<_>>()?;
+    let sse = encryption::continue_upload(cx, cx.upload_id()).await?;
     let completion = Completion {
-        path: path_of!(input),
-        upload_id: &input.upload_id,
-        parts: parts.into_iter().flatten().map(listed).collect(),
+        path: cx.path(),
+        upload_id: cx.upload_id(),
+        parts,
         preconditions: preconditions(&cx.head),
         customer_key: sse.as_ref().and_then(Sse::customer_key).cloned(),
         expected: Expected {
-            checksums: checksums_of!(input),
-            is_composite: input.checksum_type.map(|kind| kind.as_str() == ChecksumType::COMPOSITE),
-            size: input.mpu_object_size.map(i64::unsigned_abs),
+            checksums: collect_checksums(|algorithm| cx.member(&checksum_header(algorithm))),
+            is_composite: cx.member("x-amz-checksum-type").map(|kind| kind == COMPOSITE),
+            size,
         },
     };
     if completion.parts.is_empty() {
@@ -186,19 +180,23 @@ pub(super) async fn complete(
     }
     let bucket = &cx.grounds.rules.bucket;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;
-    add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, bucket, &input.key, &object)?;
+    add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, bucket, &cx.head.key, &object)?;
     ResponseHeaders::new(&cx.head).add(&cx.additions, object.encryption.as_deref())?;
-    let mut output = CompleteMultipartUploadOutput {
-        bucket: Some(input.bucket.clone()),
-        key: Some(input.key.clone()),
-        location: Some(cx.head.url(cx.origin.is_tls)),
-        e_tag: Some(ETag::Strong(object.etag.clone())),
-        checksum_type: type_of(&object.checksums),
-        version_id: object.version_id(),
-        ..CompleteMultipartUploadOutput::default()
-    };
-    set_checksums!(object.checksums, output);
-    Ok(output)
+    let mut response = respond("CompleteMultipartUploadResult", |xml| {
+        xml.text("Location", &cx.head.url(cx.origin.is_tls))
+            .text("Bucket", &cx.head.bucket)
+            .text("Key", &cx.head.key)
+            .etag(&object.etag)
+            .checksums(&object.checksums)
+            .optional("ChecksumType", type_of(&object.checksums));
+    });
+    insert_version_id(response.headers_mut(), &object)?;
+    Ok(response)
+}
+
+pub(super) async fn abort(cx: &Context) -> S3Result<Response> {
+    uploads::abort(cx.store(), cx.path(), cx.upload_id()).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// One page of an upload's parts, with their numbers.
@@ -223,46 +221,41 @@ pub(super) async fn parts_page(
     Ok(PartsPage { parts, is_truncated: walk.peek().await?.is_some() })
 }
 
-pub(super) async fn list_parts(cx: &Context, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
+    let (after, max) = (cx.integer("part-number-marker")?.unwrap_or(0), cx.integer("max-parts")?);
     let (store, customer_key) = (cx.store(), encryption::key_for_read(&cx.head)?);
-    let upload = uploads::find(store, path_of!(input), &input.upload_id).await?.value;
+    let upload = uploads::find(store, cx.path(), cx.upload_id()).await?.value;
     let key = match unlock(store, cx.path(), upload.encryption.as_deref(), customer_key.as_ref()) {
         // Like every listing, it works without the master key.
         Err(crate::error::Error::MasterKeyUnavailable(_)) => None,
         key => key?,
     };
-    let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
+    let max = limit(max)?;
     let PartsPage { parts, is_truncated } =
-        parts_page(store, &input.upload_id, key.as_ref(), after, max).await?;
-    Ok(ListPartsOutput {
-        owner: Some(owner(cx.grounds.rules.bucket.owner_of_upload(&upload))),
-        bucket: Some(input.bucket),
-        key: Some(input.key),
-        upload_id: Some(input.upload_id),
-        next_part_number_marker: Some(parts.last().map_or(0, |(number, _)| *number)),
-        parts: Some(parts.into_iter().map(entry).collect()),
-        is_truncated: Some(is_truncated),
-        max_parts: Some(max),
-        part_number_marker: Some(after),
-        checksum_type: upload
-            .checksum
-            .as_ref()
-            .map(|(_, is_composite)| checksum_type(*is_composite)),
-        checksum_algorithm: upload.checksum.map(|(algorithm, _)| algorithm.into()),
-        initiator: Some(initiator(&upload.initiator)),
-        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-        ..ListPartsOutput::default()
-    })
-}
-
-fn entry((number, part): (i32, rows::Part)) -> Part {
-    let mut entry = Part {
-        part_number: Some(number),
-        size: Some(part.size.cast_signed()),
-        e_tag: Some(ETag::Strong(part.etag)),
-        last_modified: Some(time_of(part.stored_ms)),
-        ..Part::default()
-    };
-    set_checksums!(part.checksums, entry);
-    entry
+        parts_page(store, cx.upload_id(), key.as_ref(), after, max).await?;
+    Ok(respond("ListPartsResult", |xml| {
+        xml.text("Bucket", &cx.head.bucket)
+            .text("Key", &cx.head.key)
+            .text("UploadId", cx.upload_id())
+            .user("Initiator", &upload.initiator)
+            .user("Owner", cx.grounds.rules.bucket.owner_of_upload(&upload))
+            .storage_class();
+        if let Some((algorithm, is_composite)) = &upload.checksum {
+            xml.text("ChecksumAlgorithm", algorithm)
+                .text("ChecksumType", checksum_type(*is_composite));
+        }
+        xml.value("PartNumberMarker", after)
+            .value("NextPartNumberMarker", parts.last().map_or(0, |(number, _)| *number))
+            .value("MaxParts", max)
+            .value("IsTruncated", is_truncated);
+        for (number, part) in &parts {
+            xml.open("Part")
+                .value("PartNumber", number)
+                .time("LastModified", part.stored_ms)
+                .etag(&part.etag)
+                .value("Size", part.size)
+                .checksums(&part.checksums)
+                .close("Part");
+        }
+    }))
 }

@@ -1,14 +1,14 @@
 //! The operations on a bucket's notification rules, and what an event tells about its request.
 
 use axum::response::Response;
-use s3s::{S3Result, s3_error};
 
 use super::{
     context::Context,
+    errors::{S3Result, s3_error},
     request::head::Head,
     response::{
         access_log::Entry,
-        xml_document::{NAMESPACE, element, respond},
+        xml::{Xml, respond},
     },
     xml_body::{malformed, text_of},
 };
@@ -53,34 +53,30 @@ pub(super) fn requester(head: &Head, entry: &Entry) -> Option<Box<Requester>> {
     }))
 }
 
-pub(super) fn get(cx: &Context) -> Response {
-    let rules: String = cx.grounds.rules.bucket.notifications.iter().map(write_rule).collect();
-    respond(&format!("<{ROOT} xmlns=\"{NAMESPACE}\">{rules}</{ROOT}>"))
+pub(super) async fn get(cx: &Context) -> S3Result<Response> {
+    let rules = &cx.grounds.rules.bucket.notifications;
+    Ok(respond(ROOT, |xml| rules.iter().for_each(|rule| write_rule(xml, rule))))
 }
 
-fn write_rule(rule: &Rule) -> String {
-    let mut xml = element("Id", &rule.id) + &element("Queue", &rule.arn);
-    xml.extend(rule.events.iter().map(|name| element("Event", name)));
+fn write_rule(xml: &mut Xml, rule: &Rule) {
+    xml.open("QueueConfiguration").text("Id", &rule.id).text("Queue", &rule.arn);
+    for name in &rule.events {
+        xml.text("Event", name);
+    }
     // Each service's clients expect its own spelling.
     let names = match rule.dialect {
         Dialect::Aws => ["Prefix", "Suffix"],
         Dialect::Minio => ["prefix", "suffix"],
     };
-    let mut filters = String::new();
-    for (name, value) in names.into_iter().zip([&rule.prefix, &rule.suffix]) {
-        if !value.is_empty() {
-            filters.extend([
-                "<FilterRule>",
-                &element("Name", name),
-                &element("Value", value),
-                "</FilterRule>",
-            ]);
+    if !rule.prefix.is_empty() || !rule.suffix.is_empty() {
+        xml.open("Filter").open("S3Key");
+        let filters = names.into_iter().zip([&rule.prefix, &rule.suffix]);
+        for (name, value) in filters.filter(|(_, value)| !value.is_empty()) {
+            xml.open("FilterRule").text("Name", name).text("Value", value).close("FilterRule");
         }
+        xml.close("S3Key").close("Filter");
     }
-    if !filters.is_empty() {
-        xml.extend(["<Filter><S3Key>", &filters, "</S3Key></Filter>"]);
-    }
-    format!("<QueueConfiguration>{xml}</QueueConfiguration>")
+    xml.close("QueueConfiguration");
 }
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {

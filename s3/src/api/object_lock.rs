@@ -1,63 +1,77 @@
 //! The operations of object lock: bucket configuration, retention and legal hold.
 
-use s3s::{S3Result, dto::*, s3_error};
+use axum::response::Response;
 
 use super::{
-    access::edit_version,
+    access::{BYPASS, edit_version},
     context::Context,
-    errors::bad_request,
-    fields::{governance, time_of},
-    settings,
-    xml_body::document,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
+    response::xml::respond,
+    schema::{Schema, int32, parent, text, time},
+    settings::Setting,
+    xml_body::{document, integer},
 };
-use crate::metadata::{
-    object_lock,
-    rows::{ObjectMetadata, Retention},
+use crate::{
+    metadata::{
+        object_lock::{self, Governance},
+        rows::{ObjectMetadata, Retention},
+        xml::Element,
+    },
+    protocol::timestamp::Timestamp,
 };
 
-pub(super) async fn put_configuration(
-    cx: &Context,
-    input: PutObjectLockConfigurationInput,
-) -> S3Result<()> {
-    let configuration = document(cx, input.object_lock_configuration)?;
+const DEFAULT_RETENTION: Schema =
+    parent("DefaultRetention", &[text("Mode"), int32("Days"), int32("Years")]);
+pub(super) const OBJECT_LOCK: Setting = Setting {
+    schema: parent(
+        object_lock::SETTING,
+        &[text("ObjectLockEnabled"), parent("Rule", &[DEFAULT_RETENTION])],
+    ),
+    absent: ErrorCode::ObjectLockConfigurationNotFoundError,
+};
+const RETENTION: Schema = parent("Retention", &[text("Mode"), time("RetainUntilDate")]);
+const LEGAL_HOLD: Schema = parent("LegalHold", &[text("Status")]);
+
+pub(super) async fn put_configuration(cx: &Context) -> S3Result<Response> {
+    let configuration = document(cx, &OBJECT_LOCK.schema)?;
     validate(&configuration)?;
-    settings::put(cx.store(), &input.bucket, configuration).await
+    OBJECT_LOCK.put(cx, configuration).await
 }
 
-pub(super) fn validate(configuration: &ObjectLockConfiguration) -> S3Result<()> {
-    let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
-    if enabled != Some(ObjectLockEnabled::ENABLED) {
+pub(super) fn validate(configuration: &Element) -> S3Result<()> {
+    if configuration.text_of("ObjectLockEnabled") != Some("Enabled") {
         return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
     }
-    if let Some(default) =
-        configuration.rule.as_ref().and_then(|rule| rule.default_retention.as_ref())
-    {
-        check_default(default)?;
-    }
-    Ok(())
+    let default = configuration.child("Rule").and_then(|rule| rule.child("DefaultRetention"));
+    default.map_or(Ok(()), check_default)
 }
 
-fn check_default(default: &DefaultRetention) -> S3Result<()> {
-    is_compliance(default.mode.as_ref().map_or("", ObjectLockRetentionMode::as_str))?;
-    match (default.days, default.years) {
+fn check_default(default: &Element) -> S3Result<()> {
+    is_compliance(default.text_of("Mode").unwrap_or_default())?;
+    match (integer(default, "Days"), integer(default, "Years")) {
         (Some(1..=36_500), None) | (None, Some(1..=100)) => Ok(()),
         (Some(_), Some(_)) | (None, None) => {
             Err(s3_error!(MalformedXML, "DefaultRetention requires either Days or Years"))
         }
-        _ => Err(bad_request(
-            "InvalidRetentionPeriod",
-            "the retention period must be between 1 day and 100 years".to_owned(),
+        _ => Err(s3_error!(
+            InvalidRetentionPeriod,
+            "the retention period must be between 1 day and 100 years"
         )),
     }
 }
 
-pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) -> S3Result<()> {
-    let requested = input.retention.map(|parsed| document(cx, Some(parsed))).transpose()?;
-    let retention = match requested.unwrap_or_default() {
-        ObjectLockRetention { mode: Some(mode), retain_until_date: Some(until) } => {
-            Some(parse_retention(mode.as_str(), until)?)
-        }
-        ObjectLockRetention { mode: None, retain_until_date: None } => None,
+/// Whether the request overrides GOVERNANCE retention. It was authorized for that.
+pub(super) fn governance(cx: &Context) -> S3Result<Governance> {
+    Ok(if cx.switch(BYPASS)? { Governance::Bypass } else { Governance::Enforce })
+}
+
+pub(super) async fn put_retention(cx: &Context) -> S3Result<Response> {
+    let (governance, requested) = (governance(cx)?, document(cx, &RETENTION)?);
+    let until = requested.text_of("RetainUntilDate").and_then(Timestamp::parse);
+    let retention = match (requested.text_of("Mode"), until) {
+        (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
+        (None, None) => None,
         _ => {
             return Err(s3_error!(
                 MalformedXML,
@@ -66,61 +80,49 @@ pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) 
         }
     };
     object_lock::require_enabled(&cx.grounds.rules.bucket)?;
-    let (now, governance) =
-        (cx.store().now().await?, governance(input.bypass_governance_retention));
+    let now = cx.store().now().await?;
     object_lock::require_future(retention, now)?;
     let change =
         |metadata: &mut _| object_lock::set_retention(metadata, retention, governance, now);
     edit_version(cx, change).await?;
-    Ok(())
+    Ok(Response::default())
 }
 
-pub(super) fn retention(cx: &Context) -> S3Result<GetObjectRetentionOutput> {
+pub(super) async fn retention(cx: &Context) -> S3Result<Response> {
     object_lock::require_enabled(&cx.grounds.rules.bucket)?;
     let object = cx.version()?;
     let retention = object.metadata.retention.ok_or_else(|| {
         s3_error!(NoSuchObjectLockConfiguration, "the object version has no retention period")
     })?;
-    let retention = ObjectLockRetention {
-        mode: Some(mode_of(retention).into()),
-        retain_until_date: Some(time_of(retention.until_ms)),
-    };
-    Ok(GetObjectRetentionOutput { retention: Some(retention) })
+    Ok(respond(RETENTION.name, |xml| {
+        xml.text("Mode", retention.mode()).time("RetainUntilDate", retention.until_ms);
+    }))
 }
 
-pub(super) async fn put_legal_hold(cx: &Context, input: PutObjectLegalHoldInput) -> S3Result<()> {
-    let ObjectLockLegalHold { status } = document(cx, input.legal_hold)?;
-    let is_on = parse_legal_hold(status.as_ref().map_or("", ObjectLockLegalHoldStatus::as_str))?;
+pub(super) async fn put_legal_hold(cx: &Context) -> S3Result<Response> {
+    let is_on = parse_legal_hold(document(cx, &LEGAL_HOLD)?.text_of("Status").unwrap_or_default())?;
     object_lock::require_enabled(&cx.grounds.rules.bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
         metadata.has_legal_hold = is_on;
         Ok(())
     };
     edit_version(cx, change).await?;
-    Ok(())
+    Ok(Response::default())
 }
 
-pub(super) fn legal_hold(cx: &Context) -> S3Result<GetObjectLegalHoldOutput> {
+pub(super) async fn legal_hold(cx: &Context) -> S3Result<Response> {
     object_lock::require_enabled(&cx.grounds.rules.bucket)?;
-    let object = cx.version()?;
-    let status = Some(ObjectLockLegalHoldStatus::from_static(if object.metadata.has_legal_hold {
-        "ON"
-    } else {
-        "OFF"
-    }));
-    Ok(GetObjectLegalHoldOutput { legal_hold: Some(ObjectLockLegalHold { status }) })
+    let is_on = cx.version()?.metadata.has_legal_hold;
+    Ok(respond(LEGAL_HOLD.name, |xml| {
+        xml.text("Status", if is_on { "ON" } else { "OFF" });
+    }))
 }
 
 /// In whole seconds, as responses show it.
 pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retention> {
     let is_compliance = is_compliance(mode)?;
-    let until = u64::try_from(time::OffsetDateTime::from(until).unix_timestamp());
-    let until = until.map_err(|error| {
-        s3_error!(
-            error,
-            InvalidArgument,
-            "the object lock retain-until date must not be before 1970"
-        )
+    let until = until.unix_secs().ok_or_else(|| {
+        s3_error!(InvalidArgument, "the object lock retain-until date must not be before 1970")
     })?;
     Ok(Retention { until_ms: until * 1_000, is_compliance })
 }
@@ -131,10 +133,6 @@ pub(super) fn parse_legal_hold(status: &str) -> S3Result<bool> {
         "OFF" => Ok(false),
         _ => Err(s3_error!(MalformedXML, "a legal hold must be ON or OFF")),
     }
-}
-
-pub(super) fn mode_of(retention: Retention) -> String {
-    if retention.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned()
 }
 
 fn is_compliance(mode: &str) -> S3Result<bool> {

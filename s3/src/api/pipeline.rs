@@ -1,34 +1,34 @@
-//! The one path of every S3 request: route, authenticate, normalize, validate, authorize, read, dispatch.
+//! The one path of every S3 request: route, authenticate, normalize, validate, authorize, read, handle.
 
 use std::sync::Arc;
 
 use axum::{body::Body, response::Response};
 use dulse_shared::{memory::Pool, net::tasks::Tasks};
 use futures_util::{StreamExt, TryStreamExt};
-use s3s::{S3Result, s3_error};
 
 use super::{
-    access, accounts, bucket_access,
+    access, accounts,
     context::{Context, Grounds},
-    dispatch::Dispatcher,
-    errors::ErrorElements,
+    errors::{S3Result, s3_error},
+    handler::{Handler, Plain, Route},
     listen::listen,
     notifications,
     post::Success,
-    quota, read, replication,
+    quota, replication,
     request::{
         body::{RequestBody, in_time},
         budget::Budget,
         form::{Form, is_form},
         head::Head,
         members,
+        operation::Operation,
         origin::Origin,
         payload::{Content, Data},
         post_policy,
-        routes::{BodyKind, Operation},
         spooling::{self, DiskBudget},
     },
     response::{access_log::Entry, keep_alive},
+    routes,
     signing::{
         authenticate::{Authenticated, authenticate, authenticate_form},
         sigv4::ChunkVerifier,
@@ -47,7 +47,6 @@ fn max_buffered_form_bytes() -> u64 {
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
     tasks: Tasks,
-    dispatcher: Dispatcher,
     forms: Budget,
     documents: Budget,
     spools: DiskBudget,
@@ -58,7 +57,7 @@ impl Pipeline {
         let forms = Budget::new(Pool::S3Forms.bytes(), max_buffered_form_bytes());
         let documents = Budget::new(Pool::S3Documents.bytes(), xml_body::MAX_XML_BYTES);
         let spools = DiskBudget::default();
-        Self { dispatcher: Dispatcher::new(), gateway, tasks, forms, documents, spools }
+        Self { gateway, tasks, forms, documents, spools }
     }
 
     pub(super) async fn serve(
@@ -75,16 +74,16 @@ impl Pipeline {
             let origin = self.origin(entry);
             return Box::pin(accounts::serve(&self.gateway, head, body, origin, entry)).await;
         }
-        let operation = Operation::of(&head)?;
+        let Route { operation, handler } = routes::find(&head)?;
         entry.operation = operation.name;
         let mut caller = authenticate(&self.gateway, &head, Some(operation)).await?;
         let verifier = caller.chunks.take();
         let context = self.admit(head, operation, caller, entry).await?;
-        if matches!(operation.name, "GetObject" | "HeadObject") {
-            return read::respond(&context).await;
+        match *handler {
+            Handler::Plain(handler) if context.head.method.is_safe() => handler(&context).await,
+            // Boxed, or the future of every GET would be as large.
+            handler => Box::pin(self.execute(context, handler, body.clone(), verifier)).await,
         }
-        // Boxed, or the future of every GET would be as large.
-        Box::pin(self.execute(context, body.clone(), verifier)).await
     }
 
     async fn serve_form(
@@ -99,7 +98,8 @@ impl Pipeline {
         entry.key.clone_from(&put.key);
         let caller = authenticate_form(&self.gateway, &form).await?;
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
-        let (success, operation) = (Success::of(&form, &put, entry.is_tls)?, Operation::of(&put)?);
+        let success = Success::of(&form, &put, entry.is_tls)?;
+        let Route { operation, handler } = routes::find(&put)?;
         let context = self.admit(put, operation, caller, entry).await?;
 
         let (min_bytes, max_bytes) = sizes.into_inner();
@@ -126,7 +126,7 @@ impl Pipeline {
         }
         let mut file = RequestBody::new(file);
         file.length = Some(len);
-        success.respond(self.execute(context, file, None).await?)
+        success.respond(self.execute(context, *handler, file, None).await?)
     }
 
     /// Receives `data`, which is the content of `body`, and returns it again with its size.
@@ -168,7 +168,6 @@ impl Pipeline {
             origin: Origin { signing, ..self.origin(entry) },
             grounds: Grounds::default(),
             document: None,
-            payload: None.into(),
             additions: Arc::default(),
         };
         if !operation.is_authorized_with_body() {
@@ -177,27 +176,29 @@ impl Pipeline {
         Ok(context)
     }
 
+    /// Reads the body in the form that the handler takes, and calls that.
     async fn execute(
         &self,
         mut context: Context,
+        handler: Handler,
         body: RequestBody,
         verifier: Option<ChunkVerifier>,
     ) -> S3Result<Response> {
-        let Context { head, operation, .. } = &context;
-        if operation.name == "ListenBucketNotification" {
-            return Box::pin(listen(context, self.gateway.clone(), &self.tasks)).await;
-        }
-        if head.method.is_safe() {
-            return self.dispatcher.call(context).await;
-        }
-        let content = Content::new(head, operation, body.clone(), verifier)?;
-        match operation.body {
-            BodyKind::Data => {
-                let measure = |data| self.spool(&context, data, body);
-                context.payload = Some(content.into_payload(measure).await?).into();
-                self.dispatcher.call(context).await
+        let content = || Content::new(&context.head, context.operation, body.clone(), verifier);
+        let response = match handler {
+            Handler::Listener => {
+                return Box::pin(listen(context, self.gateway.clone(), &self.tasks)).await;
             }
-            BodyKind::Xml | BodyKind::XmlTree => {
+            Handler::Plain(handler) => {
+                let content = content()?;
+                return self.execute_without_body(context, handler, content).await;
+            }
+            Handler::Upload(handler) => {
+                let measure = |data| self.spool(&context, data, body.clone());
+                handler(&context, content()?.into_payload(measure).await?).await
+            }
+            Handler::Xml(handler) => {
+                let content = content()?;
                 let size = xml_body::expected_size(&content)?;
                 let reading = xml_body::read(content, size);
                 let (document, _charge) =
@@ -206,31 +207,32 @@ impl Pipeline {
                 if context.operation.is_authorized_with_body() {
                     authorize(&mut context).await?;
                 }
-                self.dispatcher.call(context).await
+                handler(&context).await
             }
-            BodyKind::Policy => {
-                let text =
-                    in_time(content.read(MAX_POLICY_BYTES as u64)).await?.ok_or_else(|| {
-                        Error::MalformedPolicy(format!(
-                            "it exceeds the limit of {MAX_POLICY_BYTES} bytes"
-                        ))
-                    })?;
-                Box::pin(bucket_access::put_policy(&context, text)).await
+            Handler::Policy(handler) => {
+                let text = in_time(content()?.read(MAX_POLICY_BYTES as u64)).await?;
+                let cause = || format!("it exceeds the limit of {MAX_POLICY_BYTES} bytes");
+                handler(&context, text.ok_or_else(|| Error::MalformedPolicy(cause()))?).await
             }
-            BodyKind::None | BodyKind::Copied => {
-                if !in_time(content.ends_at_once()).await? {
-                    return Err(s3_error!(
-                        UnexpectedContent,
-                        "{} takes no request body",
-                        operation.name
-                    ));
-                }
-                let (dispatcher, additions) = (self.dispatcher.clone(), context.additions.clone());
-                let silence = keep_alive::silence_for(head);
-                let work = Box::pin(async move { dispatcher.call(context).await });
-                keep_alive::respond(work, silence, &additions, &self.tasks).await
-            }
+        };
+        Ok(context.additions.apply(response?))
+    }
+
+    /// Among these are the copies, which may take longer than a client waits for a first byte.
+    async fn execute_without_body(
+        &self,
+        context: Context,
+        handler: Plain,
+        content: Content,
+    ) -> S3Result<Response> {
+        if !in_time(content.ends_at_once()).await? {
+            let name = context.operation.name;
+            return Err(s3_error!(UnexpectedContent, "{name} takes no request body"));
         }
+        let (additions, silence) =
+            (context.additions.clone(), keep_alive::silence_for(&context.head));
+        let work = Box::pin(async move { Ok(context.additions.apply(handler(&context).await?)) });
+        keep_alive::respond(work, silence, &additions, &self.tasks).await
     }
 }
 

@@ -10,10 +10,10 @@ use dulse_shared::net::{
 };
 use futures_util::FutureExt;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
-use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     cors::{self, CorsRequest},
+    errors::{S3Error, S3Result, s3_error},
     pipeline::Pipeline,
     probes,
     request::{
@@ -213,7 +213,7 @@ fn refuse(error: &S3Error, line: &RequestLine, observation: &mut Observation) ->
     observation.entry.status = response.status().as_u16();
     observation.entry.error = Some(error.code().as_str().to_owned());
     if response.status().is_server_error() {
-        observation.log_failure(error.message().unwrap_or_default());
+        observation.log_failure(error.message());
     }
     response
 }

@@ -1,17 +1,16 @@
 //! The response to a POST upload, which its form chooses.
 
 use axum::response::Response;
-use http::{HeaderValue, StatusCode, header};
-use quick_xml::escape::partial_escape;
-use s3s::{S3Result, s3_error};
+use http::{StatusCode, header};
 use url::Url;
 
 use super::{
+    errors::{S3Result, s3_error},
     request::{
         form::Form,
         head::{Head, header_of},
     },
-    response::xml_document::{XML_DECLARATION, escape_controls},
+    response::xml::respond_in,
 };
 
 pub(super) struct Success {
@@ -59,15 +58,13 @@ impl Success {
             location = url.into();
         }
         if status == StatusCode::CREATED {
-            let fields =
-                [("Location", &location), ("Bucket", &bucket), ("Key", &key), ("ETag", &etag)];
-            let fields =
-                fields.map(|(name, text)| format!("<{name}>{}</{name}>", partial_escape(text)));
-            let xml = format!("{XML_DECLARATION}<PostResponse>{}</PostResponse>", fields.concat());
-            *response.body_mut() = escape_controls(xml.into()).into();
-            response
-                .headers_mut()
-                .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+            let (document, body) = respond_in(None, "PostResponse", |xml| {
+                xml.text("Location", &location).text("Bucket", &bucket).text("Key", &key);
+                xml.text("ETag", &etag);
+            })
+            .into_parts();
+            response.headers_mut().extend(document.headers);
+            *response.body_mut() = body;
         }
         response.headers_mut().extend([header_of("location", &location)?]);
         *response.status_mut() = status;

@@ -1,18 +1,25 @@
 //! The operations PutObject and CopyObject.
 
-use s3s::{S3Error, S3ErrorCode, S3Result, dto::*, s3_error};
+use axum::response::Response;
 
 use super::{
     access,
-    checksums::{parse_algorithm, set_checksums, type_of},
+    checksums::{parse_algorithm, type_of},
     conditions::{check_source, preconditions},
     context::Context,
     encryption::{self, ResponseHeaders},
-    errors::ErrorElements,
-    fields::time_of,
+    error_codes::ErrorCode,
+    errors::{S3Error, S3Result, s3_error},
     headers::metadata_of,
     lifecycle::add_expiration,
-    request::payload::MAX_BODY_BYTES,
+    request::{
+        copy_source::{CopySource, SOURCE},
+        payload::MAX_BODY_BYTES,
+    },
+    response::{
+        object_headers::{add_checksums, insert_etag},
+        xml::respond,
+    },
 };
 use crate::{
     data::{
@@ -22,8 +29,10 @@ use crate::{
         write,
     },
     metadata::{
-        encryption::bucket_default,
-        encryption::envelope::{DataKey, Sse},
+        encryption::{
+            bucket_default,
+            envelope::{DataKey, Sse},
+        },
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
     },
@@ -34,28 +43,22 @@ use crate::{
 /// as long as the object lives, and the syncs of an anchor.
 const MAX_REWRITTEN_BYTES: u64 = 256 << 10;
 
-pub(super) async fn put_object(cx: &Context, input: PutObjectInput) -> S3Result<PutObjectOutput> {
-    let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
-    let object = store(cx, cx.take_payload()?, &metadata).await?;
-    let mut output = PutObjectOutput {
-        e_tag: Some(ETag::Strong(object.etag)),
-        checksum_type: type_of(&object.checksums),
-        ..PutObjectOutput::default()
-    };
-    set_checksums!(object.checksums, output);
-    Ok(output)
+pub(super) async fn put_object(cx: &Context, payload: Payload) -> S3Result<Response> {
+    let object = store(cx, payload, &metadata_of(cx).await?).await?;
+    let mut response = Response::default();
+    insert_etag(response.headers_mut(), &object.etag)?;
+    add_checksums(response.headers_mut(), &object, &object.checksums)?;
+    Ok(response)
 }
 
-pub(super) async fn copy_object(
-    cx: &Context,
-    input: CopyObjectInput,
-) -> S3Result<CopyObjectOutput> {
-    let mut metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
-    let (from, source, key) = copy_source(cx, &input.copy_source).await?;
+pub(super) async fn copy_object(cx: &Context) -> S3Result<Response> {
+    let named = named_source(cx)?;
+    let mut metadata = metadata_of(cx).await?;
+    let (from, (source, key)) = (named.path(), read_source(cx, &named).await?);
     let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
     let replaces_tags = cx.replaces_tags();
     let has_effect = from != cx.path()
-        || matches!(input.copy_source, CopySource::Bucket { version_id: Some(_), .. })
+        || named.version_id.is_some()
         || replaces_metadata
         || replaces_tags
         || encryption::requested(&cx.head)?.is_some()
@@ -98,14 +101,12 @@ pub(super) async fn copy_object(
         Some(object) => object,
         None => store(cx, copy_payload(cx, from, &source, key.as_ref()).await?, &metadata).await?,
     };
-    let mut result = CopyObjectResult {
-        e_tag: Some(ETag::Strong(object.etag.clone())),
-        last_modified: Some(time_of(object.stored_ms())),
-        checksum_type: type_of(&object.checksums),
-        ..CopyObjectResult::default()
-    };
-    set_checksums!(object.checksums, result);
-    Ok(CopyObjectOutput { copy_object_result: Some(result), ..CopyObjectOutput::default() })
+    Ok(respond("CopyObjectResult", |xml| {
+        xml.time("LastModified", object.stored_ms())
+            .etag(&object.etag)
+            .checksums(&object.checksums)
+            .optional("ChecksumType", type_of(&object.checksums));
+    }))
 }
 
 /// Gives the request's own object new metadata. None if its bytes have to be copied.
@@ -185,18 +186,19 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
     .await?)
 }
 
+pub(super) fn named_source(cx: &Context) -> S3Result<CopySource> {
+    CopySource::parse(cx.member(SOURCE).unwrap_or_default())
+}
+
 /// The source of a copy and its data key, if the caller may read it and its conditions hold.
-pub(super) async fn copy_source<'a>(
+pub(super) async fn read_source(
     cx: &Context,
-    source: &'a CopySource,
-) -> S3Result<(ObjectPath<'a>, Object, Option<DataKey>)> {
-    let CopySource::Bucket { bucket, key, version_id } = source else {
-        return Err(s3_error!(NotImplemented, "the copy source must be BUCKET/KEY"));
-    };
-    let path = ObjectPath { bucket, key };
+    source: &CopySource,
+) -> S3Result<(Object, Option<DataKey>)> {
+    let (CopySource { bucket, key, version_id }, path) = (source, source.path());
     let naming_source = |error: S3Error| {
         let error = error.with_element("Key", key).with_element("BucketName", bucket);
-        match version_id.as_ref().filter(|_| *error.code() == S3ErrorCode::NoSuchVersion) {
+        match version_id.as_ref().filter(|_| error.code() == ErrorCode::NoSuchVersion) {
             Some(id) => error.with_element("VersionId", id),
             None => error,
         }
@@ -206,5 +208,5 @@ pub(super) async fn copy_source<'a>(
     let data_key = encryption::unlock_source(cx, path, &mut object)?;
     check_source(&cx.head, &object).map_err(naming_source)?;
     cx.additions.set_header("x-amz-copy-source-version-id", object.version_id().as_deref())?;
-    Ok((path, object, data_key))
+    Ok((object, data_key))
 }

@@ -2,13 +2,8 @@
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use s3s::S3Result;
 
-use super::{
-    context::Context,
-    response::xml_document::{element, optional, respond},
-    xml_body::malformed,
-};
+use super::{context::Context, errors::S3Result, response::xml::respond_in, xml_body::malformed};
 use crate::{
     metadata::{
         objects::{Purpose, read_history},
@@ -22,19 +17,18 @@ pub(super) async fn usage(cx: &Context) -> S3Result<Response> {
     let (bucket, usage) = usage::find(cx.store(), &cx.head.bucket).await?;
     let BucketUsage { bytes, objects, versions, quota, .. } =
         BucketUsage::new(&cx.head.bucket, &bucket, usage);
-    let mut xml = [
-        optional("Bytes", bytes),
-        optional("Objects", objects),
-        optional("Versions", versions),
-        element("Exact", usage.is_some()),
-    ]
-    .concat();
-    if bucket.quota.is_some() {
-        let limits =
-            optional("MaxBytes", quota.max_bytes) + &optional("MaxVersions", quota.max_versions);
-        xml += &format!("<Quota>{limits}</Quota>");
-    }
-    Ok(respond(&format!("<BucketUsage>{xml}</BucketUsage>")))
+    Ok(respond_in(None, "BucketUsage", |xml| {
+        xml.optional_value("Bytes", bytes)
+            .optional_value("Objects", objects)
+            .optional_value("Versions", versions)
+            .value("Exact", usage.is_some());
+        if bucket.quota.is_some() {
+            xml.open("Quota")
+                .optional_value("MaxBytes", quota.max_bytes)
+                .optional_value("MaxVersions", quota.max_versions)
+                .close("Quota");
+        }
+    }))
 }
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {

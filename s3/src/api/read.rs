@@ -1,20 +1,17 @@
 //! The operations GetObject and HeadObject.
-//!
-//! They have no XML and few inputs, so they bypass `s3s`, which would take a third of a small GET's CPU time.
 
 use std::ops::Range;
 
 use axum::{body::Body, response::Response};
 use dulse_shared::net::range::{self, content_range};
 use http::{HeaderMap, Method, StatusCode, header};
-use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     access::find_readable,
     conditions,
     context::Context,
     encryption::{self, ResponseHeaders},
-    errors::{ErrorElements, with_headers},
+    errors::{S3Error, S3Result, s3_error},
     fields::{invalid_part_number, part_number},
     lifecycle::expiration,
     replication,
@@ -141,7 +138,7 @@ async fn select(
             let error = s3_error!(InvalidRange)
                 .with_element("RangeRequested", header.unwrap_or_default())
                 .with_element("ActualObjectSize", size);
-            Err(with_headers(error, [("content-range", format!("bytes */{size}"))]))
+            Err(error.with_headers([("content-range", format!("bytes */{size}"))]))
         }
         Some(range::Selection::Parts(parts)) if parts.len() == 1 => Ok(Selection {
             range: parts[0].clone(),

@@ -2,11 +2,11 @@
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use s3s::{S3Result, s3_error};
 
 use super::{
     context::Context,
-    response::xml_document::{NAMESPACE, element, optional, respond},
+    errors::{S3Result, s3_error},
+    response::xml::{Xml, respond},
     xml_body::{malformed, text_of},
 };
 use crate::{
@@ -61,34 +61,35 @@ pub(super) fn refuse_loop(cx: &Context) -> S3Result<()> {
     Ok(())
 }
 
-pub(super) fn get(cx: &Context) -> S3Result<Response> {
+pub(super) async fn get(cx: &Context) -> S3Result<Response> {
     let replication = cx.grounds.rules.bucket.replication.as_deref();
     let Replication { role, destination_bucket, rules, .. } =
         replication.ok_or_else(|| s3_error!(ReplicationConfigurationNotFoundError))?;
-    let role = element("Role", role);
-    let rules: String = rules.iter().map(|rule| write_rule(rule, destination_bucket)).collect();
-    Ok(respond(&format!("<{ROOT} xmlns=\"{NAMESPACE}\">{role}{rules}</{ROOT}>")))
+    Ok(respond(ROOT, |xml| {
+        xml.text("Role", role);
+        rules.iter().for_each(|rule| write_rule(xml, rule, destination_bucket));
+    }))
 }
 
-fn write_rule(rule: &ReplicationRule, destination: &str) -> String {
-    let within = |name: &str, content: String| format!("<{name}>{content}</{name}>");
-    let status = |is_enabled| element("Status", if is_enabled { "Enabled" } else { "Disabled" });
-    let switch = |name, value: Option<bool>| value.map(|it| within(name, status(it)));
-    let prefix = match (rule.has_filter, &*rule.prefix) {
-        (true, "") => within("Filter", String::new()),
-        (true, prefix) => within("Filter", element("Prefix", prefix)),
-        (false, prefix) => element("Prefix", prefix),
+fn write_rule(xml: &mut Xml, rule: &ReplicationRule, destination: &str) {
+    let status = |is_enabled| if is_enabled { "Enabled" } else { "Disabled" };
+    let write_switch = |xml: &mut Xml, name, switch: Option<bool>| {
+        if let Some(is_enabled) = switch {
+            xml.open(name).text("Status", status(is_enabled)).close(name);
+        }
     };
-    let fields = [
-        element("ID", &rule.id),
-        optional("Priority", rule.priority),
-        prefix,
-        status(rule.is_enabled),
-        switch(EXISTING, rule.existing).unwrap_or_default(),
-        within("Destination", element("Bucket", [BUCKET_ARN, destination].concat())),
-        switch(MARKERS, rule.markers).unwrap_or_default(),
-    ];
-    within("Rule", fields.concat())
+    xml.open("Rule").text("ID", &rule.id).optional_value("Priority", rule.priority);
+    match (rule.has_filter, &*rule.prefix) {
+        (true, "") => xml.text("Filter", ""),
+        (true, prefix) => xml.open("Filter").text("Prefix", prefix).close("Filter"),
+        (false, prefix) => xml.text("Prefix", prefix),
+    };
+    xml.text("Status", status(rule.is_enabled));
+    write_switch(xml, EXISTING, rule.existing);
+    let bucket = [BUCKET_ARN, destination].concat();
+    xml.open("Destination").text("Bucket", &bucket).close("Destination");
+    write_switch(xml, MARKERS, rule.markers);
+    xml.close("Rule");
 }
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {

@@ -1,71 +1,59 @@
 //! Bucket configurations that are stored as S3's own XML, whose schema is stable.
 
+use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use s3s::{
-    S3Error, S3ErrorCode, S3Result,
-    dto::{
-        BucketLifecycleConfiguration, CORSConfiguration, ObjectLockConfiguration,
-        ServerSideEncryptionConfiguration, Tagging,
-    },
-    xml::{DeserializeContent, SerializeContent},
-};
 
-use super::xml_body::{from_xml, to_xml};
+use super::{
+    context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Error, S3Result},
+    response::xml::respond,
+    schema::Schema,
+};
 use crate::{
     error::Error,
-    metadata::{buckets, encryption::bucket_default, lifecycle, object_lock, store::Store},
+    metadata::{buckets, rows::Bucket, xml::Element},
 };
 
-pub(super) trait Setting: SerializeContent + for<'xml> DeserializeContent<'xml> {
-    /// Its root element.
-    const NAME: &'static str;
+pub(super) struct Setting {
+    /// Its root element is the name under which it is stored.
+    pub(super) schema: Schema,
     /// The error for a bucket that does not have it.
-    const ABSENT: S3ErrorCode;
+    pub(super) absent: ErrorCode,
 }
 
-impl Setting for CORSConfiguration {
-    const NAME: &'static str = "CORSConfiguration";
-    const ABSENT: S3ErrorCode = S3ErrorCode::NoSuchCORSConfiguration;
+impl Setting {
+    pub(super) fn of(&self, name: &str, bucket: &Bucket) -> S3Result<Element> {
+        let root = self.schema.name;
+        let absent = || S3Error::new(self.absent, format!("bucket {name} has no {root}"));
+        let xml = bucket.settings.get(root).ok_or_else(absent)?;
+        let invalid = |cause| Error::Corrupt(format!("invalid {root} of bucket {name}: {cause}"));
+        Ok(Element::parse(xml.as_bytes()).map_err(invalid)?)
+    }
+
+    pub(super) async fn get(&self, cx: &Context) -> S3Result<Response> {
+        let document = self.of(&cx.head.bucket, &cx.grounds.rules.bucket)?;
+        Ok(respond(self.schema.name, |xml| self.schema.write_children(xml, &document)))
+    }
+
+    pub(super) async fn put(&self, cx: &Context, document: Element) -> S3Result<Response> {
+        let xml = stored_form(document);
+        buckets::configure(cx.store(), &cx.head.bucket, self.schema.name, Some(&xml)).await?;
+        Ok(Response::default())
+    }
+
+    pub(super) async fn delete(&self, cx: &Context) -> S3Result<Response> {
+        buckets::configure(cx.store(), &cx.head.bucket, self.schema.name, None).await?;
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
 }
 
-impl Setting for BucketLifecycleConfiguration {
-    const NAME: &'static str = lifecycle::SETTING;
-    const ABSENT: S3ErrorCode = S3ErrorCode::NoSuchLifecycleConfiguration;
-}
-
-impl Setting for ObjectLockConfiguration {
-    const NAME: &'static str = object_lock::SETTING;
-    const ABSENT: S3ErrorCode = S3ErrorCode::ObjectLockConfigurationNotFoundError;
-}
-
-impl Setting for ServerSideEncryptionConfiguration {
-    const NAME: &'static str = bucket_default::SETTING;
-    const ABSENT: S3ErrorCode = S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
-}
-
-impl Setting for Tagging {
-    const NAME: &'static str = "Tagging";
-    const ABSENT: S3ErrorCode = S3ErrorCode::NoSuchTagSet;
-}
-
-pub(super) async fn get<S: Setting>(store: &Store, bucket: &str) -> S3Result<S> {
-    let xml = buckets::find(store, bucket).await?.settings.remove(S::NAME);
-    let xml = xml.ok_or_else(|| {
-        let mut error =
-            S3Error::with_message(S::ABSENT, format!("bucket {bucket} has no {}", S::NAME));
-        // `s3s` has 400 for one of these codes.
-        error.set_status_code(StatusCode::NOT_FOUND);
-        error
-    })?;
-    let invalid =
-        |cause| Error::Corrupt(format!("invalid {} of bucket {bucket}: {cause}", S::NAME));
-    Ok(from_xml(S::NAME, &xml).map_err(invalid)?)
-}
-
-pub(super) async fn put<S: Setting>(store: &Store, bucket: &str, setting: S) -> S3Result<()> {
-    Ok(buckets::configure(store, bucket, S::NAME, Some(&to_xml(S::NAME, &setting)?)).await?)
-}
-
-pub(super) async fn delete<S: Setting>(store: &Store, bucket: &str) -> S3Result<()> {
-    Ok(buckets::configure(store, bucket, S::NAME, None).await?)
+/// Elements are sorted by name, as in every release, so that equal settings are equal as text.
+pub(super) fn stored_form(mut document: Element) -> String {
+    fn sort(element: &mut Element) {
+        element.children.sort_by(|one, other| one.name.cmp(&other.name));
+        element.children.iter_mut().for_each(sort);
+    }
+    sort(&mut document);
+    document.to_xml()
 }

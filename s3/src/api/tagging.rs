@@ -1,48 +1,72 @@
-//! The limits of tags, and the operations on those of objects.
+//! The limits of tags, and the operations on those of objects and buckets.
 
-use s3s::{S3Result, dto::*, s3_error};
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
 
 use super::{
     access::edit_version,
     context::Context,
-    errors::ErrorElements,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
     request::query::Query,
-    xml_body::{document, malformed},
+    response::{object_headers::insert_version_id, xml::respond},
+    schema::{Schema, parent, text},
+    settings::Setting,
+    xml_body::{malformed, required_document},
 };
-use crate::metadata::rows::{ObjectMetadata, Tags};
+use crate::metadata::{
+    rows::{ObjectMetadata, Tags},
+    xml::Element,
+};
 
 const MAX_OBJECT_TAGS: usize = 10;
 const MAX_BUCKET_TAGS: usize = 50;
 const MAX_KEY_CHARS: usize = 128;
 const MAX_VALUE_CHARS: usize = 256;
 
-pub(super) fn get(cx: &Context) -> S3Result<GetObjectTaggingOutput> {
+pub(super) const TAG: Schema = parent("Tag", &[text("Key"), text("Value")]);
+pub(super) const TAGGING: Setting = Setting {
+    schema: parent("Tagging", &[parent("TagSet", &[TAG.repeated()]).required()]),
+    absent: ErrorCode::NoSuchTagSet,
+};
+
+pub(super) async fn get(cx: &Context) -> S3Result<Response> {
     let object = cx.version()?;
-    let tags = object.metadata.tags.clone().into_iter();
-    let tag_set = tags.map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect();
-    Ok(GetObjectTaggingOutput { tag_set, version_id: object.version_id() })
+    let mut response = respond("Tagging", |xml| {
+        xml.open("TagSet");
+        for (key, value) in &object.metadata.tags {
+            xml.open("Tag").text("Key", key).text("Value", value).close("Tag");
+        }
+        xml.close("TagSet");
+    });
+    insert_version_id(response.headers_mut(), object)?;
+    Ok(response)
 }
 
-pub(super) async fn put(
-    cx: &Context,
-    input: PutObjectTaggingInput,
-) -> S3Result<PutObjectTaggingOutput> {
-    document(cx, Some(input.tagging))?;
-    // The tags that were authorized: `s3s` skips elements that it does not know.
-    let tags = validate(cx.tags_in_body().map_err(malformed)?.into_iter(), MAX_OBJECT_TAGS)?;
-    Ok(PutObjectTaggingOutput { version_id: replace(cx, tags).await? })
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let tags = tags_in(&required_document(cx, &TAGGING.schema)?, MAX_OBJECT_TAGS)?;
+    replace(cx, tags, StatusCode::OK).await
 }
 
-pub(super) async fn delete(cx: &Context) -> S3Result<DeleteObjectTaggingOutput> {
-    Ok(DeleteObjectTaggingOutput { version_id: replace(cx, Tags::new()).await? })
+pub(super) async fn delete(cx: &Context) -> S3Result<Response> {
+    replace(cx, Tags::new(), StatusCode::NO_CONTENT).await
 }
 
-async fn replace(cx: &Context, tags: Tags) -> S3Result<Option<String>> {
+async fn replace(cx: &Context, tags: Tags, status: StatusCode) -> S3Result<Response> {
     let change = |metadata: &mut ObjectMetadata| {
         metadata.tags.clone_from(&tags);
         Ok(())
     };
-    Ok(edit_version(cx, change).await?.version_id())
+    let object = edit_version(cx, change).await?;
+    let mut response = status.into_response();
+    insert_version_id(response.headers_mut(), &object)?;
+    Ok(response)
+}
+
+pub(super) async fn put_on_bucket(cx: &Context) -> S3Result<Response> {
+    let tagging = required_document(cx, &TAGGING.schema)?;
+    check_bucket_tags(&tagging)?;
+    TAGGING.put(cx, tagging).await
 }
 
 /// The tags of an `x-amz-tagging` header.
@@ -56,11 +80,13 @@ pub(super) fn check_object_tags(tags: &Tags) -> S3Result<()> {
     validate(tags.iter().map(|(key, value)| (&**key, &**value)), MAX_OBJECT_TAGS).map(drop)
 }
 
-pub(super) fn check_bucket_tags(tagging: &Tagging) -> S3Result<()> {
-    let pairs = tagging.tag_set.iter().map(|tag| {
-        (tag.key.as_deref().unwrap_or_default(), tag.value.as_deref().unwrap_or_default())
-    });
-    validate(pairs, MAX_BUCKET_TAGS).map(drop)
+pub(super) fn check_bucket_tags(tagging: &Element) -> S3Result<()> {
+    tags_in(tagging, MAX_BUCKET_TAGS).map(drop)
+}
+
+fn tags_in(tagging: &Element, max_tags: usize) -> S3Result<Tags> {
+    let pairs = tagging.child("TagSet").map_or(Ok(Vec::new()), Element::tags);
+    validate(pairs.map_err(malformed)?.into_iter(), max_tags)
 }
 
 fn validate<'a>(

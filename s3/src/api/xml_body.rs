@@ -1,25 +1,17 @@
-//! XML request bodies, read without loss.
-//!
-//! `s3s` drops CDATA sections, stray text and some unknown elements, which can turn a narrow filter into
-//! one that matches a whole bucket. So it gets a normalized document, and what it kept is compared with that.
-
-use std::collections::BTreeSet;
-
-use s3s::{
-    S3Error, S3Result, s3_error,
-    xml::{DeserializeContent, Deserializer, SerializeContent, Serializer},
-};
+//! XML request bodies: their size limit, and the spellings and errors that all share.
 
 use super::{
     context::Context,
+    errors::{S3Error, S3Result, s3_error},
     request::{payload::Content, spelling::normalize_xml},
+    schema::Schema,
 };
 use crate::metadata::xml::Element;
 
 /// The longest XML body: a thousand keys to delete, or ten thousand parts.
 pub(super) const MAX_XML_BYTES: u64 = 8 << 20;
 
-/// Elements of S3 and MinIO that `s3s` does not know, and would call malformed.
+/// Elements of S3 and MinIO that are refused as not implemented, instead of as malformed.
 const UNIMPLEMENTED: &[&str] = &[
     "AllVersionsExpiration",
     "BlockedEncryptionTypes",
@@ -53,13 +45,16 @@ pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<El
     if text.is_empty() {
         return Ok(None);
     }
-    let mut root = Element::parse(&text).map_err(malformed)?;
-    normalize_xml(&mut root).map_err(malformed)?;
-    check_implemented(&root)?;
-    Ok(Some(root))
+    normalized(Element::parse(&text).map_err(malformed)?).map(Some)
 }
 
-pub(super) fn check_implemented(element: &Element) -> S3Result<()> {
+pub(super) fn normalized(mut root: Element) -> S3Result<Element> {
+    normalize_xml(&mut root).map_err(malformed)?;
+    check_implemented(&root)?;
+    Ok(root)
+}
+
+fn check_implemented(element: &Element) -> S3Result<()> {
     if UNIMPLEMENTED.contains(&&*element.name) {
         return Err(s3_error!(
             NotImplemented,
@@ -88,50 +83,34 @@ pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
     }
 }
 
-/// The document that `s3s` has parsed. Refused if the request had content that it lacks.
-pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> S3Result<T> {
-    let (sent, document) =
-        cx.document.as_ref().zip(parsed).ok_or_else(|| malformed("it is empty"))?;
-    check_kept(sent, &document)?;
-    Ok(document)
+/// The request's body. An empty one is malformed.
+pub(super) fn document(cx: &Context, schema: &Schema) -> S3Result<Element> {
+    schema.read(cx.document.as_ref().ok_or_else(|| malformed("it is empty"))?).map_err(malformed)
 }
 
-pub(super) fn check_kept(sent: &Element, document: &impl SerializeContent) -> S3Result<()> {
-    let kept = Element::parse(to_xml(&sent.name, document)?.as_bytes()).map_err(malformed)?;
-    match first_lost(sent, "", &paths_with_text(&kept)) {
-        Some(path) => Err(malformed(format!("unexpected content in {path}"))),
-        None => Ok(()),
+/// For the operations that have an error code of their own for an empty body.
+pub(super) fn require_body(cx: &Context) -> S3Result<&Element> {
+    let name = cx.operation.name;
+    cx.document
+        .as_ref()
+        .ok_or_else(|| s3_error!(MissingRequestBodyError, "{name} requires an XML body"))
+}
+
+pub(super) fn required_document(cx: &Context, schema: &Schema) -> S3Result<Element> {
+    schema.read(require_body(cx)?).map_err(malformed)
+}
+
+/// Of an element whose value was checked when the body was read.
+pub(super) fn integer(parent: &Element, name: &str) -> Option<i64> {
+    parent.text_of(name)?.parse().ok()
+}
+
+/// The quotes are optional.
+pub(super) fn parse_etag(text: &str) -> Result<&str, String> {
+    let quoted = text.strip_prefix("W/").unwrap_or(text).strip_prefix('"');
+    match quoted.and_then(|rest| rest.strip_suffix('"')) {
+        Some(etag) if etag.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) => Ok(etag),
+        Some(_) => Err("invalid ETag".to_owned()),
+        None => Ok(text),
     }
-}
-
-pub(super) fn from_xml<T>(root: &str, xml: &str) -> Result<T, String>
-where
-    T: for<'xml> DeserializeContent<'xml>,
-{
-    let parsed = Deserializer::new(xml.as_bytes()).named_element(root, T::deserialize_content);
-    parsed.map_err(|error| error.to_string())
-}
-
-pub(super) fn to_xml(root: &str, content: &impl SerializeContent) -> S3Result<String> {
-    let mut xml = Vec::new();
-    let written = Serializer::new(&mut xml).content(root, content);
-    written.map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))?;
-    String::from_utf8(xml)
-        .map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))
-}
-
-/// The first path with text that is not among `kept`.
-fn first_lost(element: &Element, parent: &str, kept: &BTreeSet<String>) -> Option<String> {
-    let path = format!("{parent}{}", element.name);
-    if !element.text.trim().is_empty() && !kept.contains(&path) {
-        return Some(path);
-    }
-    let parent = path + "/";
-    element.children.iter().find_map(|child| first_lost(child, &parent, kept))
-}
-
-fn paths_with_text(element: &Element) -> BTreeSet<String> {
-    let below = element.children.iter().flat_map(paths_with_text);
-    let own = (!element.text.trim().is_empty()).then(|| element.name.clone());
-    below.map(|path| format!("{}/{path}", element.name)).chain(own).collect()
 }

@@ -17,6 +17,13 @@ pub(crate) enum Governance {
     Bypass,
 }
 
+impl Retention {
+    /// As S3 spells it.
+    pub(crate) fn mode(self) -> &'static str {
+        if self.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" }
+    }
+}
+
 pub(crate) fn is_enabled(bucket: &Bucket) -> bool {
     bucket.settings.contains_key(SETTING)
 }

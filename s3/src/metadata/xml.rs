@@ -22,6 +22,14 @@ pub(crate) struct Element {
 }
 
 impl Element {
+    pub(crate) fn leaf(name: &str, text: &str) -> Self {
+        Self { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }
+    }
+
+    pub(crate) fn parent(name: &str, children: impl IntoIterator<Item = Self>) -> Self {
+        Self { children: children.into_iter().collect(), ..Self::leaf(name, "") }
+    }
+
     /// The root element of a document.
     pub(crate) fn parse(document: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::from_reader(document);
@@ -67,6 +75,15 @@ impl Element {
 
     pub(crate) fn child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
+    }
+
+    pub(crate) fn children_named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Self> {
+        self.children.iter().filter(move |child| child.name == name)
+    }
+
+    /// Whether it or any element in it has more than white space.
+    pub(crate) fn has_text(&self) -> bool {
+        !self.text.trim().is_empty() || self.children.iter().any(Self::has_text)
     }
 
     pub(crate) fn text_of(&self, name: &str) -> Option<&str> {

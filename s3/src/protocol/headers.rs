@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use percent_encoding::percent_decode_str;
 
 pub(crate) const METADATA_PREFIX: &str = "x-amz-meta-";
 pub(crate) const REDIRECT: &str = "x-amz-website-redirect-location";
@@ -19,7 +18,7 @@ pub(crate) const STORED_HEADERS: [&str; 7] = [
 ];
 /// RFC 2047 limits an encoded word to 75 characters.
 const WORD_BYTES: usize = 45;
-/// Up to this length a value is one word all the same, as `s3s` encodes it.
+/// Up to this length a value is one word all the same, as in every release.
 const SINGLE_WORD_BYTES: usize = 47;
 
 /// UTF-8, or else Latin-1, in which Node.js and browsers send headers.
@@ -45,18 +44,51 @@ pub(crate) fn encoded_words(mut text: &str) -> Cow<'_, str> {
 
 /// Reverses [`encoded_words`]. None unless the text consists of valid encoded words in UTF-8.
 pub(crate) fn decoded_words(text: &str) -> Option<String> {
-    let mut bytes = Vec::new();
-    for word in text.split_ascii_whitespace() {
-        let fields = word.strip_prefix("=?")?.strip_suffix("?=")?;
-        let (charset, rest) = fields.split_once('?')?;
-        match rest.split_once('?').filter(|_| charset.eq_ignore_ascii_case("UTF-8"))? {
-            ("B" | "b", encoded) => bytes.extend(BASE64.decode(encoded).ok()?),
-            ("Q" | "q", encoded) => {
-                let escaped = encoded.replace('%', "%25").replace('=', "%").replace('_', " ");
-                bytes.extend(percent_decode_str(&escaped));
-            }
+    decoded_words_in(text, |charset| charset.eq_ignore_ascii_case("UTF-8"))
+}
+
+/// The bytes are read as UTF-8, whichever of the accepted charsets a word names.
+pub(crate) fn decoded_words_in(text: &str, accepts: fn(&str) -> bool) -> Option<String> {
+    let (mut bytes, mut rest) = (Vec::new(), text.trim_ascii());
+    while !rest.is_empty() {
+        let (charset, fields) = rest.strip_prefix("=?")?.split_once('?')?;
+        let (encoding, fields) = fields.split_once('?').filter(|_| accepts(charset))?;
+        let (encoded, after) = fields.split_once("?=")?;
+        match encoding {
+            "B" | "b" => bytes.extend(BASE64.decode(encoded).ok()?),
+            "Q" | "q" => bytes.extend(decoded_q(encoded)?),
             _ => return None,
         }
+        rest = after.trim_ascii_start();
     }
     String::from_utf8(bytes).ok()
+}
+
+fn decoded_q(encoded: &str) -> Option<Vec<u8>> {
+    let mut input = encoded.bytes();
+    let mut bytes = Vec::new();
+    while let Some(byte) = input.next() {
+        let mut digit = || char::from(input.next()?).to_digit(16);
+        bytes.push(match byte {
+            b'=' => u8::try_from(digit()? * 16 + digit()?).ok()?,
+            b'_' => b' ',
+            _ => byte,
+        });
+    }
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encoded_words_are_decoded_whole_or_not_at_all() {
+        let long = "é€".repeat(30);
+        assert_eq!(decoded_words(&encoded_words(&long)), Some(long));
+        assert_eq!(decoded_words("=?utf-8?q?=C3=A9_a b%?=").as_deref(), Some("é a b%"));
+        for text in ["=?UTF-8?Q?a?= b =?UTF-8?Q?c?=", "=?UTF-8?Q?=ZZ?=", "=?UTF-8?X?a?=", "=?a?="] {
+            assert_eq!(decoded_words(text), None, "{text}");
+        }
+    }
 }

@@ -4,3 +4,4 @@ pub(crate) mod connection;
 pub(crate) mod headers;
 pub(crate) mod query;
 pub(crate) mod signature;
+pub(crate) mod timestamp;

@@ -96,9 +96,12 @@ impl RemoteKey<'_> {
         parts: &[(u32, String)],
     ) -> RemoteResult<String> {
         let part = |(number, etag): &(u32, String)| {
-            parent("Part", [leaf("PartNumber", &number.to_string()), leaf("ETag", etag)])
+            Element::parent(
+                "Part",
+                [Element::leaf("PartNumber", &number.to_string()), Element::leaf("ETag", etag)],
+            )
         };
-        let document = parent("CompleteMultipartUpload", parts.iter().map(part));
+        let document = Element::parent("CompleteMultipartUpload", parts.iter().map(part));
         let request = self.request(Method::POST, None).query("uploadId", upload);
         let response = self.remote.send(request.bytes(document.to_xml())).await?;
         let id = version_id(&response)?;
@@ -112,14 +115,15 @@ impl RemoteKey<'_> {
 
     pub(crate) async fn set_tags(self, version: &str, tags: &Tags) -> RemoteResult<()> {
         let tag = |(key, value): (&String, &String)| {
-            parent("Tag", [leaf("Key", key), leaf("Value", value)])
+            Element::parent("Tag", [Element::leaf("Key", key), Element::leaf("Value", value)])
         };
-        let document = parent("Tagging", [parent("TagSet", tags.iter().map(tag))]);
+        let document =
+            Element::parent("Tagging", [Element::parent("TagSet", tags.iter().map(tag))]);
         self.remote.send(self.edit(version, "tagging", &document)).await.map(drop)
     }
 
     pub(crate) async fn place_legal_hold(self, version: &str) -> RemoteResult<()> {
-        let document = parent("LegalHold", [leaf("Status", "ON")]);
+        let document = Element::parent("LegalHold", [Element::leaf("Status", "ON")]);
         self.remote.send(self.edit(version, "legal-hold", &document)).await.map(drop)
     }
 
@@ -129,9 +133,10 @@ impl RemoteKey<'_> {
         retention: Retention,
         governance: Governance,
     ) -> RemoteResult<()> {
-        let mode = leaf("Mode", if retention.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" });
-        let until = leaf("RetainUntilDate", &format_time(retention.until_ms)?);
-        let mut request = self.edit(version, "retention", &parent("Retention", [mode, until]));
+        let mode = Element::leaf("Mode", retention.mode());
+        let until = Element::leaf("RetainUntilDate", &format_time(retention.until_ms)?);
+        let mut request =
+            self.edit(version, "retention", &Element::parent("Retention", [mode, until]));
         if governance == Governance::Bypass {
             request = request.header("x-amz-bypass-governance-retention", true);
         }
@@ -175,12 +180,4 @@ fn identifier(what: &str, text: Option<&str>) -> RemoteResult<String> {
     let invalid =
         || RemoteError::invalid_response(format!("no {what} of 1 to {MAX_ID_BYTES} bytes"));
     text.filter(|it| (1..=MAX_ID_BYTES).contains(&it.len())).map(str::to_owned).ok_or_else(invalid)
-}
-
-fn leaf(name: &str, text: &str) -> Element {
-    Element { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }
-}
-
-fn parent(name: &str, children: impl IntoIterator<Item = Element>) -> Element {
-    Element { children: children.into_iter().collect(), ..leaf(name, "") }
 }

@@ -32,8 +32,6 @@ const MAX_REMEMBERED: usize = 1_024;
 pub fn init(is_json: bool) {
     let wanted = std::env::var("RUST_LOG").ok().and_then(|text| text.parse::<Targets>().ok());
     let filter = wanted.or_else(|| DEFAULT_FILTER.parse().ok()).unwrap_or_default();
-    // It logs whole requests and responses, with the digests of encrypted objects.
-    let filter = filter.with_target("s3s", tracing::level_filters::LevelFilter::OFF);
     let is_colored = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines = fmt::layer().with_writer(std::io::stderr).with_target(false).with_ansi(is_colored);
     let lines = if is_json { lines.json().boxed() } else { lines.boxed() };

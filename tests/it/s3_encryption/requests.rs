@@ -155,7 +155,7 @@ fn a_bucket_default_covers_every_way_to_write() {
 #[test]
 fn nothing_is_decrypted_or_logged_by_accident() {
     let (keys, _) = KeyFile::with(["default", "payroll"]);
-    let store = start(Server::builder().flag(keys.flag()).env("RUST_LOG", "info,s3s=trace"));
+    let store = start(Server::builder().flag(keys.flag()).env("RUST_LOG", "info,dulse_s3=trace"));
     store.ok("PUT /bucket/a", SSE_KMS, "hello");
     let replace = [("x-amz-copy-source", "bucket/a"), ("x-amz-metadata-directive", "REPLACE")];
     store.ok("PUT /bucket/a", &replace, "");

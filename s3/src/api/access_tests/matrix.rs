@@ -10,7 +10,9 @@ use crate::{
     Permission,
     api::{
         accounts::OPERATIONS,
-        request::routes::{BodyKind, ON_BUCKET, ON_OBJECT, ON_SERVICE, Operation},
+        handler::Route,
+        request::operation::{BodyKind, Operation},
+        routes::{ON_BUCKET, ON_OBJECT, ON_SERVICE},
     },
 };
 
@@ -58,9 +60,12 @@ enum Subject {
 
 impl Subject {
     fn all() -> impl Iterator<Item = Self> {
-        let s3 = ON_SERVICE.iter().map(Self::Service).chain(ON_BUCKET.iter().map(Self::Bucket));
+        let operations = |routes: &'static [Route]| routes.iter().map(|route| &route.operation);
+        let s3 = operations(ON_SERVICE)
+            .map(Self::Service)
+            .chain(operations(ON_BUCKET).map(Self::Bucket));
         let queries = OPERATIONS.iter().map(|(name, parameters)| Self::Query(name, parameters));
-        s3.chain(ON_OBJECT.iter().map(Self::Object)).chain(queries)
+        s3.chain(operations(ON_OBJECT).map(Self::Object)).chain(queries)
     }
 
     fn name(self) -> &'static str {

@@ -24,7 +24,10 @@ use super::{
     matrix::{RETENTION, SETTINGS, body_of, request_of},
 };
 use crate::{
-    api::request::routes::{ON_BUCKET, ON_OBJECT, Operation},
+    api::{
+        request::operation::Operation,
+        routes::{ON_BUCKET, ON_OBJECT},
+    },
     metadata::{buckets, keys::Table},
 };
 
@@ -211,9 +214,11 @@ fn interrupted(text: &str, pause: impl Future<Output = ()> + Send + 'static) -> 
 async fn no_operation_touches_or_reveals_a_recreated_bucket() {
     let scene = Scene::new().await;
     let Scene { first, second, .. } = &scene;
-    let on_bucket = ON_BUCKET.iter().map(|operation| (operation, "/bucket"));
+    let on_bucket = ON_BUCKET.iter().map(|route| (&route.operation, "/bucket"));
     let mut moments = 0;
-    for (operation, path) in on_bucket.chain(ON_OBJECT.iter().map(|it| (it, "/bucket/app/key"))) {
+    for (operation, path) in
+        on_bucket.chain(ON_OBJECT.iter().map(|it| (&it.operation, "/bucket/app/key")))
+    {
         let mut case = scene.case_of(operation, path);
         if operation.name == "DeleteBucket" {
             moments += scene.check(&case, &first.empty, &second.empty).await;

@@ -5,15 +5,13 @@
 
 use std::iter;
 
-use s3s::S3Result;
-
 use self::Outcome::{ForAccount, ForUser, NoLoginProfile};
 use super::{
     call::{Call, Names},
     iam,
 };
 use crate::{
-    api::access::enforce,
+    api::{access::enforce, errors::S3Result, response::xml::Xml},
     auth::{authorize::Resource, policy::action::Action},
     error::{AccountFault, Error},
 };
@@ -86,7 +84,7 @@ impl Absent {
     }
 
     /// Returns the result's XML.
-    pub(super) async fn perform(&self, call: &Call<'_>) -> S3Result<String> {
+    pub(super) async fn perform(&self, call: &Call<'_>) -> S3Result<Xml> {
         let named_user = call.optional("UserName");
         let (action, user) = match self.outcome {
             ForAccount(_) => (Action::ListUsers, "*"),

@@ -2,12 +2,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
-use http::StatusCode;
-use s3s::{S3Error, S3Result};
-
 use crate::{
     api::{
-        errors::with_status,
+        error_codes::ErrorCode,
+        errors::{S3Error, S3Result},
         request::{
             head::Head,
             origin::{LOOKUP_STEPS, Origin},
@@ -39,7 +37,7 @@ pub(super) struct Call<'a> {
 }
 
 pub(super) fn invalid(message: String) -> S3Error {
-    with_status(StatusCode::BAD_REQUEST, "ValidationError", message)
+    S3Error::new(ErrorCode::ValidationError, message)
 }
 
 impl Call<'_> {

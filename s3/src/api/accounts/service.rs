@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use http::{HeaderValue, Method, StatusCode};
-use s3s::{S3ErrorCode, S3Result, s3_error};
+use http::{HeaderValue, Method};
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -15,7 +14,8 @@ use super::{
 use crate::{
     api::{
         access::enforce,
-        errors::{bad_request, with_status},
+        error_codes::ErrorCode,
+        errors::{S3Result, s3_error},
         request::{
             body::{RequestBody, in_time},
             head::Head,
@@ -25,7 +25,7 @@ use crate::{
         response::{
             access_log::Entry,
             error_document::STS_NAMESPACE,
-            xml_document::{element, respond},
+            xml::{Xml, respond_in},
         },
         signing::{authenticate::authenticate, sigv4::CONTENT_SHA256},
     },
@@ -97,19 +97,19 @@ pub(in crate::api) async fn serve(
         },
     };
     let result = result.map_err(|error| match error.code() {
-        S3ErrorCode::MalformedPolicy => {
-            bad_request("MalformedPolicyDocument", error.message().unwrap_or_default().to_owned())
+        ErrorCode::MalformedPolicy => {
+            s3_error!(MalformedPolicyDocument, "{}", error.message())
         }
         _ => error,
     })?;
-    Ok(respond(&format!(
-        "<{operation}Response xmlns=\"{namespace}\"><{operation}Result>{result}</{operation}Result>\
-         <ResponseMetadata>{}</ResponseMetadata></{operation}Response>",
-        element("RequestId", &entry.request_id)
-    )))
+    let result_name = format!("{operation}Result");
+    Ok(respond_in(Some(namespace), &format!("{operation}Response"), |xml| {
+        xml.open(&result_name).append(&result).close(&result_name);
+        xml.open("ResponseMetadata").text("RequestId", &entry.request_id).close("ResponseMetadata");
+    }))
 }
 
-async fn administer(call: &Call<'_>, action: Action) -> S3Result<String> {
+async fn administer(call: &Call<'_>, action: Action) -> S3Result<Xml> {
     let user = match action {
         Action::ListUsers => "*",
         Action::GetUser
@@ -167,8 +167,7 @@ fn parse(head: &Head, form: Query) -> S3Result<(&'static str, BTreeMap<String, S
     let name = parameters.remove("Action").unwrap_or_default();
     let mut operations = OPERATIONS.iter().copied().chain(absent::operations());
     let (operation, known) = operations.find(|(known, _)| *known == name).ok_or_else(|| {
-        let message = format!("the action {name:?} is not implemented: see docs/s3-access.md");
-        with_status(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message)
+        s3_error!(NotImplemented, "the action {name:?} is not implemented: see docs/s3-access.md")
     })?;
     match parameters.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {

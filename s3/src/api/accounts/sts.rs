@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
-use s3s::{S3Result, s3_error};
-
 use super::call::Call;
 use crate::{
-    api::{access::enforce, request::origin::format_time, response::xml_document::element},
+    api::{
+        access::enforce,
+        errors::{S3Result, s3_error},
+        request::origin::format_time,
+        response::xml::Xml,
+    },
     auth::{
         admission,
         authorize::Resource,
@@ -26,7 +29,7 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(3_600);
 const MAX_DURATION_SECS: u64 = 7 * 86_400;
 
 /// A session gains nothing, so every key may ask for one unless a policy denies it.
-pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<String> {
+pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
     let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
         return Err(s3_error!(
             AccessDenied,
@@ -51,21 +54,22 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<String> {
     if let Some(text) = call.optional("Policy") {
         admission::for_identity(call.gateway.store(), text).await?;
     }
-    let credentials = [
-        element("AccessKeyId", &session.access_key),
-        element("SecretAccessKey", &session.secret_key),
-        element("SessionToken", token),
-        element("Expiration", format_time(session.expires_ms.unwrap_or(expires_ms))),
-    ];
-    let user =
-        element("Arn", user_arn(call.caller())) + &element("AssumedRoleId", session.access_key);
-    Ok(format!(
-        "<Credentials>{}</Credentials><AssumedRoleUser>{user}</AssumedRoleUser>",
-        credentials.concat()
-    ))
+    let mut xml = Xml::default();
+    xml.open("Credentials")
+        .text("AccessKeyId", &session.access_key)
+        .text("SecretAccessKey", &session.secret_key)
+        .text("SessionToken", &token)
+        .text("Expiration", &format_time(session.expires_ms.unwrap_or(expires_ms)))
+        .close("Credentials");
+    xml.open("AssumedRoleUser")
+        .text("Arn", &user_arn(call.caller()))
+        .text("AssumedRoleId", &session.access_key)
+        .close("AssumedRoleUser");
+    Ok(xml)
 }
 
-pub(super) fn caller_identity(call: &Call<'_>) -> String {
-    let name = call.caller();
-    [element("Arn", user_arn(name)), element("UserId", name), element("Account", ACCOUNT)].concat()
+pub(super) fn caller_identity(call: &Call<'_>) -> Xml {
+    let (name, mut xml) = (call.caller(), Xml::default());
+    xml.text("Arn", &user_arn(name)).text("UserId", name).text("Account", ACCOUNT);
+    xml
 }

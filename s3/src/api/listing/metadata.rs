@@ -1,10 +1,10 @@
 //! MinIO's extension `metadata=true`, which adds tags and metadata to a listing. `mc find` relies on it.
 
-use quick_xml::escape::escape;
-use s3s::S3Result;
-
 use crate::{
-    api::{access::decide, context::Context, request::query::canonical},
+    api::{
+        access::decide, context::Context, errors::S3Result, request::query::canonical,
+        response::xml::Xml,
+    },
     auth::{decision::Decision, policy::action::Action},
     metadata::rows::ObjectMetadata,
 };
@@ -13,45 +13,39 @@ pub(super) fn is_requested(cx: &Context) -> bool {
     cx.operation.takes_parameter("metadata") && cx.head.query.get("metadata") == Some("true")
 }
 
-/// The additional XML of a listed object. It shows only what HeadObject and GetObjectTagging would show to
-/// the caller.
+/// Adds to a listed object, but only what HeadObject and GetObjectTagging would show to the caller.
 pub(super) fn describe(
+    xml: &mut Xml,
     cx: &Context,
     key: &str,
     version_id: Option<&str>,
     metadata: &ObjectMetadata,
-) -> S3Result<String> {
+) -> S3Result<()> {
     let resource = cx.resource().with_key(key).with_object(metadata);
     let may = |action| decide(cx, action, resource, version_id).map(Decision::is_allowed);
-    let mut xml = String::new();
     if may(Action::GetObject)? {
-        let user_defined =
-            metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
-        let entries: String = metadata
-            .headers
-            .iter()
-            .map(|(name, value)| entry(name, value))
-            .chain(user_defined)
-            .collect();
-        xml += &format!("<UserMetadata>{entries}</UserMetadata>");
+        xml.open("UserMetadata");
+        for (name, value) in &metadata.headers {
+            write_entry(xml, name, value);
+        }
+        for (name, value) in &metadata.user_defined {
+            write_entry(xml, &capitalized(name), value);
+        }
+        xml.close("UserMetadata");
     }
     if !metadata.tags.is_empty() && may(Action::GetObjectTagging)? {
-        xml += &entry(
-            "UserTags",
-            &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),
-        );
+        let tags = metadata.tags.iter().map(|(key, value)| (&**key, &**value));
+        xml.text("UserTags", &canonical(tags));
     }
-    Ok(xml)
+    Ok(())
 }
 
-fn entry(name: &str, value: &str) -> String {
+fn write_entry(xml: &mut Xml, name: &str, value: &str) {
     match name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
-        true => format!("<{name}>{}</{name}>", escape(value)),
+        true => xml.text(name, value),
         // Not every header name is an XML name.
-        false => {
-            format!("<Items><Key>{}</Key><Value>{}</Value></Items>", escape(name), escape(value))
-        }
-    }
+        false => xml.open("Items").text("Key", name).text("Value", value).close("Items"),
+    };
 }
 
 /// As Go spells header names.

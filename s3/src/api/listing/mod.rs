@@ -1,6 +1,4 @@
 //! The listings of objects, versions and multipart uploads.
-//!
-//! They bypass `s3s`, whose model has versions and delete markers in separate lists.
 
 mod document;
 mod metadata;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use axum::response::Response;
 use dulse_shared::wire::Item;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
-use s3s::{S3Result, s3_error};
 
-use super::{
-    document::{Page, Xml},
-    metadata,
-    query::ListQuery,
-};
+use super::{document::Page, metadata, query::ListQuery};
 use crate::{
-    api::{context::Context, errors::ErrorElements, request::query::PATH},
+    api::{
+        context::Context,
+        errors::{S3Result, s3_error},
+        request::query::PATH,
+        response::xml::Xml,
+    },
     metadata::{
         codec,
         encryption::digests,
@@ -119,7 +119,7 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
                 }
                 xml.storage_class();
                 if has_metadata {
-                    xml.raw(&metadata::describe(cx, name, None, &object.metadata)?);
+                    metadata::describe(xml, cx, name, None, &object.metadata)?;
                 }
                 xml.close("Contents");
                 key

@@ -4,10 +4,14 @@ use std::borrow::Cow;
 
 use dulse_shared::wire::{Fold, behind_all};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use s3s::{S3Result, s3_error};
 
 use crate::{
-    api::{context::Context, errors::ErrorElements, fields::MAX_KEYS, request::query::PATH},
+    api::{
+        context::Context,
+        errors::{S3Result, s3_error},
+        fields::MAX_KEYS,
+        request::query::PATH,
+    },
     metadata::{
         keys::{ObjectPath, Table},
         store::Store,

@@ -2,14 +2,10 @@
 
 use axum::response::Response;
 use dulse_shared::wire::Item;
-use s3s::S3Result;
 
-use super::{
-    document::{Page, Xml},
-    query::ListQuery,
-};
+use super::{document::Page, query::ListQuery};
 use crate::{
-    api::{checksums::checksum_type, context::Context},
+    api::{checksums::checksum_type, context::Context, errors::S3Result, response::xml::Xml},
     metadata::{
         codec,
         keys::{self, Table},
@@ -64,8 +60,7 @@ fn write_upload(xml: &mut Xml, key: &str, id: &str, upload: &Upload, bucket: &Bu
         .storage_class()
         .time("Initiated", upload.initiated_ms);
     if let Some((algorithm, is_composite)) = &upload.checksum {
-        xml.text("ChecksumAlgorithm", algorithm)
-            .text("ChecksumType", checksum_type(*is_composite).as_str());
+        xml.text("ChecksumAlgorithm", algorithm).text("ChecksumType", checksum_type(*is_composite));
     }
     xml.close("Upload");
 }

@@ -7,15 +7,10 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use dulse_shared::wire::Item;
-use s3s::S3Result;
 
-use super::{
-    document::{Page, Xml},
-    metadata,
-    query::ListQuery,
-};
+use super::{document::Page, metadata, query::ListQuery};
 use crate::{
-    api::context::Context,
+    api::{context::Context, errors::S3Result, response::xml::Xml},
     metadata::{
         codec,
         encryption::digests,
@@ -110,7 +105,7 @@ fn write_version(
     } else {
         xml.etag(&object.etag).value("Size", object.size).user("Owner", owner).storage_class();
         if metadata::is_requested(cx) {
-            xml.raw(&metadata::describe(cx, key, Some(&id), &object.metadata)?);
+            metadata::describe(xml, cx, key, Some(&id), &object.metadata)?;
         }
     }
     xml.close(element);

@@ -9,8 +9,9 @@ use axum::body::{Body, BodyDataStream, HttpBody};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use s3s::{S3Error, S3Result, s3_error};
 use tokio::time::timeout;
+
+use crate::api::errors::{S3Error, S3Result, s3_error};
 
 /// Closing a connection with unread data resets it, and the client may then miss the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,7 +52,7 @@ impl RequestBody {
 
     /// Keeps the error for the client, and returns one for layers that do not know S3.
     pub(crate) fn fail(&self, error: S3Error) -> io::Error {
-        let plain = io::Error::other(error.message().unwrap_or_default());
+        let plain = io::Error::other(error.message());
         self.state.lock().failure = Some(error);
         plain
     }

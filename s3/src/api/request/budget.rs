@@ -11,10 +11,15 @@ use dulse_shared::{
     },
     wire::{Code, Problem},
 };
-use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::body::RequestBody;
-use crate::auth::principals::Principal;
+use crate::{
+    api::{
+        error_codes::ErrorCode,
+        errors::{S3Error, S3Result},
+    },
+    auth::principals::Principal,
+};
 
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// About what a connection buffers anyway.
@@ -80,8 +85,8 @@ async fn buffer<T>(
 
 fn refusal(problem: Problem) -> S3Error {
     let is_slow = problem.code == Code::TooSlow;
-    let code = if is_slow { S3ErrorCode::RequestTimeout } else { S3ErrorCode::SlowDown };
-    S3Error::with_message(code, problem.message)
+    let code = if is_slow { ErrorCode::RequestTimeout } else { ErrorCode::SlowDown };
+    S3Error::new(code, problem.message)
 }
 
 #[cfg(test)]
@@ -128,9 +133,9 @@ mod tests {
     async fn a_trickle_times_out_and_a_body_beyond_the_budget_is_refused() {
         let budget = BodyBudget::new(MAX_BYTES, MAX_BYTES, Duration::ZERO);
         let trickle = receive(&budget, 1000, 1, PATIENCE / 4).await.unwrap_err();
-        assert_eq!(*trickle.code(), S3ErrorCode::RequestTimeout);
+        assert_eq!(trickle.code(), ErrorCode::RequestTimeout);
         let large = || receive(&budget, 3, CHUNK_BYTES, Duration::ZERO);
         let _held = large().await.unwrap();
-        assert_eq!(*large().await.unwrap_err().code(), S3ErrorCode::SlowDown);
+        assert_eq!(large().await.unwrap_err().code(), ErrorCode::SlowDown);
     }
 }

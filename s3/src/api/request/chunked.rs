@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
-use s3s::{S3Error, S3Result, s3_error};
 use sha2::{Digest, Sha256};
 
-use crate::api::signing::sigv4::ChunkVerifier;
+use crate::api::{
+    errors::{S3Error, S3Result, s3_error},
+    signing::sigv4::ChunkVerifier,
+};
 
 /// The longest chunk header, and the longest trailer.
 const MAX_FRAMING_BYTES: usize = 4 << 10;

@@ -9,14 +9,16 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::Method;
 use multer::{Constraints, Field, Multipart, SizeLimit};
-use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     body::RequestBody,
     head::{CONTENT_HEADERS, Head, METADATA_PREFIX, SIGNATURE_FIELDS, check_key, header_of},
     query::{canonical, is_tracking},
 };
-use crate::{api::errors::ErrorElements, metadata::xml::Element};
+use crate::{
+    api::errors::{S3Error, S3Result, s3_error},
+    metadata::xml::Element,
+};
 
 pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Everything before the file's content.

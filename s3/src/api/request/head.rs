@@ -1,15 +1,20 @@
 //! The head of a request: its target in either addressing style, its query and its headers.
 
+use std::net::Ipv4Addr;
+
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
-use s3s::{S3Result, s3_error};
 
 use super::{
     query::{PATH, Query},
     spelling,
 };
+use crate::{
+    api::errors::{S3Result, s3_error},
+    data::checksums::Hasher,
+};
+
 pub(crate) use crate::protocol::headers::{METADATA_PREFIX, text_of};
-use crate::{api::errors::ErrorElements, data::checksums::Hasher};
 
 pub(crate) const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
@@ -216,7 +221,15 @@ fn bucket_in_host(host: &str, domains: &[String]) -> Option<String> {
 
 /// Checks S3's rules for the name of a bucket.
 pub fn check_bucket_name(name: &str) -> Result<(), String> {
-    match s3s::path::check_bucket_name(name) {
+    let is_alphanumeric = |char: char| char.is_ascii_lowercase() || char.is_ascii_digit();
+    let is_valid = (3..=63).contains(&name.len())
+        && name.chars().all(|char| is_alphanumeric(char) || matches!(char, '.' | '-'))
+        && name.starts_with(is_alphanumeric)
+        && name.ends_with(is_alphanumeric)
+        && !name.contains("..")
+        && !name.starts_with("xn--")
+        && name.parse::<Ipv4Addr>().is_err();
+    match is_valid {
         true => Ok(()),
         false => Err(format!(
             "invalid bucket name {name:?}: use 3 to 63 lowercase letters, digits, dots and hyphens, \

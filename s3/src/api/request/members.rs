@@ -2,14 +2,15 @@
 //!
 //! `docs/s3.md` lists the harmless ones.
 
-use s3s::{S3Error, S3Result, s3_error};
-
 use super::{
     head::{Head, METADATA_PREFIX},
+    operation::{Access, Operation},
     query::is_tracking,
-    routes::{Access, CHECKSUMS, Operation},
 };
-use crate::api::errors::ErrorElements;
+use crate::api::{
+    errors::{S3Error, S3Result, s3_error},
+    routes::{self, CHECKSUMS},
+};
 
 /// Honoured for every operation.
 const COMMON_HEADERS: &[&str] = &[
@@ -160,11 +161,11 @@ fn is_harmless_parameter(head: &Head, name: &str, value: &str, is_public_link: b
     let is_meant = |known: &&str| known.eq_ignore_ascii_case(name);
     if !head.method.is_safe()
         || UNIMPLEMENTED_SUBRESOURCES.iter().any(is_meant)
-        || Operation::all().any(|operation| is_meant(&operation.subresource))
+        || routes::operations().any(|operation| is_meant(&operation.subresource))
     {
         return (name, value) == ("list-type", "1") && head.method.is_safe();
     }
-    if Operation::all().flat_map(|operation| operation.parameters).any(is_meant) {
+    if routes::operations().flat_map(|operation| operation.parameters).any(is_meant) {
         return value.is_empty() || REPEATED_PARAMETERS.contains(&name);
     }
     // What remains defeats caches or tracks visitors, unless it looks like a subresource.
@@ -214,7 +215,6 @@ fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
         .with_element("Header", name)
 }
 
-/// `s3s` accepts any text for an enumeration, and ignores what follows a number.
 fn check_value(name: &str, value: &str) -> S3Result<()> {
     let allowed: &[&str] = match name {
         "encoding-type" => &["url"],

@@ -3,14 +3,15 @@
 pub(super) mod body;
 pub(super) mod budget;
 pub(super) mod chunked;
+pub(super) mod copy_source;
 pub(super) mod form;
 pub(super) mod head;
 pub(super) mod members;
+pub(super) mod operation;
 pub(super) mod origin;
 pub(super) mod payload;
 pub(super) mod post_policy;
 pub(super) mod proxies;
-pub(super) mod routes;
 pub(super) mod spelling;
 pub(super) mod spooling;
 

@@ -9,23 +9,22 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
-use s3s::{S3Result, s3_error};
 use sha2::{Digest, Sha256};
 
 use super::{
     body::RequestBody,
     chunked::{Decoder, Trailer},
     head::Head,
-    routes::{BodyKind, Operation},
+    operation::{BodyKind, Operation},
 };
 use crate::{
     api::{
-        checksums::parse_algorithm,
-        errors::{ErrorElements, bad_request},
+        checksums::{checksum_header, collect_checksums, parse_algorithm},
+        errors::{S3Result, s3_error},
         signing::sigv4::{CONTENT_SHA256, ChunkVerifier, UNSIGNED_PAYLOAD},
     },
     data::{
-        checksums::{self, ALGORITHMS, Hasher},
+        checksums::{self, Hasher},
         ingest::Payload,
     },
     metadata::rows::Checksums,
@@ -82,11 +81,7 @@ impl Content {
             .with_element("Content-MD5", md5.unwrap_or_default()));
         }
         let of_body = |name: &str| head.header(name).filter(|_| !operation.takes_header(name));
-        let checksum = |algorithm: &str| {
-            let value = of_body(&format!("{CHECKSUM_PREFIX}{}", algorithm.to_ascii_lowercase()))?;
-            Some((algorithm.to_owned(), value.to_owned()))
-        };
-        let checksums: Checksums = ALGORITHMS.into_iter().filter_map(checksum).collect();
+        let checksums = collect_checksums(|algorithm| of_body(&checksum_header(algorithm)));
         let reader = Reader::new(head, body, verifier)?;
         let named = ["x-amz-sdk-checksum-algorithm", "x-amz-checksum-algorithm"];
         let mut algorithms = named
@@ -246,7 +241,7 @@ impl Reader {
             if computed != expected {
                 let message =
                     format!("{CONTENT_SHA256} mismatch: expected {expected}, computed {computed}");
-                return Err(bad_request("XAmzContentSHA256Mismatch", message)
+                return Err(s3_error!(XAmzContentSHA256Mismatch, "{message}")
                     .with_element("ClientComputedContentSHA256", expected)
                     .with_element("S3ComputedContentSHA256", computed));
             }

@@ -3,60 +3,81 @@
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
-use s3s::{
-    S3Result,
-    post_policy::{PostPolicy, PostPolicyCondition},
-    s3_error,
-};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::form::{Form, MAX_FILE_BYTES};
+use crate::{
+    api::errors::{S3Result, s3_error},
+    protocol::timestamp::Timestamp,
+};
 
 /// Fields that need no condition.
 const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
-const LENGTH_RANGE: &str = "content-length-range";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Document {
     expiration: String,
     conditions: Vec<Value>,
 }
 
-/// `s3s` accepts any character between a date and its time, and only one spelling of each condition.
-fn parse(encoded: &str) -> Result<PostPolicy, Box<dyn std::error::Error>> {
+enum Condition {
+    Eq { field: String, value: String },
+    StartsWith { field: String, prefix: String },
+    LengthRange { min: u64, max: u64 },
+}
+
+/// The expiration and the conditions.
+fn parse(encoded: &str) -> Result<(Timestamp, Vec<Condition>), Box<dyn std::error::Error>> {
     let json = BASE64.decode(encoded.replace(['\r', '\n'], ""))?;
     let Document { expiration, conditions } = serde_json::from_slice(&json)?;
-    if !expiration.contains(['T', 't']) {
-        return Err("the expiration must be a time such as 2030-01-31T12:00:00Z".into());
+    // RFC 3339 allows a space between the date and the time, but AWS does not.
+    let expiration = Timestamp::parse(&expiration).filter(|_| expiration.contains(['T', 't']));
+    let expiration =
+        expiration.ok_or("the expiration must be a time such as 2030-01-31T12:00:00Z")?;
+    let mut parsed = Vec::new();
+    for (index, condition) in conditions.iter().enumerate() {
+        let invalid = || format!("condition {} is invalid", index + 1);
+        parsed.extend(parse_condition(condition).ok_or_else(invalid)?);
     }
-    let conditions = conditions.into_iter().flat_map(respell).collect();
-    Ok(PostPolicy::from_json(&serde_json::to_string(&Document { expiration, conditions })?)?)
+    Ok((expiration, parsed))
 }
 
 /// One object may have several fields, and a size may be a string or end with `.0`.
-fn respell(condition: Value) -> Vec<Value> {
-    let is_range = condition[0].as_str().is_some_and(|it| it.eq_ignore_ascii_case(LENGTH_RANGE));
-    let size = |item: Value| {
-        let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
-        text.strip_suffix(".0").unwrap_or(&text).parse::<u64>().map_or(item, Value::from)
+fn parse_condition(condition: &Value) -> Option<Vec<Condition>> {
+    let field = |name: &str| name.strip_prefix('$').unwrap_or(name).to_ascii_lowercase();
+    let equality = |name: &str, value: &Value| {
+        Some(Condition::Eq { field: field(name), value: value.as_str()?.to_owned() })
     };
-    match condition {
-        Value::Object(fields) if fields.len() > 1 => {
-            fields.into_iter().map(|(name, value)| json!({name: value})).collect()
-        }
-        Value::Array(items) if is_range => vec![items.into_iter().map(size).collect()],
-        other => vec![other],
+    let size = |item: &Value| {
+        let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
+        text.strip_suffix(".0").unwrap_or(&text).parse::<u64>().ok()
+    };
+    if let Some(fields) = condition.as_object().filter(|fields| !fields.is_empty()) {
+        return fields.iter().map(|(name, value)| equality(name, value)).collect();
     }
+    let [operator, first, second] = &condition.as_array()?[..] else { return None };
+    Some(vec![match &*operator.as_str()?.to_ascii_lowercase() {
+        "eq" => equality(first.as_str()?, second)?,
+        "starts-with" => Condition::StartsWith {
+            field: field(first.as_str()?),
+            prefix: second.as_str()?.to_owned(),
+        },
+        "content-length-range" => {
+            let (min, max) = (size(first)?, size(second)?);
+            (min <= max).then_some(Condition::LengthRange { min, max })?
+        }
+        _ => return None,
+    }])
 }
 
 /// Returns the sizes that the file may have.
 pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeInclusive<u64>> {
     let mut sizes = 0..=MAX_FILE_BYTES;
     let Some(policy) = form.field("policy") else { return Ok(sizes) };
-    let policy = parse(policy)
+    let (expiration, conditions) = parse(policy)
         .map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
-    if time::OffsetDateTime::from(policy.expiration).unix_timestamp() <= now_secs.cast_signed() {
+    if expiration.unix_secs().is_none_or(|secs| secs <= now_secs) {
         return Err(s3_error!(AccessDenied, "Invalid according to Policy: Policy expired."));
     }
     let value_of = |name: &str| match name {
@@ -64,13 +85,13 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
         _ => form.expand(form.field(name).unwrap_or_default()),
     };
     let mut covered = BTreeSet::from(EXEMPT);
-    for condition in &policy.conditions {
+    for condition in &conditions {
         let (field, holds, relation, operand) = match condition {
             // Some SDKs put `${filename}` into the condition too.
-            PostPolicyCondition::Eq { field, value } => {
+            Condition::Eq { field, value } => {
                 (field, value_of(field)? == form.expand(value)?, "eq", value)
             }
-            PostPolicyCondition::StartsWith { field, prefix } => {
+            Condition::StartsWith { field, prefix } => {
                 let value = value_of(field)?;
                 // Browsers take the last of several content types.
                 let holds = match &**field {
@@ -79,7 +100,7 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
                 };
                 (field, holds, "starts-with", prefix)
             }
-            PostPolicyCondition::ContentLengthRange { min, max } => {
+            Condition::LengthRange { min, max } => {
                 sizes = *min.max(sizes.start())..=*max.min(sizes.end());
                 continue;
             }
@@ -182,7 +203,7 @@ mod tests {
                         prop_assert_eq!(put.header("x-amz-acl"), Some("private"));
                     }
                     Ok(_) => {}
-                    Err(error) => prop_assert!(error.status_code().unwrap().is_client_error()),
+                    Err(error) => prop_assert!(error.status().is_client_error()),
                 }
             }
         }

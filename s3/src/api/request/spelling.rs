@@ -130,7 +130,7 @@ pub(super) fn normalize_query(query: &mut Query) {
     }
 }
 
-/// Refuses an invalid value: `s3s` ignores what follows a number, and would read `1e3` days as one.
+/// Refuses an invalid value, such as `1e3` days.
 pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
     let local_name = element.name.rsplit(':').next().unwrap_or_default();
     let alias = ALIASES.iter().find(|(alias, _)| *alias == local_name);

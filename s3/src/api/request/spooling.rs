@@ -5,14 +5,18 @@ use std::{sync::Arc, time::Duration};
 use dulse_shared::net::incoming::Pace;
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use s3s::{S3Result, s3_error};
 use tokio::time::timeout;
 
 use super::{
     body::RequestBody,
     payload::{Data, check_size},
 };
-use crate::{auth::principals::Principal, data::spool::Spool, error::Error};
+use crate::{
+    api::errors::{S3Result, s3_error},
+    auth::principals::Principal,
+    data::spool::Spool,
+    error::Error,
+};
 
 /// Four of the largest uploads.
 const SHARE_BYTES: u64 = 20 << 30;

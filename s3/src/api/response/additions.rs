@@ -1,14 +1,10 @@
-//! What a handler adds to its response beyond the fields that `s3s` knows.
+//! The headers that a request has settled before its result, which a long copy sends early.
 
-use axum::{body::Body, response::Response};
-use http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::response::Response;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
-use s3s::{S3Error, s3_error};
 
-use super::{element_order::arrange, xml_document::escape_controls};
 use crate::error::{Error, Result};
-
-type XmlEdit = Box<dyn FnOnce(&str) -> String + Send>;
 
 #[derive(Default)]
 pub(crate) struct Additions(Mutex<State>);
@@ -16,8 +12,6 @@ pub(crate) struct Additions(Mutex<State>);
 #[derive(Default)]
 struct State {
     headers: HeaderMap,
-    xml_edit: Option<XmlEdit>,
-    failure: Option<S3Error>,
     progress: Progress,
 }
 
@@ -34,20 +28,6 @@ impl Additions {
     /// Sets a header, or removes an earlier addition.
     pub(crate) fn set_header(&self, name: &str, value: Option<&str>) -> Result<()> {
         self.0.lock().set_header(name, value)
-    }
-
-    pub(crate) fn edit_xml(&self, edit: impl FnOnce(&str) -> String + Send + 'static) {
-        self.0.lock().xml_edit = Some(Box::new(edit));
-    }
-
-    /// Keeps a handler's error from `s3s`, which would drop its elements. Returns one to give it instead.
-    pub(crate) fn keep_failure(&self, error: S3Error) -> S3Error {
-        self.0.lock().failure = Some(error);
-        s3_error!(InternalError)
-    }
-
-    pub(crate) fn take_failure(&self) -> Option<S3Error> {
-        self.0.lock().failure.take()
     }
 
     /// Allows the headers to be sent ahead of the result. Fails if they were, with another version id.
@@ -75,17 +55,9 @@ impl Additions {
         })
     }
 
-    pub(crate) fn apply(&self, response: s3s::HttpResponse) -> Result<Response> {
-        let State { headers, xml_edit, .. } = std::mem::take(&mut *self.0.lock());
-        let (mut parts, body) = response.into_parts();
-        let xml = body.bytes().filter(|_| parts.headers.contains_key(header::CONTENT_TYPE));
-        parts.headers.extend(headers);
-        let Some(xml) = xml else { return Ok(Response::from_parts(parts, Body::new(body))) };
-        let mut xml = arrange(&String::from_utf8_lossy(&xml)).map_err(Error::internal)?;
-        if let Some(edit) = xml_edit {
-            xml = edit(&xml);
-        }
-        Ok(Response::from_parts(parts, escape_controls(xml.into()).into()))
+    pub(crate) fn apply(&self, mut response: Response) -> Response {
+        response.headers_mut().extend(std::mem::take(&mut self.0.lock().headers));
+        response
     }
 }
 

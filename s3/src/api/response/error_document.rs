@@ -1,16 +1,15 @@
 //! The response to a failed request: the one place that writes an error body.
 
-use axum::response::{IntoResponse, Response};
-use http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::response::Response;
+use http::{HeaderValue, Method, Uri, header};
 use percent_encoding::percent_decode_str;
-use s3s::S3Error;
 
 use super::{
     access_log::Entry,
-    error_messages::{explanation_of, message_of, status_of},
-    xml_document::{XML_DECLARATION, element},
+    error_messages::{explanation_of, message_of},
+    xml::respond_in,
 };
-use crate::api::{errors::ErrorElements, request::query::Query};
+use crate::api::{error_codes::ErrorCode, errors::S3Error, request::query::Query};
 
 /// MinIO's clients require it in the errors of the query APIs.
 pub(crate) const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
@@ -33,23 +32,22 @@ impl RequestLine {
 }
 
 pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
-    let (status, mut headers) = (status_of(error), error.headers().cloned().unwrap_or_default());
-    if status == StatusCode::NOT_MODIFIED {
-        return (status, headers).into_response();
-    }
-    let content_type = if request.is_query_api { "text/xml" } else { "application/xml" };
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    let xml = match request.is_query_api {
-        true => query_api_error(error, request),
-        false => s3_error(error, line, request),
+    let mut response = match (error.code(), request.is_query_api) {
+        (ErrorCode::NotModified, _) => Response::default(),
+        (_, true) => query_api_error(error, request),
+        (_, false) => s3_error(error, line, request),
     };
-    // Parsers refuse these characters even as references, and the client would miss the code.
-    let is_unreadable = |char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}');
-    let xml = xml.replace(is_unreadable, "\u{fffd}");
-    (status, headers, format!("{XML_DECLARATION}{xml}")).into_response()
+    *response.status_mut() = error.status();
+    response.headers_mut().extend(error.headers().clone());
+    response
 }
 
-fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> String {
+/// Parsers refuse these characters even as references, and the client would miss the code.
+fn readable(text: &str) -> String {
+    text.replace(|char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}'), "\u{fffd}")
+}
+
+fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
     let code = error.code().as_str();
     let mut elements = vec![("Code", code.to_owned()), ("Message", message_of(error))];
     elements.extend_from_slice(error.elements());
@@ -65,8 +63,11 @@ fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> String {
             elements.push((name, text));
         }
     }
-    let elements: String = elements.iter().map(|(name, text)| element(name, text)).collect();
-    format!("<Error>{elements}</Error>")
+    respond_in(None, "Error", |xml| {
+        for (name, text) in elements {
+            xml.text(name, &readable(&text));
+        }
+    })
 }
 
 /// The parts of the request that AWS repeats for a code.
@@ -85,13 +86,15 @@ fn repeated(code: &str, line: &RequestLine, request: &Entry) -> Vec<(&'static st
 }
 
 /// IAM and STS have no standard messages: theirs name the user or the parameter too.
-fn query_api_error(error: &S3Error, request: &Entry) -> String {
-    let fault = if status_of(error).is_server_error() { "Receiver" } else { "Sender" };
-    format!(
-        "<ErrorResponse xmlns=\"{STS_NAMESPACE}\"><Error>{}{}{}</Error>{}</ErrorResponse>",
-        element("Type", fault),
-        element("Code", error.code().as_str()),
-        element("Message", explanation_of(error)),
-        element("RequestId", &request.request_id),
-    )
+fn query_api_error(error: &S3Error, request: &Entry) -> Response {
+    let mut response = respond_in(Some(STS_NAMESPACE), "ErrorResponse", |xml| {
+        xml.open("Error")
+            .text("Type", if error.status().is_server_error() { "Receiver" } else { "Sender" })
+            .text("Code", error.code().as_str())
+            .text("Message", &readable(explanation_of(error)))
+            .close("Error")
+            .text("RequestId", &request.request_id);
+    });
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+    response
 }

@@ -4,8 +4,8 @@
 //! everything, the message is AWS's alone. AWS's spelling and punctuation are kept.
 
 use dulse_catalog::PRIVATE_DETAIL;
-use http::StatusCode;
-use s3s::S3Error;
+
+use crate::api::errors::S3Error;
 
 const ACCESS_DENIED: &str = "Access Denied";
 /// What AWS says instead, for particular causes.
@@ -14,10 +14,6 @@ const OTHER_DENIALS: [&str; 3] = [
     "Request has expired",
     "There were headers present in the request which were not signed",
 ];
-
-pub(crate) fn status_of(error: &S3Error) -> StatusCode {
-    error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
-}
 
 pub(crate) fn message_of(error: &S3Error) -> String {
     let (code, explanation) = (error.code().as_str(), explanation_of(error));
@@ -35,8 +31,8 @@ pub(crate) fn message_of(error: &S3Error) -> String {
 
 /// A database's errors name its hosts and users, which belong in the log alone.
 pub(crate) fn explanation_of(error: &S3Error) -> &str {
-    let message = error.message().unwrap_or_default();
-    let parts = message.split_once(PRIVATE_DETAIL).filter(|_| status_of(error).is_server_error());
+    let message = error.message();
+    let parts = message.split_once(PRIVATE_DETAIL).filter(|_| error.status().is_server_error());
     parts.map_or(message, |(public, _)| public)
 }
 

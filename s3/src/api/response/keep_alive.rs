@@ -14,11 +14,10 @@ use bytes::Bytes;
 use dulse_shared::net::tasks::Tasks;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use http::{HeaderValue, header};
-use s3s::S3Result;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{additions::Additions, xml_document::XML_DECLARATION};
-use crate::api::request::head::Head;
+use super::{additions::Additions, xml::XML_DECLARATION};
+use crate::api::{errors::S3Result, request::head::Head};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Below the usual read timeouts of clients and proxies.
@@ -75,7 +74,7 @@ async fn next(outcome: Option<Outcome>) -> io::Result<Option<(Bytes, Option<Outc
             "the S3 copy was aborted on the server before it returned a result: retry the request",
         )
     })?;
-    let response = result.map_err(|error| io::Error::other(error.message().unwrap_or_default()))?;
+    let response = result.map_err(|error| io::Error::other(error.message()))?;
     let xml = to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?;
     Ok(Some((xml.slice_ref(xml.strip_prefix(XML_DECLARATION.as_bytes()).unwrap_or(&xml)), None)))
 }
@@ -107,7 +106,7 @@ mod tests {
             assert_eq!(body.next().await.unwrap().unwrap(), " ");
             let result =
                 succeeds.then(|| Response::new(format!("{XML_DECLARATION}<Done/>").into()));
-            finish.send(result.ok_or(s3s::s3_error!(SlowDown))).unwrap();
+            finish.send(result.ok_or(crate::api::errors::s3_error!(SlowDown))).unwrap();
             assert_eq!(body.next().await.unwrap().ok(), succeeds.then(|| "<Done/>".into()));
         }
     }

@@ -2,10 +2,9 @@
 
 pub(super) mod access_log;
 pub(super) mod additions;
-mod element_order;
 pub(super) mod error_document;
 pub(super) mod error_messages;
 pub(super) mod keep_alive;
 pub(super) mod object_headers;
 pub(super) mod observation;
-pub(super) mod xml_document;
+pub(super) mod xml;

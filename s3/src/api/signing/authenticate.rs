@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use s3s::{S3Error, S3Result, s3_error};
-
 use super::{
     sigv2,
     sigv4::{self, ChunkVerifier},
 };
 use crate::{
-    api::request::{
-        form::Form,
-        head::Head,
-        origin::{PRESIGNED, Signing, format_time},
-        routes::Operation,
+    api::{
+        errors::{S3Error, S3Result, s3_error},
+        request::{
+            form::Form,
+            head::Head,
+            operation::Operation,
+            origin::{PRESIGNED, Signing, format_time},
+        },
     },
     auth::{
         principals::{Credential, Principal},

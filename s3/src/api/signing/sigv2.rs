@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_shared::net::conditional::parse_http_date;
 use ring::hmac;
-use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     sigv4::parse_basic_date,
     validity::{check_period, check_skew},
 };
-use crate::api::request::{
-    head::{Head, text_of},
-    routes::Operation,
+use crate::api::{
+    errors::{S3Error, S3Result, s3_error},
+    request::{
+        head::{Head, text_of},
+        operation::Operation,
+    },
 };
 
 /// The parameters that the signature covers, besides `response-*`.

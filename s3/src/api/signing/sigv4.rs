@@ -5,20 +5,22 @@ use std::{borrow::Cow, cell::RefCell, collections::VecDeque};
 use dulse_shared::net::conditional::parse_http_date;
 use percent_encoding::{percent_decode_str, percent_encode};
 use ring::hmac;
-use s3s::{S3Error, S3Result, s3_error};
 use sha2::{Digest, Sha256};
 use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
-use crate::api::{
-    errors::ErrorElements,
-    request::{
-        head::{Head, text_of},
-        query::{PATH, canonical, sorted_by_name},
+use crate::{
+    api::{
+        errors::{S3Error, S3Result, s3_error},
+        request::{
+            head::{Head, text_of},
+            query::{PATH, canonical, sorted_by_name},
+        },
     },
+    protocol::signature::{CanonicalRequest, append_values, basic_date, derive_key},
 };
+
 pub(crate) use crate::protocol::signature::{ALGORITHM, CONTENT_SHA256, UNSIGNED_PAYLOAD};
-use crate::protocol::signature::{CanonicalRequest, append_values, basic_date, derive_key};
 
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 

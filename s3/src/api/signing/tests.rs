@@ -13,15 +13,16 @@ use aws_sigv4::{
 use http::{HeaderValue, Request};
 use percent_encoding::utf8_percent_encode;
 use proptest::{collection::vec, prelude::*, sample::Index};
-use s3s::S3Result;
 
 use super::{authenticate::Signature, sigv4::ChunkVerifier};
-use crate::api::request::{
-    chunked::tests::decode,
-    head::Head,
-    members,
-    query::{PATH, canonical},
-    routes::Operation,
+use crate::api::{
+    errors::S3Result,
+    request::{
+        chunked::tests::decode,
+        head::Head,
+        members,
+        query::{PATH, canonical},
+    },
 };
 
 const NOW: u64 = 1_800_000_000;
@@ -76,7 +77,7 @@ fn signed(
 /// The normalized head, with a verifier if SigV4 has authenticated it.
 fn admit(request: &Request<()>, secret: &str, now: u64) -> S3Result<(Head, Option<ChunkVerifier>)> {
     let mut head = Head::parse(request.clone().into_parts().0, &["localhost".to_owned()])?;
-    let operation = Operation::of(&head)?;
+    let operation = &crate::api::routes::find(&head)?.operation;
     let verifier = Signature::of(&head, now)?
         .map(|it| it.verify(&head, Some(operation), secret))
         .transpose()?;
@@ -178,7 +179,7 @@ proptest! {
             match admit(&changed, "secret", NOW) {
                 Ok((changed, Some(_))) => prop_assert_eq!(meaning(&changed), meaning(&head)),
                 Ok((_, None)) => {}
-                Err(error) => prop_assert!(matches!(error.status_code().unwrap().as_u16(), 400 | 403 | 501)),
+                Err(error) => prop_assert!(matches!(error.status().as_u16(), 400 | 403 | 501)),
             }
         }
     }

@@ -1,8 +1,9 @@
 //! When a signature is valid. All times are seconds since 1970.
 
-use s3s::{S3Result, s3_error};
-
-use crate::api::{errors::ErrorElements, request::origin::format_time};
+use crate::api::{
+    errors::{S3Result, s3_error},
+    request::origin::format_time,
+};
 
 const MAX_SKEW_SECS: u64 = 15 * 60;
 const MAX_VALIDITY_SECS: u64 = 7 * 24 * 3600;

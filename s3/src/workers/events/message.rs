@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use time::OffsetDateTime;
 
 use crate::{
     auth::policy::arn::S3_ARN,
@@ -19,6 +18,7 @@ use crate::{
         keys,
         rows::{NULL_VERSION, ObjectMetadata},
     },
+    protocol::timestamp::Timestamp,
 };
 
 pub(crate) const REGION: &str = "us-east-1";
@@ -159,7 +159,7 @@ impl Event {
             event_version: if is_original { "2.1" } else { "2.3" },
             event_source: "aws:s3",
             aws_region: REGION,
-            event_time: format_time(*time_ms),
+            event_time: Timestamp::from_ms(*time_ms).to_string(),
             event_name: kind.name(Dialect::Aws).trim_start_matches("s3:"),
             user_identity: Identity { principal_id },
             request_parameters: [("sourceIPAddress", address)].into(),
@@ -193,7 +193,7 @@ impl Event {
             event_version: "2.0",
             event_source: "minio:s3",
             aws_region: "",
-            event_time: format_time(*time_ms),
+            event_time: Timestamp::from_ms(*time_ms).to_string(),
             event_name: kind.name(Dialect::Minio),
             user_identity: Identity { principal_id: &by.user },
             request_parameters: [
@@ -226,8 +226,11 @@ impl Event {
 
 /// What `dulse s3 target test` sends. Like AWS's test message, it has no records.
 pub(crate) fn test_message(now_ms: u64) -> Vec<u8> {
-    format!(r#"{{"Service":"dulse","Event":"s3:TestEvent","Time":"{}"}}"#, format_time(now_ms))
-        .into()
+    format!(
+        r#"{{"Service":"dulse","Event":"s3:TestEvent","Time":"{}"}}"#,
+        Timestamp::from_ms(now_ms)
+    )
+    .into()
 }
 
 fn content_type(metadata: &ObjectMetadata) -> &str {
@@ -250,12 +253,4 @@ fn user_metadata(metadata: &ObjectMetadata) -> BTreeMap<String, String> {
 
 fn encode(key: &str, escaped: &'static AsciiSet) -> String {
     utf8_percent_encode(key, escaped).to_string().replace(' ', "+")
-}
-
-/// Always with three decimals, which some consumers require.
-fn format_time(ms: u64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed());
-    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (hour, minute, second) = time.to_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", time.date(), ms % 1_000)
 }

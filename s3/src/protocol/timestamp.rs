@@ -1,0 +1,37 @@
+//! Times as S3's documents and events spell them.
+
+use std::fmt::{self, Display};
+
+use time::{Duration, OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
+
+/// Displayed in UTC, and always with three decimals, which some consumers require.
+#[derive(Clone, Copy)]
+pub(crate) struct Timestamp(OffsetDateTime);
+
+impl Timestamp {
+    pub(crate) fn from_ms(ms: u64) -> Self {
+        let since_epoch = Duration::milliseconds(ms.try_into().unwrap_or(i64::MAX));
+        Self(OffsetDateTime::UNIX_EPOCH.saturating_add(since_epoch))
+    }
+
+    pub(crate) fn in_whole_seconds(ms: u64) -> Self {
+        Self::from_ms(ms - ms % 1_000)
+    }
+
+    /// Reads RFC 3339.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        OffsetDateTime::parse(text, &Rfc3339).ok()?.checked_to_offset(UtcOffset::UTC).map(Self)
+    }
+
+    /// None before 1970.
+    pub(crate) fn unix_secs(self) -> Option<u64> {
+        self.0.unix_timestamp().try_into().ok()
+    }
+}
+
+impl Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (hour, minute, second, ms) = self.0.to_hms_milli();
+        write!(f, "{}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z", self.0.date())
+    }
+}
