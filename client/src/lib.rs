@@ -15,44 +15,45 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! The default feature `commands` adds the command line's commands, the backup engine and the S3 catalog. A
+//! program that only stores and reads files can turn it off.
 
 #![deny(missing_docs)]
+#![cfg_attr(not(feature = "commands"), expect(dead_code, reason = "the commands use the rest"))]
 
+mod admin;
+#[cfg(feature = "commands")]
 pub mod backup;
-mod catalog;
-mod chunks;
-mod client;
-mod cluster_health;
+#[cfg(feature = "commands")]
 pub mod command;
-mod complete_replicas;
-mod copies_work;
 mod deprecated;
-mod download;
 mod error;
-mod inventory;
-mod location_cache;
-mod masters;
-mod masters_work;
-mod needle_info;
+mod files;
+#[cfg(feature = "commands")]
+mod progress_bar;
 mod retry;
-mod source;
-mod tracked_upload;
-mod upload;
-mod volume_work;
 
-pub use catalog::S3Catalog;
-pub use client::{AssignOptions, Client};
-pub use cluster_health::{ClusterHealth, Finding, HealthyServer};
-pub use copies_work::Comparison;
+#[cfg(feature = "commands")]
+pub use admin::catalog::S3Catalog;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use admin::volume_work::WorkAt;
+pub use admin::{
+    cluster_health::{ClusterHealth, Finding, HealthyServer},
+    copies_work::Comparison,
+    volume_work::{VolumeWork, Work, WorkProgress, WorkingServer},
+};
 #[expect(deprecated, reason = "released names stay exported")]
 pub use deprecated::{
     Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
-    ServerStatus, UnservedStatus, VolumeState, VolumeStatus, WorkAt,
+    ServerStatus, UnservedStatus, VolumeState, VolumeStatus,
 };
-pub use download::Download;
 pub use dulse_shared::net::public_tls::Authorities;
 pub use error::ClientError;
-pub use needle_info::NeedleInfo;
-pub use source::Source;
-pub use upload::{Progress, Stored, UploadOptions};
-pub use volume_work::{VolumeWork, Work, WorkProgress, WorkingServer};
+pub use files::{
+    client::{AssignOptions, Client},
+    download::Download,
+    needle_info::NeedleInfo,
+    source::Source,
+    upload::{Progress, Stored, UploadOptions},
+};

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 
 use crate::{
     clock::Clock,
-    net::tasks::Tasks,
+    runtime::tasks::Tasks,
     traffic::{Requests, Traffic},
 };
 

@@ -10,6 +10,7 @@
 //! - [`memory`]: the memory limit, and the share of each buffer pool.
 //! - [`clock`]: the only place that reads a clock.
 
+mod address;
 pub mod capacity;
 pub mod clock;
 pub mod disk;
@@ -18,6 +19,7 @@ pub mod id;
 pub mod memory;
 pub mod net;
 pub mod plural;
+mod runtime;
 pub mod size;
 pub mod text_file;
 pub mod traffic;

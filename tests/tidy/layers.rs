@@ -39,6 +39,66 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "catalog/src/",
+        &[
+            "conformance",
+            "lineage",
+            "memory",
+            "row_stream",
+            "protocol",
+            "placement",
+            "counter",
+            "checksum",
+            "contract",
+        ],
+    ),
+    (
+        "client/src/",
+        &["command", "backup", "progress_bar", "deprecated", "admin", "files", "retry", "error"],
+    ),
+    ("codec/src/", &["code", "kernel", "error", "field", "md5"]),
+    ("postgres/src/", &["migration", "selection", "database"]),
+    (
+        "s3/src/",
+        &[
+            "compat",
+            "access_admin",
+            "target_admin",
+            "admin",
+            "import",
+            "declaration",
+            "api",
+            "gateway",
+            "workers",
+            "remote",
+            "auth",
+            "data",
+            "metadata",
+            "protocol",
+            "error",
+        ],
+    ),
+    (
+        "shared/src/",
+        &[
+            "net",
+            "history",
+            "runtime",
+            "wire",
+            "address",
+            "id",
+            "traffic",
+            "memory",
+            "capacity",
+            "disk",
+            "text_file",
+            "size",
+            "plural",
+            "version",
+            "clock",
+        ],
+    ),
+    (
         "volume/src/",
         &[
             "compat",
@@ -60,6 +120,9 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// Rust puts exported macros at the root of their crate, wherever they are defined.
+const EXPORTED_MACROS: [&str; 2] = ["crate::json_text", "crate::random_id"];
 
 /// Checks each crate of [`LAYERS`] that is among `files`.
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
@@ -110,6 +173,7 @@ fn upward_imports<'a>(
         let above = match entered.or(target.module().top_level()) {
             Some(layer) if layers[..depth].contains(&layer) => format!("`{layer}`"),
             Some(_) => continue,
+            None if EXPORTED_MACROS.contains(&&*path.to_string()) => continue,
             None => "the crate root".to_owned(),
         };
         if reported.insert(above.clone()) {
@@ -217,9 +281,11 @@ mod tests {
     }
 
     #[test]
-    fn every_crate_in_the_table_exists() {
-        for (dir, _) in LAYERS {
-            assert!(root().join(dir).is_dir(), "{dir} is gone: update LAYERS");
-        }
+    fn the_table_has_exactly_the_crates_of_the_product() {
+        let entries = std::fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().path());
+        let crates = entries.filter(|dir| dir.join("src/lib.rs").is_file());
+        let dirs = crates.map(|dir| format!("{}/src/", dir.file_name().unwrap().display()));
+        let present: BTreeSet<String> = dirs.chain(["src/".to_owned()]).collect();
+        assert_eq!(present, LAYERS.iter().map(|(dir, _)| dir.to_string()).collect());
     }
 }

@@ -16,7 +16,10 @@ use tokio::{fs::File, io::AsyncReadExt, sync::watch, time::timeout};
 use tokio_util::io::ReaderStream;
 
 use super::digest::BUFFER_BYTES;
-use crate::{client::Client, cluster_health::ClusterHealth, command::Bar, error::ClientError};
+use crate::{
+    admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
+    progress_bar::Bar,
+};
 
 /// The leader commits one command; a volume server reads a file for each volume.
 const CALL_LIMIT: Duration = Duration::from_secs(60);

@@ -29,7 +29,7 @@ use super::{
     download::{Download, SnapshotHeader},
     volume_set::VolumeSet,
 };
-use crate::{client::Client, cluster_health::HealthyServer};
+use crate::{admin::cluster_health::HealthyServer, files::client::Client};
 
 pub(super) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
 

@@ -30,7 +30,7 @@ use super::{
     directory::write_atomically,
     manifest::at,
 };
-use crate::{client::Client, command::Bar};
+use crate::{files::client::Client, progress_bar::Bar};
 
 /// A server that sends nothing for this long is given up.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);

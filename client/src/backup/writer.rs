@@ -24,7 +24,7 @@ use super::{
     manifest::{Annex, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
 };
-use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
+use crate::{admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client};
 
 /// Reads the volume in a directory; an error says what is wrong with it.
 pub type Verify = fn(&Path) -> Result<(), String>;

@@ -7,8 +7,8 @@ use dulse_shared::plural::counted;
 use super::{Outcome, say};
 use crate::{
     backup::{BackupWriter, CopySummary, Manifest, Verify},
-    client::Client,
     error::ClientError,
+    files::client::Client,
 };
 
 /// Copies every volume into a directory, but for those that are unchanged since the last run.

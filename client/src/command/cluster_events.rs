@@ -6,7 +6,7 @@ use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// Between two questions while events are followed.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use dulse_shared::wire::FindingCode;
 use tokio::time::Instant;
 
 use super::Outcome;
-use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
+use crate::{admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client};
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -81,7 +81,7 @@ fn unreachable(health: &ClusterHealth) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_health::{Finding, HealthyServer};
+    use crate::admin::cluster_health::{Finding, HealthyServer};
 
     #[test]
     fn what_is_missing_is_named() {

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 
 use super::{Bar, Outcome, say, table::add_table};
-use crate::{client::Client, error::ClientError, retry::poll_progress};
+use crate::{error::ClientError, files::client::Client, retry::poll_progress};
 
 /// The leader retries a busy volume for some seconds.
 const LIMIT: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use dulse_shared::{plural::counted, size::ByteSize};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say, table::add_table};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 #[derive(Serialize, Deserialize)]
 struct CollectionList {

@@ -8,7 +8,9 @@ use dulse_shared::{
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{client::Client, copies_work::Comparison, error::ClientError, retry::poll_progress};
+use crate::{
+    admin::copies_work::Comparison, error::ClientError, files::client::Client, retry::poll_progress,
+};
 
 /// Between two looks at how far work is that goes on for long.
 const PAUSE: Duration = Duration::from_secs(1);

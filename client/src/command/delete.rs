@@ -4,7 +4,7 @@ use dulse_shared::id::Fid;
 use serde::Serialize;
 
 use super::{Outcome, say};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 #[derive(Serialize)]
 struct Deleted {

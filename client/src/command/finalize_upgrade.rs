@@ -3,7 +3,7 @@
 use dulse_shared::wire::FinalizedUpgrade;
 
 use super::{Outcome, say};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// Finalizes the upgrade and prints the resulting level.
 pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, ClientError> {

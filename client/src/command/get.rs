@@ -14,8 +14,8 @@ use dulse_shared::{disk, id::Fid};
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncSeekExt, AsyncWrite};
 
-use super::{Outcome, progress::Bar};
-use crate::{client::Client, error::ClientError, retry::Backoff};
+use super::Outcome;
+use crate::{error::ClientError, files::client::Client, progress_bar::Bar, retry::Backoff};
 
 /// What a new file may be used for, before the umask has its say.
 const FILE_MODE: u32 = 0o666;

@@ -4,7 +4,7 @@ use chrono::DateTime;
 use dulse_shared::size::ByteSize;
 
 use super::table::add_table;
-use crate::inventory::{DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage};
+use crate::admin::inventory::{DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage};
 
 pub(super) fn usage_line(usage: &DiskUsage) -> String {
     let [live, garbage, trash, free] = sizes(&usage.total);

@@ -6,7 +6,7 @@ use dulse_shared::{
 };
 
 use super::{Outcome, say};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// A volume, or a needle in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,7 +3,7 @@
 use dulse_shared::wire::{ChangeMasters, MasterReport, MasterRole};
 
 use super::{Outcome, say, table::add_table};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// Prints the masters, after `change` if there is one.
 pub async fn masters(

@@ -6,7 +6,7 @@ use dulse_shared::wire::{Code, PREPARE_STOP_ROUTE};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Outcome;
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any election. After that the whole cluster is probably stopping, and waiting protects nothing.

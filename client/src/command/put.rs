@@ -11,12 +11,15 @@ use std::{
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use super::{Outcome, progress::Bar, say};
+use super::{Outcome, say};
 use crate::{
-    client::{AssignOptions, Client},
     error::ClientError,
-    source::Source,
-    upload::{Stored, UploadOptions},
+    files::{
+        client::{AssignOptions, Client},
+        source::Source,
+        upload::{Stored, UploadOptions},
+    },
+    progress_bar::Bar,
 };
 
 /// Files on their way at a time: most of the time of a small one is spent waiting for a disk.

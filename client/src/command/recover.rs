@@ -8,7 +8,7 @@ use dulse_shared::{
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// Recovers, or says what a recovery would do; `Partial` when something was left out.
 pub async fn recover(

@@ -8,9 +8,9 @@ use dulse_shared::{
 
 use super::{Outcome, work::report};
 use crate::{
-    client::Client,
+    admin::volume_work::{WorkProgress, WorkingServer},
     error::ClientError,
-    volume_work::{WorkProgress, WorkingServer},
+    files::client::Client,
 };
 
 /// Scrubs a volume, or all, and prints a line for each thing that is wrong.

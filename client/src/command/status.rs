@@ -17,10 +17,10 @@ use super::{
     table::add_table,
 };
 use crate::{
-    client::Client,
-    cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
+    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
     deprecated::status_json,
     error::ClientError,
+    files::client::Client,
 };
 
 /// Prints who leads, who is there, and how the cluster is.
@@ -188,7 +188,7 @@ mod tests {
             erasure_coding: None,
             summary: None,
             tolerance: None,
-            inventory: crate::inventory::Inventory::default(),
+            inventory: crate::admin::inventory::Inventory::default(),
             mirrors: Vec::new(),
         });
         let lines: Vec<&str> = text.lines().collect();

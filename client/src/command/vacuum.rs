@@ -7,7 +7,7 @@ use dulse_shared::{
 };
 
 use super::{Outcome, work::report};
-use crate::{client::Client, error::ClientError, volume_work::WorkProgress};
+use crate::{admin::volume_work::WorkProgress, error::ClientError, files::client::Client};
 
 /// Compacts a volume, or all with enough garbage, and prints a line for each.
 pub async fn vacuum(
@@ -63,7 +63,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::volume_work::WorkingServer;
+    use crate::admin::volume_work::WorkingServer;
 
     fn vacuum(volume: u32, expired: u64, error: Option<&str>) -> VolumeVacuum {
         VolumeVacuum {

@@ -4,7 +4,7 @@ use dulse_shared::{id::VolumeId, size::ByteSize, wire::VolumeReport};
 use serde::Deserialize;
 
 use super::{Outcome, collections::label, say, table::add_table};
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 #[derive(Deserialize)]
 struct Volume {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Outcome, progress::Bar, say};
+use super::{Outcome, say};
 use crate::{
+    admin::volume_work::{VolumeWork, Work, WorkProgress},
     error::ClientError,
-    volume_work::{VolumeWork, Work, WorkProgress},
+    progress_bar::Bar,
 };
 
 /// Between two looks: at first short, since most volumes of a new store are.

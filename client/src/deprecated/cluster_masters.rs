@@ -4,7 +4,7 @@ use dulse_shared::{net::address::ServerAddress, wire::MasterReport};
 use futures_util::future::join_all;
 use serde::{Serialize, Serializer, ser::Error};
 
-use crate::{Client, ClientError, ClusterHealth, cluster_health};
+use crate::{Client, ClientError, ClusterHealth, admin::cluster_health};
 
 /// The masters and the cluster's health.
 #[deprecated(note = "use `ClusterHealth`, which lists the masters")]

@@ -1,10 +1,6 @@
 //! Earlier names for items that have a direct replacement.
 
-use dulse_shared::{
-    id::VolumeId,
-    net::cluster_identity::ClusterIdentity,
-    wire::{AssignResponse, JobPhase, VolumeJob},
-};
+use dulse_shared::{net::cluster_identity::ClusterIdentity, wire::AssignResponse};
 
 use crate::{Client, ClientError, ClusterHealth};
 
@@ -15,29 +11,6 @@ pub const MAX_NEEDLE_BYTES: u64 = 256 << 20;
 /// The result of [`Client::assign`].
 #[deprecated(note = "use `dulse_shared::wire::AssignResponse`")]
 pub type Assigned = AssignResponse;
-
-/// The progress of a scrub or vacuum of one volume.
-#[deprecated(note = "use `dulse_shared::wire::VolumeJob`")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WorkAt {
-    /// The volume.
-    pub volume: VolumeId,
-    /// Whether a job is queued or running.
-    pub phase: JobPhase,
-    /// Jobs that have ended since the server started.
-    pub completed: u64,
-    /// Bytes that the running job has processed.
-    pub done_bytes: u64,
-    /// Bytes to process in total.
-    pub total_bytes: u64,
-}
-
-impl From<&VolumeJob> for WorkAt {
-    fn from(job: &VolumeJob) -> Self {
-        let VolumeJob { volume, phase, completed, done_bytes, total_bytes, .. } = *job;
-        Self { volume, phase, completed, done_bytes, total_bytes }
-    }
-}
 
 impl Client {
     /// A client that may administer a cluster that has a secret.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::ClusterStatus;
-use crate::{Client, cluster_health::HealthReport};
+use crate::{Client, admin::cluster_health::HealthReport};
 
 /// `report` with `peers`, `free_slots`, and each server's `unreachable`, `disks` and `unserved`.
 pub(crate) async fn status_json(client: &Client, report: &HealthReport) -> Value {

@@ -28,6 +28,9 @@ use super::{
     url::DatabaseUrl,
 };
 
+/// Gateways below it would ignore the placement of the catalog.
+pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
+
 /// For a call, with its time in a queue and its retries.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
 /// Keys and values of the largest commit. The same as the masters', so that every row can be migrated.
@@ -213,7 +216,7 @@ impl Catalog for PostgresCatalog {
 
     /// The masters know the level; a database is used only from this one.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        Box::pin(async { Ok(crate::selection::FEATURE_LEVEL) })
+        Box::pin(async { Ok(FEATURE_LEVEL) })
     }
 }
 

@@ -21,5 +21,6 @@ mod stored;
 mod tls;
 mod url;
 
+pub(crate) use catalog::FEATURE_LEVEL;
 pub use catalog::{Database, PostgresCatalog};
 pub use url::DatabaseUrl;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, FeatureLevel, Problem,
+    Catalog, Commit, CommitOutcome, Problem,
     placement::{Placement, State},
 };
 use dulse_shared::id::ClusterId;
@@ -14,10 +14,7 @@ use super::{
     placement::{Recorded, data_ranges, is_empty, placement_row},
     refusal::{self, REFUSED},
 };
-use crate::Database;
-
-/// Gateways below it would ignore the placement.
-pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
+use crate::{Database, database::FEATURE_LEVEL};
 
 /// The database that the masters name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

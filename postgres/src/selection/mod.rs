@@ -11,7 +11,7 @@ mod placement;
 mod refusal;
 mod watch;
 
-pub(crate) use binding::{FEATURE_LEVEL, require_feature_level};
+pub(crate) use binding::require_feature_level;
 pub use catalog::SelectedCatalog;
 pub(crate) use epoch_counter::EPOCH_KEY;
 pub(crate) use lineage::{Backends, is_marked};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::net::address::ServerAddress;
+use crate::address::ServerAddress;
 
 /// One master.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, header};
+use axum::{
+    body::{Body, to_bytes},
+    http::{Request, header},
+};
 use dulse_shared::id::{Collection, VolumeId};
 use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::client::Client;
+use crate::files::client::Client;
 
 /// Longer than a server waits for a volume's primary.
 const CALL_LIMIT: Duration = Duration::from_secs(30);

@@ -24,7 +24,7 @@ use super::{
     cursor_file::{CursorFile, Cursors},
     feed::{Feed, FeedError, ListedVolume, Page},
 };
-use crate::client::Client;
+use crate::files::client::Client;
 
 /// Bounds what a restart repeats, and how long a backlog delays the changes of idle volumes.
 const PAGES_PER_ROUND: usize = 20;

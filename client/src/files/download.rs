@@ -23,7 +23,8 @@ use flate2::write::MultiGzDecoder;
 use futures_util::StreamExt;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use crate::{error::ClientError, needle_info::NeedleInfo};
+use super::needle_info::NeedleInfo;
+use crate::error::ClientError;
 
 /// A server that sends nothing for this long is given up.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::{io::IsTerminal, sync::Arc};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::upload::Progress;
+use crate::files::upload::Progress;
 
 /// Less than this is over before a bar helps.
 const WORTH_A_BAR: u64 = 8 << 20;
@@ -40,7 +40,7 @@ impl Bar {
     }
 
     /// As what an upload calls.
-    pub(super) fn as_progress(&self) -> Option<Progress> {
+    pub(crate) fn as_progress(&self) -> Option<Progress> {
         let bar = self.0.clone()?;
         Some(Arc::new(move |done| bar.set_position(done)))
     }

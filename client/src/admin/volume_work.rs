@@ -8,11 +8,12 @@ use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{JobPhase, JobReport, VolumeJob, VolumeScrub, VolumeVacuum},
+    wire::{JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{client::Client, cluster_health::HealthyServer, error::ClientError};
+use super::cluster_health::HealthyServer;
+use crate::{error::ClientError, files::client::Client};
 
 /// Reports come from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
     /// The progress, without the collection.
     #[deprecated(note = "use `VolumeWork::job`")]
     #[expect(deprecated, reason = "it returns the deprecated type")]
-    fn at(&self) -> crate::WorkAt {
+    fn at(&self) -> WorkAt {
         self.job().into()
     }
 }
@@ -218,6 +219,50 @@ impl AskedServer {
     fn interrupted<W: VolumeWork>(&self, volume: VolumeId) -> ClientError {
         let what = format!("the {} of volume {volume} on {}", W::WORD, self.url);
         ClientError::Interrupted { what }
+    }
+}
+
+impl Client {
+    /// Has a volume, or all, read again from their disks, by every server that has them.
+    pub async fn start_scrub(
+        &self,
+        volume: Option<VolumeId>,
+    ) -> Result<Work<VolumeScrub>, ClientError> {
+        Work::start(self, volume, &StartScrub { volume }).await
+    }
+
+    /// Has a volume, or all with enough garbage, compacted by every server that has them. Without a
+    /// threshold (a part, 0 to 1) each server's own counts.
+    pub async fn start_vacuum(
+        &self,
+        volume: Option<VolumeId>,
+        garbage_threshold: Option<f64>,
+    ) -> Result<Work<VolumeVacuum>, ClientError> {
+        Work::start(self, volume, &StartVacuum { volume, garbage_threshold }).await
+    }
+}
+
+/// The progress of a scrub or vacuum of one volume.
+#[deprecated(note = "use `dulse_shared::wire::VolumeJob`")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WorkAt {
+    /// The volume.
+    pub volume: VolumeId,
+    /// Whether a job is queued or running.
+    pub phase: JobPhase,
+    /// Jobs that have ended since the server started.
+    pub completed: u64,
+    /// Bytes that the running job has processed.
+    pub done_bytes: u64,
+    /// Bytes to process in total.
+    pub total_bytes: u64,
+}
+
+#[expect(deprecated, reason = "it is the deprecated type's own")]
+impl From<&VolumeJob> for WorkAt {
+    fn from(job: &VolumeJob) -> Self {
+        let VolumeJob { volume, phase, completed, done_bytes, total_bytes, .. } = *job;
+        Self { volume, phase, completed, done_bytes, total_bytes }
     }
 }
 

@@ -12,10 +12,9 @@ use dulse_shared::{
         StartRecovery,
     },
 };
-
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{client::Client, error::ClientError, retry::Backoff};
+use crate::{error::ClientError, files::client::Client, retry::Backoff};
 
 /// Where masters take changes of who they are.
 const ROUTE: &str = "/admin/masters";

@@ -157,11 +157,11 @@ pub(crate) struct Tally {
     crc: AtomicU32,
     sent: std::sync::atomic::AtomicU64,
     failure: std::sync::OnceLock<String>,
-    progress: Option<crate::upload::Progress>,
+    progress: Option<crate::files::upload::Progress>,
 }
 
 impl Tally {
-    pub(crate) fn new(progress: Option<crate::upload::Progress>) -> Self {
+    pub(crate) fn new(progress: Option<crate::files::upload::Progress>) -> Self {
         Self { progress, ..Self::default() }
     }
 

@@ -16,14 +16,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::{
+use super::{
     client::Client,
     download::Download,
-    error::ClientError,
-    retry::Backoff,
     source::Source,
     upload::{Stored, UploadOptions, WHOLE_BYTES},
 };
+use crate::{error::ClientError, retry::Backoff};
 
 /// Bytes of a chunk, unless there would be too many for one list.
 const CHUNK_BYTES: u64 = 4 << 20;

@@ -20,13 +20,12 @@ use dulse_shared::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
-use crate::{
+use super::{
     client::{AssignOptions, Client},
     download::checksum,
-    error::ClientError,
-    retry::Backoff,
     source::{Source, Tally},
 };
+use crate::{error::ClientError, retry::Backoff};
 
 /// A server may keep an upload waiting for a minute before it says that it is overloaded.
 const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);

@@ -18,23 +18,19 @@ use dulse_shared::{
         token::bearer,
     },
     wire::{
-        AssignResponse, Code, DeleteResponse, EventList, FinalizedUpgrade, Location,
-        LookupResponse, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum,
+        AssignResponse, Code, DeleteResponse, EventList, FinalizedUpgrade, Location, LookupResponse,
     },
 };
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{
-    cluster_health::{self, ClusterHealth},
+use super::{
     download::Download,
-    error::ClientError,
     location_cache::{LocationCache, Locations},
     masters::Masters,
-    retry::Backoff,
-    volume_work::Work,
 };
+use crate::{error::ClientError, retry::Backoff};
 
 /// A master that has to grow volumes first answers after up to 10 s.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
@@ -53,7 +49,7 @@ const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 
 /// Compiles the manual's example as a documentation test.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/rust-client.md")]
+#[doc = include_str!("../../../docs/rust-client.md")]
 struct Guide;
 
 /// A way to a cluster. Cheap to clone; clones share connections and what they know.
@@ -275,11 +271,6 @@ impl Client {
         ask(&auth).await
     }
 
-    /// How the cluster is as its leader sees it, or another master if none leads.
-    pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
-        Ok(cluster_health::fetch(self).await?.health)
-    }
-
     /// Raises the cluster to the highest feature level that its leader supports. This cannot be undone.
     ///
     /// It is refused while a master or volume server is older or unreachable, and is safe to repeat.
@@ -307,24 +298,6 @@ impl Client {
         path: &str,
     ) -> Result<T, ClientError> {
         self.inner.masters.fetch(path, LOOKUP_LIMIT).await
-    }
-
-    /// Has a volume, or all, read again from their disks, by every server that has them.
-    pub async fn start_scrub(
-        &self,
-        volume: Option<VolumeId>,
-    ) -> Result<Work<VolumeScrub>, ClientError> {
-        Work::start(self, volume, &StartScrub { volume }).await
-    }
-
-    /// Has a volume, or all with enough garbage, compacted by every server that has them. Without a
-    /// threshold (a part, 0 to 1) each server's own counts.
-    pub async fn start_vacuum(
-        &self,
-        volume: Option<VolumeId>,
-        garbage_threshold: Option<f64>,
-    ) -> Result<Work<VolumeVacuum>, ClientError> {
-        Work::start(self, volume, &StartVacuum { volume, garbage_threshold }).await
     }
 
     /// Tries the locations of a volume in turn; when none will do, asks the masters again, and tries

@@ -16,7 +16,8 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{client::Client, error::ClientError, inventory::Inventory};
+use super::inventory::Inventory;
+use crate::{error::ClientError, files::client::Client};
 
 /// A master answers from memory.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -193,5 +194,12 @@ impl TryFrom<Map<String, Value>> for Verbatim {
         let report = serde_json::from_value(fields.clone().into())?;
         fields.retain(|name, _| name == "findings" || name == "notices");
         Ok(Self(HealthReport { verbatim: fields, ..report }))
+    }
+}
+
+impl Client {
+    /// How the cluster is as its leader sees it, or another master if none leads.
+    pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
+        Ok(fetch(self).await?.health)
     }
 }

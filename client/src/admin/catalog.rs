@@ -14,12 +14,11 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use crate::{
-    client::Client,
+use super::{
     complete_replicas::{Replica, complete_replicas},
-    error::ClientError,
     masters_work::is_for_another,
 };
+use crate::{error::ClientError, files::client::Client};
 
 /// A page of rows comes from a file.
 const READ_LIMIT: Duration = Duration::from_secs(5);

@@ -2,12 +2,12 @@
 
 use dulse_shared::id::Fid;
 
-use crate::{
+use super::{
     client::Client,
-    error::ClientError,
     source::Source,
     upload::{Stored, UploadOptions},
 };
+use crate::error::ClientError;
 
 impl Client {
     /// Stores the source as one needle, never in chunks, and retries like [`Client::upload`].

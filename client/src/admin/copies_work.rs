@@ -8,7 +8,7 @@ use dulse_shared::{
     wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles},
 };
 
-use crate::{client::Client, error::ClientError};
+use crate::{error::ClientError, files::client::Client};
 
 /// Leases end meanwhile, and servers put files into their trash.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
