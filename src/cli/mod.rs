@@ -3,6 +3,7 @@
 
 mod config_file;
 mod dispatch;
+mod help;
 mod parser;
 mod seaweedfs_flags;
 mod server_file;

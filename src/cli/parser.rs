@@ -7,7 +7,9 @@ use std::{ffi::OsString, path::PathBuf};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
-use super::{config_file, seaweedfs_flags, server_file::Roles, service_links, settings::Settings};
+use super::{
+    config_file, help, seaweedfs_flags, server_file::Roles, service_links, settings::Settings,
+};
 use crate::{
     commands::{
         ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
@@ -96,7 +98,7 @@ impl Cli {
     fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
         let args = seaweedfs_flags::rewrite(args);
         let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
-        let new_parser = || service_links::ignore_in(expand_in(Self::command()));
+        let new_parser = || service_links::ignore_in(expand_in(help::arrange(Self::command())));
         let mut parser = new_parser();
         let alone = parser.try_get_matches_from_mut(&args);
         let matches = match alone {

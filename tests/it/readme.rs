@@ -262,3 +262,14 @@ fn the_configuration_page_has_every_flag_under_its_roles_and_no_other() {
         assert_eq!(described, known, "{role:?}");
     }
 }
+
+#[test]
+fn the_short_help_of_a_server_fits_one_screen_and_the_long_one_has_headings() {
+    let short = String::from_utf8(run(dulse().args(["server", "-h"])).stdout).unwrap();
+    assert!(short.lines().count() <= 45 && short.contains("--peers"), "{short}");
+    let long = help_of("server");
+    for heading in ["Network", "S3", "Security", "Replication", "Storage"] {
+        assert!(long.contains(&format!("\n{heading}:\n")), "{heading}");
+        assert!(document("docs/configuration.md").contains(&format!("\n## {heading}\n")));
+    }
+}
