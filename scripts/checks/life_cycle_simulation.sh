@@ -19,11 +19,5 @@ for argument in "$@"; do
   fi
 done
 name=simulation::life_cycle::runs::every_seed
-test=(cargo test --locked --quiet "${profile[@]}" --package dulse --package dulse-master --lib "$name")
-# cargo succeeds if no test has that name.
-listed=$("${test[@]}" -- --list)
-if [[ $listed != *"$name"* ]]; then
-  echo "error: there is no test $name" >&2
-  exit 1
-fi
-DULSE_LIFE_CYCLE_SEEDS=$seeds "${test[@]}" -- --nocapture || exit 1
+DULSE_LIFE_CYCLE_SEEDS=$seeds scripts/lib/selected_tests.sh --locked --quiet "${profile[@]}" \
+  --package dulse --package dulse-master --lib "$name" -- --nocapture || exit 1

@@ -13,14 +13,14 @@ case ${2:-} in
 esac
 shards=$(nproc)
 # Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.
-test=(cargo test --locked --quiet --package dulse --package dulse-s3 --lib
+options=(--locked --quiet --package dulse --package dulse-s3 --lib
   --config profile.dev.package.dulse-s3.opt-level=3
   --config profile.dev.package.dulse-catalog.opt-level=3)
-"${test[@]}" --no-run
+cargo test "${options[@]}" --no-run
 pids=()
 for ((shard = 0; shard < shards; shard++)); do
   DULSE_S3_SEEDS="$((seeds * shard / shards))..$((seeds * (shard + 1) / shards))" \
-    "${test[@]}" -- --nocapture "$filter" &
+    scripts/lib/selected_tests.sh "${options[@]}" -- --nocapture "$filter" &
   pids+=($!)
 done
 status=0
