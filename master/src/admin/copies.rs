@@ -27,9 +27,8 @@ pub(super) async fn accept_copy(
             let message = format!("cannot accept {address}: its original is running at {original}");
             return Err(Problem::new(Code::Conflict, message));
         }
-        let replaces = topology.roster().entry(copy.server).map(|entry| entry.generation);
         let at_stake = irreplaceable(state, topology, copy.server);
-        Ok((Enrollment::of_copy(copy, replaces), original, at_stake))
+        Ok((Enrollment::of_copy(topology, copy), original, at_stake))
     })?;
     let loss = match at_stake.is_empty() {
         true => "nothing is lost, because other servers have its volumes".to_owned(),
@@ -47,7 +46,6 @@ pub(super) async fn accept_copy(
     enrollment.commit(cluster).await?;
     tracing::warn!("accepted the copy at {address} at an operator's request: {loss}");
     Ok(completed(format!(
-        "{address} has replaced the directory that last ran at {original}, which is refused from now \
-         on: {loss}"
+        "{address} is accepted, and other copies of its directory are refused from now on: {loss}"
     )))
 }

@@ -35,6 +35,9 @@ pub(crate) struct RosterEntry {
     pub(crate) token: Option<u64>,
     /// Orders the entries of all servers. In a proposal, it is the generation that the server presented.
     pub(crate) generation: u64,
+    /// That of a directory which has diverged from this one. Only an operator may choose it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rival_generation: Option<u64>,
 }
 
 /// What a directory presents with each heartbeat.
@@ -71,7 +74,7 @@ impl RosterEntry {
     /// restored.
     pub(crate) fn is_met_by(&self, claim: &Claim) -> bool {
         self.token.is_none_or(|token| claim.tokens.contains(&token))
-            || claim.generation > self.generation
+            || (claim.generation > self.generation && !self.is_rival(claim))
     }
 
     /// Whether `other` has history that this entry and the directory with its token, `recorded`, both lack.
@@ -79,7 +82,12 @@ impl RosterEntry {
     pub(crate) fn has_diverged(&self, recorded: &Claim, other: &Claim) -> bool {
         self.token
             .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))
-            && other.generation >= self.generation.max(recorded.generation)
+            && (other.generation >= self.generation.max(recorded.generation)
+                || self.is_rival(other))
+    }
+
+    fn is_rival(&self, claim: &Claim) -> bool {
+        self.rival_generation == Some(claim.generation)
     }
 }
 
@@ -94,6 +102,7 @@ mod tests {
 
     fn enroll(roster: &mut Roster, claim: &Claim, replaces: Option<u64>) {
         let entry = RosterEntry {
+            rival_generation: None,
             url: String::new(),
             cluster_url: String::new(),
             data_center: String::new(),

@@ -51,8 +51,10 @@ pub(super) fn admit(
 ) -> Result<(Received, Option<Enrollment>), Problem> {
     // What is listed if the sender is refused.
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
-    let (server, entry) = (copy.server, &copy.entry);
+    let server = copy.server;
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
+    let rival_generation = known.as_ref().and_then(|known| known.rival_generation);
+    let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
     if let Some(fork) = known.as_ref().and_then(|known| topology.copies.fork(&copy, known)) {
         let refusal = Problem::new(HEARTBEAT_REFUSED, diverged(&copy, &fork));
         topology.copies.note(copy);
@@ -84,8 +86,29 @@ pub(super) fn admit(
         }
         Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()),
     })?;
-    let (entry, replaces) = (copy.entry, known.map(|known| known.generation));
+    let replaces = known.map(|known| known.generation);
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
+}
+
+/// On the leader, after a refusal. Otherwise whichever side of a fork returned first after a restart would win.
+pub(super) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(), Problem> {
+    let enrollment = cluster.read(|_, topology| {
+        let known = topology.roster().entry(server)?;
+        let copy = topology.copies.iter().find(|copy| copy.server == server)?;
+        let rival_generation = Some(topology.copies.fork(copy, known)?.other.claim.generation);
+        let entry = RosterEntry { rival_generation, ..known.clone() };
+        let replaces = Some(known.generation);
+        known.rival_generation.is_none().then_some(Enrollment {
+            server,
+            entry,
+            replaces,
+            is_new_run: true,
+        })
+    });
+    match enrollment {
+        Some(enrollment) => enrollment.commit(cluster).await,
+        None => Ok(()),
+    }
 }
 
 fn outdated(copy: &RefusedCopy, original: &str) -> Problem {
@@ -106,7 +129,7 @@ pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
     format!(
         "volume server {url} is refused, because {recorded} and {other} run on copies of one \
          directory, and {other} has history that the masters lack: run `dulse cluster \
-         accept-copy {}` to continue with it, or stop {other} to go without its files",
+         accept-copy {}` to continue with it, or the same for {recorded} to go without its files",
         shell_word(other)
     )
 }
@@ -147,8 +170,15 @@ pub(crate) fn irreplaceable(
 }
 
 impl Enrollment {
-    pub(crate) fn of_copy(copy: &RefusedCopy, replaces: Option<u64>) -> Self {
-        Self { server: copy.server, entry: copy.entry.clone(), replaces, is_new_run: true }
+    /// It gets a generation above that of every other copy, so that those are outdated from then on.
+    pub(crate) fn of_copy(topology: &Topology, copy: &RefusedCopy) -> Self {
+        let server = copy.server;
+        let known = topology.roster().entry(server);
+        let copies = topology.copies.iter().filter(|other| other.server == server);
+        let generations = copies.map(|other| other.claim.generation);
+        let generation = generations.chain(known.and_then(|known| known.rival_generation)).max();
+        let entry = RosterEntry { generation: generation.unwrap_or(0), ..copy.entry.clone() };
+        Self { server, entry, replaces: known.map(|known| known.generation), is_new_run: true }
     }
 
     /// On the leader. It fails unless the run is in the roster afterwards: only then may it get an epoch or a lease.

@@ -54,15 +54,19 @@ pub(crate) async fn receive(
     let cluster_id = check_cluster(cluster, &heartbeat)?;
     let server = heartbeat.server;
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
-    let (received, enrollment) = cluster.update_topology(|topology, now| {
+    let admitted = cluster.update_topology(|topology, now| {
         let admitted = enrollment::admit(cluster, topology, heartbeat, &claim, facts, now);
         let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
         if probed.is_some() {
             change = change.max(topology.note_reachability(probed));
         }
         (admitted, change)
-    })?;
+    });
     let is_leader = cluster.log.leadership().is_leader;
+    if is_leader && admitted.is_err() {
+        enrollment::record_fork(cluster, server).await?;
+    }
+    let (received, enrollment) = admitted?;
     if is_leader {
         if let Some(enrollment) = enrollment {
             enrollment.commit(cluster).await?;

@@ -373,6 +373,7 @@ pub(super) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
         run: heartbeat.incarnation,
         token: claim.tokens.last().copied(),
         generation: claim.generation,
+        rival_generation: None,
     }
 }
 

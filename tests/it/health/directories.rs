@@ -255,6 +255,10 @@ fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
     let mut newer = machines.volume_server(2, 2).start();
     grow(&machines);
     files.extend(machines.upload(0, 3));
+    for _ in 0..3 {
+        assert!(newer.terminate().success());
+        newer.restart();
+    }
     assert!(newer.terminate().success() && master.terminate().success());
 
     // The restored master meets the directory of its own time first.
@@ -266,6 +270,12 @@ fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
     machines.await_finding(0, "SERVER_COPY", &format!("masters lack: run `dulse cluster {accept}"));
     let at_older = format!("http://{}/{}", machines.volume(1), files[3].0);
     eventually("a refusal", LIMIT, || (machines.status(&at_older) == Some(503)).then_some(()));
+
+    // Nor does the newer one win by being alone.
+    older.kill9();
+    master.kill9();
+    master.restart();
+    machines.await_finding(0, "SERVER_COPY", &format!("{accept}` if it is permanently lost"));
     let accept = ["cluster", "accept-copy", &machines.volume(2), "--yes"];
     eventually("the older one has left", LIMIT, || machines.command(&accept).0.then_some(()));
     machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(2)));
