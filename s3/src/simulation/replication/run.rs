@@ -182,6 +182,8 @@ impl Sites {
         }));
         self.cluster.world().fault_rate = 30;
         while !tasks.is_empty() {
+            // A rebuild tells uploads apart by their stamps, so no two may begin in the same nanosecond.
+            self.cluster.advance(Duration::from_nanos(1));
             let at = self.below(tasks.len());
             if self.below(300) == 0 || tasks[at].as_mut().now_or_never().is_some() {
                 drop(tasks.swap_remove(at));
@@ -261,4 +263,34 @@ impl Sites {
         self.undeleted.extend(etags.filter(|it| versions.iter().all(|row| row.value.etag != *it)));
         self.cluster.world().count("rebuilds");
     }
+}
+
+#[test]
+fn a_comparison_also_sends_the_edit_of_its_version_once_that_is_noncurrent() {
+    use crate::metadata::{events::entry::Entry, replication::queueing::COMPARISON};
+
+    let mut sites = Sites::new(0);
+    let process = sites.cluster.gateways[0].clone();
+    let path = ObjectPath { bucket: BUCKET, key: KEYS[0] };
+    let apply = |operation| finish(change(&process.storage, path, operation)).unwrap();
+    let put = |body: &str| Operation::Put {
+        body: body.to_owned(),
+        attributes: Attributes::default(),
+        if_absent: false,
+    };
+    sites.cluster.advance(Duration::from_secs(1));
+    apply(put("older"));
+    sites.catch_up();
+    let older = finish(crate::metadata::objects::find(sites.store(), path, None)).unwrap().value;
+    apply(Operation::Tag(older.version(), Some("edited".to_owned())));
+
+    // The scan queues a comparison in place of the edit's entry if the version changes under it.
+    let queued = sites.queued();
+    let entry: Entry = codec::decode(&queued[0].key, &queued[0].value).unwrap();
+    finish(queue::acknowledge(sites.store(), TARGET, &queued)).unwrap();
+    sites.cluster.advance(Duration::from_secs(1));
+    apply(put("newer"));
+    let comparison = Entry { kind: COMPARISON, ..entry };
+    finish(copier::replicate(sites.store(), TARGET, &comparison, &*sites.destination)).unwrap();
+    sites.catch_up();
 }
