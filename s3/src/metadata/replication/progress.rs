@@ -32,10 +32,13 @@ impl ReplicatedKey<'_> {
 
     /// The current version, or else the newest delete marker.
     pub(crate) async fn newest(self) -> Result<Option<StoredVersion>> {
-        match codec::get(self.store.catalog(), keys::object(self.path)).await? {
-            None => self.store.walk(keys::versions(self.path)).page_size(1).next().await,
-            current => Ok(current),
+        let current = || codec::get(self.store.catalog(), keys::object(self.path));
+        if let Some(current) = current().await? {
+            return Ok(Some(current));
         }
+        let noncurrent = self.store.walk(keys::versions(self.path)).page_size(1).next().await?;
+        // Deleting the marker meanwhile has moved the newest version to the other table.
+        Ok(current().await?.or(noncurrent))
     }
 
     pub(crate) async fn is_newest(self, row: &StoredVersion) -> Result<bool> {
