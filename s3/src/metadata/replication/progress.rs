@@ -105,6 +105,11 @@ impl ReplicatedKey<'_> {
             txn.require(&version);
             let state = self.replication.state(status, copy);
             txn.writes.put(version.key, &version.value.with_replication(state))?;
+            // It may have been sent for a newer version's entry, and have none of its own.
+            if is_edited {
+                enqueue(self.store, &mut txn.writes, self.replication, self.path, &version.value)
+                    .await?;
+            }
             if txn.commit().await? {
                 break;
             }

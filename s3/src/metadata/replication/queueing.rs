@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// The kind of an entry that asks to compare its key first. A sender of the previous release just acknowledges it.
+/// The kind of an entry whose version does not matter. A sender of the previous release just acknowledges it.
 pub(crate) const COMPARISON: Kind = Kind::Delete;
 
 /// `writes` must have the change's own rows already.

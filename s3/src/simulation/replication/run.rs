@@ -264,33 +264,3 @@ impl Sites {
         self.cluster.world().count("rebuilds");
     }
 }
-
-#[test]
-fn a_comparison_also_sends_the_edit_of_its_version_once_that_is_noncurrent() {
-    use crate::metadata::{events::entry::Entry, replication::queueing::COMPARISON};
-
-    let mut sites = Sites::new(0);
-    let process = sites.cluster.gateways[0].clone();
-    let path = ObjectPath { bucket: BUCKET, key: KEYS[0] };
-    let apply = |operation| finish(change(&process.storage, path, operation)).unwrap();
-    let put = |body: &str| Operation::Put {
-        body: body.to_owned(),
-        attributes: Attributes::default(),
-        if_absent: false,
-    };
-    sites.cluster.advance(Duration::from_secs(1));
-    apply(put("older"));
-    sites.catch_up();
-    let older = finish(crate::metadata::objects::find(sites.store(), path, None)).unwrap().value;
-    apply(Operation::Tag(older.version(), Some("edited".to_owned())));
-
-    // The scan queues a comparison in place of the edit's entry if the version changes under it.
-    let queued = sites.queued();
-    let entry: Entry = codec::decode(&queued[0].key, &queued[0].value).unwrap();
-    finish(queue::acknowledge(sites.store(), TARGET, &queued)).unwrap();
-    sites.cluster.advance(Duration::from_secs(1));
-    apply(put("newer"));
-    let comparison = Entry { kind: COMPARISON, ..entry };
-    finish(copier::replicate(sites.store(), TARGET, &comparison, &*sites.destination)).unwrap();
-    sites.catch_up();
-}

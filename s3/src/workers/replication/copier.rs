@@ -21,7 +21,7 @@ use crate::metadata::{
     store::Store,
 };
 
-/// Succeeds once the entry's version is no longer pending, and the key is reconciled if it asks for that.
+/// Succeeds once the entry's version is no longer pending, or the key that it asks to compare is reconciled.
 pub(crate) async fn replicate(
     store: &Store,
     target: &str,
@@ -34,9 +34,8 @@ pub(crate) async fn replicate(
     let path = ObjectPath { bucket: &entry.bucket, key: &entry.key };
     let key = ReplicatedKey { store, replication, path };
     if entry.kind == COMPARISON {
-        Box::pin(reconcile_key(key, destination)).await?;
+        return Box::pin(reconcile_key(key, destination)).await;
     }
-    // A comparison may be the only entry of a pending version that has since become noncurrent.
     let id = entry.version.as_deref().unwrap_or_default();
     settle(key, objects::find_version(store, path, id).await?, destination).await
 }
