@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# Runs the S3 tests of Ceph's s3-tests against one `dulse server`. Exit 1 when one fails that is known to pass:
-# scripts/checks/s3_tests.txt has the names. Exit 1 also unless the tests that fail are exactly those in
-# scripts/checks/s3_tests_reasons.toml, which gives the reason for each.
+# Runs the S3 tests of Ceph's s3-tests against one `dulse server`. Exit 1 unless the tests that fail are
+# exactly those in scripts/checks/s3_tests_reasons.toml, which gives the reason for each.
 #
 #   git clone https://github.com/ceph/s3-tests ../s3-tests
-#   scripts/s3-tests.sh ../s3-tests [--weed] [--postgres] [--only PART] [--update]
+#   scripts/s3-tests.sh ../s3-tests [--weed] [--postgres] [--only PART]
 #
-# --weed runs them against SeaweedFS too and counts both; --only those whose names have PART; --update writes
-# the list anew. --postgres keeps dulse's catalog in a temporary PostgreSQL server. DULSE and WEED name the programs.
+# --weed runs them against SeaweedFS too and counts both; --only those whose names have PART.
+# --postgres keeps dulse's catalog in a temporary PostgreSQL server. DULSE and WEED name the programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib/programs.sh

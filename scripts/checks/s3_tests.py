@@ -16,7 +16,6 @@ from s3_server import s3_server, start  # noqa: E402
 from s3_tests_reasons import check_reasons  # noqa: E402
 from servers import ScriptError, say  # noqa: E402
 
-KNOWN = os.path.join(HERE, "s3_tests.txt")
 FILES = ["s3tests/functional/test_s3.py", "s3tests/functional/test_headers.py"]
 # What needs other clouds, a clock that runs faster, or is no part of S3.
 SELECTED = " and ".join(
@@ -36,7 +35,6 @@ def main():
     parser.add_argument("--weed", action="store_true")
     parser.add_argument("--postgres", action="store_true")
     parser.add_argument("--only", default="")
-    parser.add_argument("--update", action="store_true")
     options = parser.parse_args()
     if options.postgres:
         with Postgres(Path(os.environ["SCRATCH"], "postgres")) as postgres:
@@ -49,13 +47,6 @@ def main():
         say(f"SeaweedFS: {len(theirs)} of {len(theirs) + len(others)} pass")
         say("only SeaweedFS: " + " ".join(sorted(theirs - passed)))
     mismatches = check_reasons(passed, failed, is_complete=not options.only)
-    if options.update:
-        with open(KNOWN, "w", encoding="utf-8") as known:
-            known.writelines(f"{name}\n" for name in sorted(passed))
-    with open(KNOWN, encoding="utf-8") as known:
-        lost = {line.strip() for line in known} & failed
-    if lost:
-        sys.exit("these passed before: " + " ".join(sorted(lost)))
     if mismatches:
         sys.exit(1)
 
