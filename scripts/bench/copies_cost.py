@@ -12,35 +12,26 @@ Needs iproute2, and root or user namespaces: everything runs in a network namesp
 """
 
 import argparse
-import contextlib
 import json
 import os
-import re
-import signal
 import statistics
-import subprocess
-import sys
 import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 
+from dulse_process import Dulse
+from entry import run_check
 from event_webhook import subscribe
 from isolation import isolate
-from process import ScriptError
+from launcher import wait_until
 from s3_bulk import store
-from s3_client import S3
-from s3_deployment import wait_until
-from s3_sample import call
-from s3_server import ACCESS_KEY, s3_server, start
-from servers import Server, say
+from s3_sample import call, set_versioning
+from servers import say
 
 BUCKET, EVENTS_PER_S, SCAN_LIMIT_S = "bucket", 200, 3600
 TIMING_OUT, REJECTED = 17, 67
-VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 RULES = (
     "<ReplicationConfiguration><Role>arn:aws:iam::000000000000:role/offsite</Role><Rule><Status>Enabled</Status>"
     f"<Prefix/><Destination><Bucket>arn:aws:s3:::{BUCKET}</Bucket></Destination></Rule></ReplicationConfiguration>"
@@ -59,33 +50,20 @@ class Consumer(BaseHTTPRequestHandler):
             self.wfile.write(b"HTTP/1.1 %d -\r\nContent-Length: 0\r\n\r\n" % (400 if number % 100 == REJECTED else 200))
 
 
-@contextlib.contextmanager
-def running(directory: Path) -> Iterator[tuple[Server, S3]]:
-    server, s3 = s3_server("dulse", str(directory))
-    try:
-        start(server)
-        wait_until("the bucket exists", lambda: call(s3, "PUT", BUCKET))
-        yield server, s3
-    finally:
-        server.kill9()
-
-
-def admin(server: Server, *words: str) -> str:
-    command = [os.environ["DULSE"], "s3", "target", *words, f"--master={server.master}"]
-    return subprocess.run(command, env=server.env, check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
 def measure_events(scratch: Path, count: int) -> None:
     Consumer.arrivals, began = {}, {}
-    with running(scratch / "events") as (server, s3), ThreadingHTTPServer(("127.0.0.1", 0), Consumer) as consumer:
+    with (
+        Dulse(scratch / "events", f"--s3-buckets={BUCKET}") as server,
+        ThreadingHTTPServer(("127.0.0.1", 0), Consumer) as consumer,
+    ):
         consumer.socket.listen(256)
         threading.Thread(target=consumer.serve_forever, daemon=True).start()
-        admin(server, "add", "sink", f"--webhook=http://127.0.0.1:{consumer.server_port}/")
-        subscribe(s3, BUCKET, "arn:aws:sqs:us-east-1:000000000000:sink")
+        server.admin("s3", "target", "add", "sink", f"--webhook=http://127.0.0.1:{consumer.server_port}/")
+        subscribe(server.s3, BUCKET, "arn:aws:sqs:us-east-1:000000000000:sink")
 
         def put(number: int) -> None:
             began[number] = time.monotonic()
-            call(s3, "PUT", f"{BUCKET}/{number}", b"text")
+            call(server.s3, "PUT", f"{BUCKET}/{number}", b"text")
 
         put(0)
         wait_until("the first event", lambda: 0 in Consumer.arrivals)
@@ -104,39 +82,34 @@ def measure_events(scratch: Path, count: int) -> None:
         consumer.shutdown()
 
 
-def await_catch_up(server: Server) -> Any:
-    began = time.monotonic()
-    while (target := json.loads(admin(server, "list", "--json")))["state"] != "active" or target["backlog"]:
-        if time.monotonic() - began > SCAN_LIMIT_S:
-            raise ScriptError(f"replication does not catch up: {target}")
-        time.sleep(2)
-    return target
+def await_catch_up(server: Dulse) -> int:
+    """Returns the number of delivered versions."""
+    server.admin.wait_until_drained(SCAN_LIMIT_S)
+    return int(server.admin.targets()[0]["delivered"])
 
 
 def measure_scan(scratch: Path, count: int) -> None:
-    with running(scratch / "source") as (source, s3), running(scratch / "destination") as (_, destination):
-        for end in (s3, destination):
-            call(end, "PUT", f"{BUCKET}?versioning=", VERSIONING)
-        store(s3, BUCKET, count)
-        keys = (f"--access-key={ACCESS_KEY}", f"--secret-key-file={scratch}/destination/secret")
-        admin(source, "add", "offsite", f"--s3=http://{destination.address}", f"--bucket={BUCKET}", *keys)
+    with Dulse(scratch / "source") as source, Dulse(scratch / "destination") as destination:
+        for end in (source, destination):
+            call(end.s3, "PUT", BUCKET)
+            set_versioning(end.s3, BUCKET)
+        store(source.s3, BUCKET, count)
+        flags = (f"--s3={destination.url}", f"--bucket={BUCKET}", *destination.key_flags())
+        source.admin("s3", "target", "add", "offsite", *flags)
         began = time.monotonic()
-        call(s3, "PUT", f"{BUCKET}?replication=", RULES)
-        copied = await_catch_up(source)["delivered"]
+        call(source.s3, "PUT", f"{BUCKET}?replication=", RULES)
+        copied = await_catch_up(source)
         say(f"replicated {copied} versions in {time.monotonic() - began:.0f} s")
         source.stop()
-        start(source)
+        source.start()
         began = time.monotonic()
-        wait_until("the scan begins", lambda: admin(source, "resume", "offsite") is not None)
-        queued, seconds = await_catch_up(source)["delivered"] - copied, time.monotonic() - began
-        assert source.process
-        peak_kib = int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{source.process.pid}/status").read_text())[0])
-        print(f"Scan of {count} replicated keys: {seconds:.0f} s, {queued} queued again, peak {peak_kib >> 10} MiB")
+        wait_until("the scan begins", lambda: source.admin("s3", "target", "resume", "offsite") is not None)
+        queued, seconds = await_catch_up(source) - copied, time.monotonic() - began
+        peak_mib = source.memory_bytes() >> 20
+        print(f"Scan of {count} replicated keys: {seconds:.0f} s, {queued} queued again, peak {peak_mib} MiB")
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check copies-cost")
     parser.add_argument("--workloads", choices=["events", "scan", "events,scan"], default="events,scan")
     parser.add_argument("--events", type=int, default=6000)
@@ -152,9 +125,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.CalledProcessError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

@@ -31,10 +31,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from dulse_process import Dulse
+from entry import run_check
 from process import ScriptError
 from s3_client import S3
-from s3_server import s3_server, start
-from servers import Server
 
 MIB = 1 << 20
 SLOW_BYTES_PER_S = 32 << 10
@@ -131,7 +131,7 @@ def send(address: str, method: str, target: str, body: list[bytes | memoryview],
     return text
 
 
-def submit(server: Server, file: File) -> Stored:
+def submit(server: Dulse, file: File) -> Stored:
     form = [FORM_START, *file.blocks(), FORM_END]
     response = json.loads(send(server.master, "POST", "/submit", form, "multipart/form-data; boundary=boundary"))
     return Stored(server.volume, f"/{response['fid']}", file.checksum())
@@ -202,27 +202,21 @@ def peak_while(load: Future[bool], measure: Callable[[], dict[str, int]]) -> dic
 def measure_route(route: str, cgroup: Cgroup | None, options: argparse.Namespace) -> bool:
     directory = Path(os.environ["SCRATCH"], route)
     flags = [] if cgroup else [f"--memory-limit={options.limit_mib}MB"]
-    server, s3 = s3_server("dulse", str(directory), ["--s3-buckets=bucket", *flags])
+    server = Dulse(directory, "--s3-buckets=bucket", *flags)
     if cgroup:
-        server.command = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(cgroup.path / "cgroup.procs"), *server.command]
+        server.prefix = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(cgroup.path / "cgroup.procs")]
     enforcer = f"a cgroup v{cgroup.version}" if cgroup else "--memory-limit, without a cgroup"
     print(f"{route}: {options.limit_mib} MiB by {enforcer}", flush=True)
-    upload = (lambda file: submit(server, file)) if route == "submit" else (lambda file: put_object(s3, file))
-    try:
-        start(server)
+    upload = (lambda file: submit(server, file)) if route == "submit" else (lambda file: put_object(server.s3, file))
+    with server:
         with ThreadPoolExecutor(1) as pool:
             load = pool.submit(run_load, upload, options)
             measure = cgroup.unreclaimable_bytes if cgroup else lambda: {"resident": server.resident_bytes()}
             peak = peak_while(load, measure)
         parts = ", ".join(f"{name} {count / MIB:.0f}" for name, count in peak.items())
         print(f"  peak memory: {sum(peak.values()) / MIB:.0f} MiB ({parts})")
-        if server.process.poll() is not None:
-            print(f"  the server ended with {server.process.returncode}\n{server.log_tail(10)}")
-            return False
-        return load.result() and sum(peak.values()) <= options.limit_mib * MIB
-    finally:
-        server.kill9()
-        shutil.rmtree(directory)
+    shutil.rmtree(directory)
+    return load.result() and sum(peak.values()) <= options.limit_mib * MIB
 
 
 def main() -> None:
@@ -242,7 +236,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(str(error))
+    run_check(main)

@@ -14,7 +14,6 @@ import argparse
 import contextlib
 import json
 import os
-import sys
 import tempfile
 import threading
 import urllib.parse
@@ -23,12 +22,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from browser import Browser
-from cluster import Cluster, Node
+from cluster import Cluster
+from dulse_process import Dulse
+from entry import run_check
 from process import ScriptError
-from servers import free_port, get_json, request, say
+from s3_server import ACCESS_KEY, SECRET_KEY
+from servers import get_json, request, say
 
 TOKEN = "the-admin-token-of-this-check"
-ROOT_KEY = ("operator", "the-secret-key-of-this-check")
 MARKUP = "<img src=x id=injected>"
 LIMIT_S = 120
 FORGERY = """
@@ -77,19 +78,17 @@ def reverse_proxy(upstream: str) -> Iterator[str]:
 
 @contextlib.contextmanager
 def running_cluster(directory: Path) -> Iterator[Cluster]:
-    program, token_file, port = os.environ["DULSE"], directory / "token", free_port()
+    program, token_file = os.environ["DULSE"], directory / "token"
     token_file.write_text(TOKEN)
     cluster = Cluster(program, str(directory), masters=3, volume_servers=4)
     for master in cluster.masters:
         master.command.append(f"--admin-token-file={token_file}")
     for server in cluster.volume_servers:
         server.command.append(f"--rack={MARKUP}")
-    gateway = Node("s3", program, str(directory / "gateway"), port, [])
-    gateway.command = [program, "s3", f"--s3-port={port}", f"--master={cluster.masters[0].address}"]
-    gateway.env |= {"DULSE_S3_ACCESS_KEY": ROOT_KEY[0], "DULSE_S3_SECRET_KEY": ROOT_KEY[1]}
+    gateway = Dulse(directory / "gateway", f"--master={cluster.masters[0].address}", role="s3")
     try:
         cluster.start()
-        gateway.start()
+        gateway.launch()
         cluster.wait_until(
             "every master lists all eight roles",
             lambda: all(len(get_json(it.address, "/cluster/health")["versions"]) == 8 for it in cluster.masters),
@@ -171,7 +170,7 @@ def refusals(operator: Operator, master: str, server: str) -> None:
     results = operator.browser.run(FORGERY, f"http://{master}/ui/actions", body, TOKEN)
     require(results == ["fulfilled", "rejected"], "another origin can send only a request without credentials")
 
-    access, secret = ROOT_KEY if operator.scheme == "dark" else ("", TOKEN)
+    access, secret = (ACCESS_KEY, SECRET_KEY) if operator.scheme == "dark" else ("", TOKEN)
     operator.visit("/ui")
     operator.press(f"Drain {server}")
     operator.submit()
@@ -266,12 +265,9 @@ def main() -> None:
     options = parser.parse_args()
     if options.pictures:
         options.pictures.mkdir(parents=True, exist_ok=True)
-    try:
-        for scheme in options.scheme or ["light", "dark"]:
-            check(scheme, options.pictures)
-    except ScriptError as error:
-        sys.exit(str(error))
+    for scheme in options.scheme or ["light", "dark"]:
+        check(scheme, options.pictures)
 
 
 if __name__ == "__main__":
-    main()
+    run_check(main)

@@ -1,22 +1,20 @@
 """Compares the rate of lifecycle expiry with that of 16 uploading clients, with the catalog's database 5 ms away.
 
-    scripts/check catalog-expiry [--round-trip-ms 5] [--seconds 10] [--versioned]
+    scripts/check catalog-expiry [--round-trip-ms 5] [--seconds 10] [--versioned] [--min-ratio 1]
 
 The clients first upload alone for --seconds. Then a rule expires those objects, while the clients go on under another
 prefix. Expiry is timed from the first object that is gone until half are. A proxy adds the delay. Needs PostgreSQL's
 server programs.
 
-Exit 1 if a request fails, or if expiry is slower than the uploads were in either phase.
+Exit 1 if a request fails, or if the rate of expiry is below --min-ratio times that of the uploads in either phase.
 """
 
 import argparse
 import collections
-import functools
 import itertools
 import os
 import queue
 import socket
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -24,9 +22,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from catalog_deployment import CatalogDeployment
+from entry import run_check
 from postgres import Postgres
 from process import ScriptError
 from s3_client import S3
+from s3_sample import call, set_versioning
 from tcp_proxy import TcpProxy, chunks
 
 CLIENTS = 16
@@ -35,7 +35,6 @@ RULE = (
     b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>old/</Prefix></Filter>"
     b"<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>"
 )
-VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 # With this grace period, a lifecycle pass begins every four seconds.
 GC_GRACE = "1s"
 EXPIRY_LIMIT_S = 120
@@ -48,10 +47,7 @@ class Delay(TcpProxy):
         super().__init__(upstream_port)
         self._delay_s = round_trip_s / 2
 
-    def relays(self, client: socket.socket, server: socket.socket) -> tuple[Callable[[], None], Callable[[], None]]:
-        return functools.partial(self._relay, client, server), functools.partial(self._relay, server, client)
-
-    def _relay(self, source: socket.socket, destination: socket.socket) -> None:
+    def relay(self, source: socket.socket, destination: socket.socket) -> None:
         in_transit: queue.SimpleQueue[tuple[float, bytes] | None] = queue.SimpleQueue()
 
         def receive() -> None:
@@ -103,12 +99,6 @@ def path_of(prefix: str, number: int) -> str:
     return f"{BUCKET}/{prefix}/{number:08}"
 
 
-def put(s3: S3, body: bytes, query: str) -> None:
-    status, _, answer = s3.call("PUT", BUCKET, body, query=query)
-    if status != 200:
-        raise ScriptError(f"PUT {BUCKET}?{query}: {status} {answer[:400]!r}")
-
-
 def time_of_expiry(s3: S3, number: int, deadline: float) -> float:
     while (status := s3.call("HEAD", path_of("old", number))[0]) != 404:
         if status != 200 or time.monotonic() > deadline:
@@ -121,7 +111,7 @@ def measure(s3: S3, seconds: float) -> tuple[float, float, float]:
     """Uploads per second alone and during expiry, and expired objects per second."""
     uploads, began = Uploads(s3), time.monotonic()
     stored = uploads.run("old", lambda: time.monotonic() - began > seconds)
-    put(s3, RULE, "lifecycle")
+    call(s3, "PUT", f"{BUCKET}?lifecycle", RULE)
     count, deadline = len(stored) // 2, time.monotonic() + EXPIRY_LIMIT_S
     with ThreadPoolExecutor(1) as pool:
         expiry = pool.submit(lambda: [time_of_expiry(s3, number, deadline) for number in (0, count)])
@@ -136,6 +126,7 @@ def main() -> None:
     parser.add_argument("--round-trip-ms", type=float, default=5)
     parser.add_argument("--seconds", type=float, default=10)
     parser.add_argument("--versioned", action="store_true")
+    parser.add_argument("--min-ratio", type=float, default=1)
     options = parser.parse_args()
     if not (0 <= options.round_trip_ms <= 100 and 1 <= options.seconds <= 60):
         parser.error("--round-trip-ms must be from 0 to 100, and --seconds from 1 to 60")
@@ -146,21 +137,18 @@ def main() -> None:
     ):
         deployment.start(database.url().replace(f":{database.port}/", f":{delay.port}/"))
         s3 = deployment.clients[0]
-        put(s3, b"", "")
+        call(s3, "PUT", BUCKET)
         if options.versioned:
-            put(s3, VERSIONING, "versioning")
+            set_versioning(s3, BUCKET)
         alone, concurrent, expired = measure(s3, options.seconds)
     print(f"{CLIENTS} clients, database {options.round_trip_ms:g} ms away")
     print(f"uploads alone          {alone:7.0f} per second")
     print(f"uploads during expiry  {concurrent:7.0f} per second")
     print(f"expiry                 {expired:7.0f} per second")
     print(f"expiry / uploads       {expired / max(alone, concurrent):7.2f} of the faster phase")
-    if expired < max(alone, concurrent):
+    if expired < options.min_ratio * max(alone, concurrent):
         raise ScriptError("expiry is slower than the uploads")
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (OSError, ScriptError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

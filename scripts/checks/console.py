@@ -16,7 +16,6 @@ Needs chromium and chromedriver.
 import argparse
 import contextlib
 import os
-import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -26,9 +25,10 @@ from console_flows.gateway import MASTER_KEY, Gateway
 from console_flows.page import Page
 
 from browser import Browser
+from dulse_process import Dulse, new_master_keys
+from entry import run_check
 from process import ScriptError
-from s3_server import s3_server, start
-from servers import Server, say
+from servers import say
 
 Flow = Callable[[Page, Gateway], None]
 FLOWS: dict[str, Flow] = {
@@ -51,21 +51,6 @@ FLOWS: dict[str, Flow] = {
     "read-only": permissions.read_only,
     "one-prefix": permissions.one_prefix,
 }
-
-
-def start_server(stack: contextlib.ExitStack, scratch: Path) -> tuple[Server, Gateway]:
-    key_file = scratch / "master-keys"
-    server, s3 = s3_server("dulse", str(scratch / "server"), [f"--s3-key-file={key_file}"])
-    stack.callback(server.kill9)
-    # SSE-S3 uses the key named default.
-    for name in ("default", MASTER_KEY):
-        add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
-        if (added := subprocess.run(add_key, capture_output=True, text=True, check=False)).returncode:
-            raise ScriptError(f"cannot add a master key: {added.stderr}")
-    # `dulse s3 add-key` encrypts the secret that it stores.
-    os.environ["DULSE_S3_KEY_FILE"] = str(key_file)
-    start(server)
-    return server, Gateway(s3, server.master)
 
 
 def run_flow(name: str, flow: Flow, page: Page, gateway: Gateway) -> bool:
@@ -91,10 +76,9 @@ def main() -> None:
     options = parser.parse_args()
     scratch = Path(os.environ["SCRATCH"])
     results = []
-    with contextlib.ExitStack() as stack:
-        server, gateway = start_server(stack, scratch)
-        browser = Browser()
-        stack.callback(browser.close)
+    settings = new_master_keys(scratch / "master-keys", MASTER_KEY)
+    with Dulse(scratch / "server", settings=settings) as server, contextlib.closing(Browser()) as browser:
+        gateway = Gateway(server.s3, server.admin)
         page = Page(browser, server.master, gateway.s3.address, scratch, options.pictures)
         if options.screenshots:
             page.sign_in(gateway.s3.access_key, gateway.s3.secret_key)
@@ -112,4 +96,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    run_check(main)

@@ -13,12 +13,15 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import http_requests
+from dulse_process import Dulse
+from entry import run_check
+from launcher import attempt
 from process import ScriptError
 from programs import find_program
 from servers import Server, VolumeServer, get_json, request, say
@@ -41,11 +44,8 @@ class Files:
     def put(self, address: str, fid: str, rng: random.Random) -> None:
         size = rng.choices([0, rng.randrange(1, 40_000), rng.randrange(1 << 20, 4 << 20)], [1, 98, 1])[0]
         body = rng.randbytes(size)
-        part = f'--b\r\nContent-Disposition: form-data; name="file"; filename="{name_of(fid)}"\r\n'
-        form = f"{part}Content-Type: image/x-test\r\n\r\n".encode() + body + b"\r\n--b--\r\n"
-        status, _, answer = request(
-            address, "POST", f"/{fid}", form, {"Content-Type": "multipart/form-data; boundary=b"}
-        )
+        form = http_requests.form(f"/{fid}", http_requests.file(name_of(fid), body, Content_Type="image/x-test"))
+        status, _, answer = request(address, "POST", form.path, form.body, form.headers)
         expect(status in (201, 204), f"POST {fid}: {status} {answer!r}")
         self.live[fid] = body
 
@@ -104,8 +104,7 @@ class Seaweed:
     def encode(self, volume: str) -> None:
         # SeaweedFS does not copy shards from a loopback address, so they stay where they are encoded.
         commands = f"lock\nec.encode -volumeId={volume} -collection={COLLECTION} -rebalance=false\nunlock\n"
-        shell = [self.program, "shell", f"-master={self.first.master}"]
-        done = subprocess.run(shell, input=commands, capture_output=True, text=True, timeout=600)
+        done = attempt(self.program, "shell", f"-master={self.first.master}", stdin=commands)
         expect(len(find(self.dirs, "ec[0-9][0-9]")) == SHARDS, f"ec.encode failed:\n{done.stdout}{done.stderr}")
 
     def spread_shards(self) -> None:
@@ -155,7 +154,7 @@ def digests(dirs: list[Path]) -> dict[Path, bytes]:
 
 
 def dulse(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([DULSE, *arguments], capture_output=True, text=True, timeout=600)
+    return attempt(DULSE, *arguments)
 
 
 def import_volume(dirs: list[Path], name: str) -> Path:
@@ -173,15 +172,11 @@ def serve(directory: Path, files: Files, rebuild_index: bool = False) -> None:
     copy = shutil.copytree(directory, SCRATCH / "served")
     if rebuild_index:
         find([copy], "idx")[0].unlink()
-    server = Server("dulse", DULSE, str(copy))
-    try:
-        server.start(wait=False)
+    with Dulse(copy) as server:
         fid = next(fid for fid, body in files.live.items() if body)
         server.wait_until("the volume is adopted", lambda: request(server.volume, "GET", f"/{fid}")[0] == 200)
         # Only the index tells SeaweedFS's empty files from tombstones.
         intact = files.verify(server.volume, empty_files=not rebuild_index)
-    finally:
-        server.stop()
     shutil.rmtree(copy)
     say(f"  {'rebuilt index' if rebuild_index else 'served'}: {intact} files intact, {len(files.deleted)} stay deleted")
 
@@ -230,7 +225,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

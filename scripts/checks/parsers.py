@@ -17,6 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Timer
 
+from entry import positive, run_check
+
 ROOT = Path(__file__).resolve().parents[2]
 # Each round is a new process with a new seed. One that outlasts the limit has found a hang.
 ROUND_CPU_S, ROUND_LIMIT_S = 10, 600
@@ -79,12 +81,10 @@ def fuzz(test: Test, budget_s: float, interrupted: Event) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("filter", nargs="?", default="")
-    parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)))
+    parser.add_argument("--minutes", type=positive(float), default=10)
+    parser.add_argument("--jobs", type=positive(int), default=len(os.sched_getaffinity(0)))
     parser.add_argument("--binary", type=Path)
     options = parser.parse_args()
-    if not (options.minutes > 0 and options.jobs > 0):
-        parser.error("--minutes and --jobs must be positive")
     binaries = {options.binary.resolve(): ROOT} if options.binary else build()
     tests = [test for found in binaries.items() for test in fuzz_tests(*found) if options.filter in test.name]
     if not tests:
@@ -99,7 +99,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (OSError, subprocess.SubprocessError) as error:
-        sys.exit(str(error))
+    run_check(main)

@@ -1,9 +1,10 @@
 """Upgrades three servers and a volume server in turn under load, and watches their disks for volumes that move.
 
-    scripts/check rolling-upgrade --before OLD_BINARY [--scenario NAME] [--watch 15]
+    scripts/check rolling-upgrade [--before OLD_BINARY] [--scenario NAME] [--watch 15]
 
 It follows docs/upgrades.md, while clients upload, read and delete through /submit and S3. Machines are loopback
-addresses. Both scenarios run unless one is named:
+addresses. The old binary is by default RELEASED_DULSE, or a build of the last release that is made once.
+Both scenarios run unless one is named:
 
     spread            Every server has its own machine. The cluster must be healthy after each step.
     shared-machine    The old binary has put both replicas of some volumes on the first machine, as when a server with a
@@ -15,24 +16,25 @@ Exit 1 if an acknowledged file is lost or changed, or if a volume's files appear
 
 import argparse
 import os
-import subprocess
-import sys
-import threading
 import time
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from file_ledger import Api, BackgroundLoad, FidApi, Ledger, S3Api, Violation, retry
+from background import Background
+from dulse_process import Dulse
+from entry import run_check
+from file_ledger import Api, BackgroundLoad, FidApi, Ledger, S3Api, Violation
+from launcher import wait_until
 from process import ScriptError
-from s3_deployment import Deployment, Host, wait_until
+from release import released_binary
+from s3_deployment import Deployment
 from servers import get_json, say
 
 # The one beside the first server needs a port of its own.
-SERVER_VOLUME_PORT, VOLUME_PORT = 8080, 8081
+VOLUME_PORT = 8081
 # By default, moves wait for 15 minutes after a server has stopped, which would hide them from this check.
 SERVER_FLAGS = ["--shard-repair-delay=1s"]
 FILES_PER_API, FILE_BYTES = 15, 20_000
@@ -41,31 +43,25 @@ REQUESTS_PER_STEP = 60
 SUPERBLOCK_BYTES, RECORD_HEADER_BYTES = 8, 16
 
 
-class Disks:
+class Disks(Background):
     """Scans the data directories while the context is open. It never asks a master where a volume is."""
 
-    def __init__(self, hosts: Sequence[Host]) -> None:
+    def __init__(self, hosts: Sequence[Dulse]) -> None:
+        super().__init__(SCAN_PAUSE_S, self._scan)
         self.hosts = hosts
-        self.known: dict[str, set[Host]] = {}
+        self.known: dict[str, set[Dulse]] = {}
         self.changes: dict[str, str] = {}
         self.step = "before the upgrade"
-        self.stopping = threading.Event()
-        self.scanner = threading.Thread(target=self._run)
 
     def __enter__(self) -> Self:
         self.known = self.holders()
-        self.scanner.start()
-        return self
+        return super().__enter__()
 
-    def __exit__(self, *_: object) -> None:
-        self.stopping.set()
-        self.scanner.join()
-
-    def holders(self) -> dict[str, set[Host]]:
+    def holders(self) -> dict[str, set[Dulse]]:
         """By the name of a volume's data file."""
         found = defaultdict(set)
         for host in self.hosts:
-            for path in Path(host.directory).glob("*.dat"):
+            for path in host.directory.glob("*.dat"):
                 found[path.name].add(host)
         return dict(found)
 
@@ -75,32 +71,30 @@ class Disks:
         return sorted(name for name, hosts in holders if len(hosts) > 1 and len({host.ip for host in hosts}) == 1)
 
     def verify(self) -> None:
-        if not self.scanner.is_alive():
-            raise ScriptError("the scan of the disks has failed")
+        self.check()
         if self.changes:
             raise Violation(f"{len(self.changes)} volumes moved: {'; '.join(self.changes.copy().values())}")
 
-    def _run(self) -> None:
-        while not self.stopping.wait(SCAN_PAUSE_S):
-            # A new volume's replicas appear one after the other, but all before its first record.
-            new = {name: hosts for name, hosts in self.holders().items() if name not in self.known}
-            written = [name for name, hosts in new.items() if any(has_record(host, name) for host in hosts)]
-            found = self.holders()
-            self.known |= {name: found.get(name, set()) for name in written}
-            for name, before in self.known.items():
-                if (now := found.get(name, set())) != before:
-                    self.changes.setdefault(name, f"{name} from {labels(before)} to {labels(now)} {self.step}")
+    def _scan(self) -> None:
+        # A new volume's replicas appear one after the other, but all before its first record.
+        new = {name: hosts for name, hosts in self.holders().items() if name not in self.known}
+        written = [name for name, hosts in new.items() if any(has_record(host, name) for host in hosts)]
+        found = self.holders()
+        self.known |= {name: found.get(name, set()) for name in written}
+        for name, before in self.known.items():
+            if (now := found.get(name, set())) != before:
+                self.changes.setdefault(name, f"{name} from {names(before)} to {names(now)} {self.step}")
 
 
-def has_record(host: Host, name: str) -> bool:
+def has_record(host: Dulse, name: str) -> bool:
     with suppress(FileNotFoundError), Path(host.directory, name).open("rb") as file:
         file.seek(SUPERBLOCK_BYTES)
         return any(file.read(RECORD_HEADER_BYTES))
     return False
 
 
-def labels(hosts: set[Host]) -> list[str]:
-    return sorted(host.label for host in hosts)
+def names(hosts: set[Dulse]) -> list[str]:
+    return sorted(host.name for host in hosts)
 
 
 class Upgrade:
@@ -110,12 +104,12 @@ class Upgrade:
         self.cluster, self.shares_machine = cluster, shares_machine
         self.ledger = Ledger()
         for server in cluster.servers:
-            server.arguments += SERVER_FLAGS
+            server.flags += SERVER_FLAGS
         self.volume_server = cluster.add("volume", "v1")
-        self.volume_server.arguments.append(f"--port={VOLUME_PORT}")
+        self.volume_server.volume_port = VOLUME_PORT
         self.disks = Disks(cluster.hosts)
-        self.fid_api = FidApi(lambda: [server.address for server in self._running()])
-        self.s3_api = S3Api(lambda: [cluster.s3(server) for server in self._running()], "load")
+        self.fid_api = FidApi(lambda: [server.master for server in self._running()])
+        self.s3_api = S3Api(lambda: [server.s3 for server in self._running()], "load")
 
     def run(self, new: str, watch_s: float) -> None:
         self._start()
@@ -125,7 +119,7 @@ class Upgrade:
         with self.disks:
             with fid_load, s3_load:
                 for host in self.cluster.hosts:
-                    self._begin(f"with the upgrade of {host.label}", fid_load, s3_load)
+                    self._begin(f"with the upgrade of {host.name}", fid_load, s3_load)
                     self._replace(host, new)
                 self._begin("after finalize-upgrade", fid_load, s3_load)
                 self.cluster.binary = new
@@ -140,14 +134,14 @@ class Upgrade:
         print(f"none of {files} files is lost, and none of {len(self.disks.known)} volumes moved")
         self._print_health()
 
-    def _running(self) -> list[Host]:
+    def _running(self) -> list[Dulse]:
         return [server for server in self.cluster.servers if server.process]
 
     def _start(self) -> None:
         if self.shares_machine:
             self._grow_on_the_first_machine()
         else:
-            self.volume_server.run(self.cluster.binary)
+            self.volume_server.launch()
         self.cluster.start()
         self._wait_until_healthy()
         self.s3_api.create_bucket()
@@ -159,25 +153,24 @@ class Upgrade:
 
     def _grow_on_the_first_machine(self) -> None:
         """The first machine restarts for a cluster, and raises its volumes before the others have started."""
-        first, second, old = self.cluster.servers[0], self.volume_server, self.cluster.binary
+        first, second = self.cluster.servers[0], self.volume_server
         second.ip = first.ip
-        for_cluster = first.arguments
-        first.arguments = [word for word in for_cluster if not word.startswith("--peers=")]
+        for_cluster = first.flags
+        first.flags = [word for word in for_cluster if not word.startswith("--peers=")]
         for host in (first, second):
-            host.run(old)
-        self._wait("--healthy", "--servers=2")
+            host.launch()
+        self.cluster.admin("cluster", "wait", "--healthy", "--servers=2")
         self._store_files(self.fid_api)
         first.stop()
-        first.arguments = for_cluster
-        first.run(old)
+        first.flags = for_cluster
+        first.launch()
         wait_until("the volumes are raised", lambda: self.disks.on_one_machine() == sorted(self.disks.holders()))
         # Deployment.start starts all three.
         first.stop()
 
     def _store_files(self, *apis: Api) -> None:
         for api in apis:
-            for _ in range(FILES_PER_API):
-                retry(partial(self.ledger.upload, api, FILE_BYTES))
+            self.ledger.store(api, [FILE_BYTES] * FILES_PER_API)
 
     def _begin(self, step: str, *loads: BackgroundLoad) -> None:
         """Ends the previous step, once each load has made progress in the state that it left."""
@@ -192,37 +185,26 @@ class Upgrade:
         self.disks.verify()
         self.disks.step = step
 
-    def _replace(self, host: Host, new: str) -> None:
-        port = VOLUME_PORT if host is self.volume_server else SERVER_VOLUME_PORT
-        maintenance = ("cluster", "maintenance", f"{host.ip}:{port}")
-        wait_until("the maintenance begins", lambda: self.cluster.admin(*maintenance, "--for=10m"))
-        host.stop()
-        host.run(new)
-        wait_until(f"{host.label} is back", lambda: get_json(f"{host.ip}:{port}", "/status", timeout=5))
-        self._settle()
-        # An open window could hold back a move that the check is to find.
-        wait_until("the maintenance ends", lambda: self.cluster.admin(*maintenance, "--for=0s"))
-        say(f"{host.label} upgraded; {self.cluster.leader().label} leads")
+    def _replace(self, host: Dulse, new: str) -> None:
+        with self.cluster.stopped(host):
+            host.binary = new
+            host.launch()
+            self.cluster.wait_until_joined(host)
+            self._settle()
+        say(f"{host.name} upgraded; {self.cluster.leader().name} leads")
 
     def _settle(self) -> None:
         if self.shares_machine:
-            self._wait(f"--servers={len(self.cluster.hosts)}")
+            self.cluster.admin("cluster", "wait", f"--servers={len(self.cluster.hosts)}")
         else:
             self._wait_until_healthy()
         self.cluster.wait_until_whole()
 
     def _wait_until_healthy(self) -> None:
-        self._wait("--healthy", f"--servers={len(self.cluster.hosts)}")
-
-    def _wait(self, *flags: str) -> None:
-        """Unlike the commands of `Deployment.admin`, this one takes no secret."""
-        command = [self.cluster.binary, "cluster", "wait", f"--master={self.cluster.masters}", *flags]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise ScriptError(f"dulse cluster wait {' '.join(flags)}: {done.stderr[-2000:]}")
+        self.cluster.admin("cluster", "wait", "--healthy", f"--servers={len(self.cluster.hosts)}")
 
     def _print_health(self) -> None:
-        health: dict[str, Any] = get_json(self.cluster.leader().address, "/cluster/health")
+        health: dict[str, Any] = get_json(self.cluster.leader().master, "/cluster/health")
         shared = len(self.disks.on_one_machine())
         print(f"after: {health['verdict']} at feature level {health['feature_level']}; {shared} volumes on one machine")
         for finding in (*health["findings"], *health.get("notices", ())):
@@ -232,20 +214,18 @@ class Upgrade:
 def main() -> None:
     scenarios = ("spread", "shared-machine")
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--before", required=True, type=os.path.realpath, help="the binary to upgrade from")
+    parser.add_argument("--before", type=os.path.realpath, help="the binary to upgrade from")
     parser.add_argument("--scenario", choices=scenarios)
     parser.add_argument("--watch", type=float, default=15, help="seconds to watch for moves after finalizing")
     options = parser.parse_args()
+    old = options.before or released_binary()
     for scenario in [options.scenario] if options.scenario else scenarios:
         print(f"== {scenario}", flush=True)
         directory = Path(os.environ["SCRATCH"], scenario)
         directory.mkdir()
-        with Deployment(options.before, directory=directory) as cluster:
+        with Deployment(old, directory=directory) as cluster:
             Upgrade(cluster, scenario == "shared-machine").run(os.environ["DULSE"], options.watch)
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, Violation, OSError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main, Violation)

@@ -8,19 +8,18 @@ Needs Go, openssl, iproute2, and root or user namespaces: the suite runs without
 """
 
 import argparse
-import contextlib
 import json
 import os
 import subprocess
 import sys
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 
-import s3_endpoints
+from dulse_process import Dulse, new_master_keys
+from entry import run_check
 from isolation import isolate
 from process import ScriptError
-from s3_endpoints import Certificates
+from s3_endpoints import Certificates, Endpoint, Minio
 from s3_server import ACCESS_KEY, SECRET_KEY
 
 MODULE, VERSION = "github.com/minio/minio-go/v7", "v7.4.1"
@@ -36,15 +35,6 @@ def build(cache: Path) -> Path:
         command = ["go", "build", "-o", str(program), "functional_tests.go"]
         subprocess.run(command, cwd=module["Dir"], env=os.environ | {"CGO_ENABLED": "0"}, check=True)
     return program
-
-
-@contextlib.contextmanager
-def dulse_with_master_key(scratch: Path, tls: Certificates | None) -> Iterator[int]:
-    directory, key_file = scratch / "dulse", scratch / "master-keys"
-    add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}"]
-    subprocess.run(add_key, check=True, capture_output=True)
-    with s3_endpoints.dulse(directory, tls, [f"--s3-key-file={key_file}"]) as port:
-        yield port
 
 
 def run_suite(program: Path, port: int, tls: Certificates | None, kms: bool, scratch: Path, log: Path) -> None:
@@ -108,12 +98,16 @@ def main() -> None:
     tls = Certificates(scratch / "certificates") if options.tls else None
     suffix = f"{VERSION}-{'https' if tls else 'http'}.jsonl"
     minio_log = cache / f"minio-{suffix}"
+    server: Endpoint
     if options.minio:
-        log, server = minio_log, s3_endpoints.minio(scratch / "minio", options.minio, tls)
+        log, server = minio_log, Minio(scratch / "minio", options.minio, tls)
     else:
-        log, server = cache / f"dulse-{suffix}", dulse_with_master_key(scratch, tls)
-    with server as port:
-        run_suite(program, port, tls, not options.minio, scratch, log)
+        log, server = (
+            cache / f"dulse-{suffix}",
+            Dulse(scratch / "dulse", settings=new_master_keys(scratch / "keys"), tls=tls),
+        )
+    with server:
+        run_suite(program, server.s3_port, tls, not options.minio, scratch, log)
     results = read_results(log)
     print(f"{sum(not failures for failures in results.values())} of {len(results)} tests pass; details are in {log}")
     if not options.minio and not matches_expectations(results, read_results(minio_log) if minio_log.exists() else {}):
@@ -121,7 +115,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(str(error))
+    run_check(main)

@@ -6,13 +6,11 @@ Exit 1 unless each replacement joins and gives the same listing, and no acknowle
 """
 
 import argparse
-import os
 import shutil
-import sys
 import time
 
 import s3_bulk
-from process import ScriptError
+from entry import run_check
 from s3_deployment import Deployment
 from s3_load import Load
 from servers import say
@@ -23,33 +21,30 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=1_000_000)
     parser.add_argument("--join-seconds", type=int, default=180, help="how long a master may take to join")
     options = parser.parse_args()
-    with Deployment(os.environ["DULSE"]) as cluster:
+    with Deployment() as cluster:
         cluster.start()
-        s3 = cluster.s3(cluster.leader())
+        s3 = cluster.leader().s3
         s3_bulk.store(s3, "bulk", options.objects)
         before = s3_bulk.verify(s3, "bulk", options.objects)
         say(str(before))
-        with Load([cluster.s3(server) for server in cluster.servers], "load") as load:
+        with Load([server.s3 for server in cluster.servers], "load") as load:
             # The first is wiped while it leads. Each later one gets its catalog from the previous replacement.
             cluster.make_leader(cluster.servers[0])
             for server in cluster.servers:
                 load.wait_for_writes(50)
                 server.kill9()
-                shutil.rmtree(os.path.join(server.directory, "master"))
+                shutil.rmtree(server.directory / "master")
                 began = time.monotonic()
-                server.run(cluster.binary)
+                server.launch()
                 cluster.wait_until_whole(options.join_seconds)
                 cluster.make_leader(server)
                 seconds = time.monotonic() - began
-                s3_bulk.verify(cluster.s3(server), "bulk", options.objects, before)
+                s3_bulk.verify(server.s3, "bulk", options.objects, before)
                 megabytes = server.resident_bytes() >> 20
-                say(f"{server.label} wiped: leads after {seconds:.1f} s, uses {megabytes} MiB, listing unchanged")
+                say(f"{server.name} wiped: leads after {seconds:.1f} s, uses {megabytes} MiB, listing unchanged")
             load.wait_for_writes(50)
         load.verify()
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

@@ -9,23 +9,23 @@ wiped catches up over 100 Mbit/s. Needs root, iproute2 and /dev/net/tun.
 
 import argparse
 import contextlib
-import os
 import shutil
-import sys
 import time
 
 import s3_bulk
 import slow_links
+from dulse_process import MASTER_PORT
+from entry import run_check
 from namespaces import Network
 from process import ScriptError
-from s3_deployment import MASTER_PORT, Deployment
+from s3_deployment import Deployment
 from s3_load import Load
 from servers import say
 
 
 def steady_load(cluster: Deployment, bucket: str, seconds: int) -> None:
     """Once the cluster has adapted to its network, no request may fail."""
-    with Load([cluster.s3(server) for server in cluster.servers], bucket) as load:
+    with Load([server.s3 for server in cluster.servers], bucket) as load:
         load.wait_for_writes(20)
         early = len(load.failures)
         time.sleep(seconds)
@@ -36,7 +36,7 @@ def steady_load(cluster: Deployment, bucket: str, seconds: int) -> None:
 
 
 def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, seconds: int) -> None:
-    names = [server.label for server in cluster.servers]
+    names = [server.name for server in cluster.servers]
     with slow_links.latency(network, names, round_trip_ms):
         cluster.start()
         measured = slow_links.measure_round_trip_ms(network, names[0], (cluster.servers[1].ip, MASTER_PORT))
@@ -45,11 +45,11 @@ def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, s
         say(f"cluster founded at a measured round trip of {measured:.0f} ms")
         steady_load(cluster, "founded", seconds)
         leader = cluster.leader()
-        with Load([cluster.s3(server) for server in cluster.servers], "failover") as load:
+        with Load([server.s3 for server in cluster.servers], "failover") as load:
             load.wait_for_writes(10)
             leader.kill9()
             load.wait_for_writes(20)
-            leader.run(cluster.binary)
+            leader.launch()
             cluster.wait_until_whole()
         load.verify()
     for server in cluster.servers:
@@ -63,24 +63,24 @@ def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, s
 def catch_up(cluster: Deployment, network: Network, mbit_per_s: int, objects: int, limit_s: int) -> None:
     leader = cluster.leader()
     follower = next(server for server in cluster.servers if server is not leader)
-    slow_links.limit_rate(network, follower.label, mbit_per_s)
+    slow_links.limit_rate(network, follower.name, mbit_per_s)
     # A short absence is made up from the log, a long one and an empty directory from a snapshot.
     for bucket, missed in (("short-absence", min(objects, 6_000)), ("long-absence", objects), ("wiped", 100)):
         cluster.make_leader(leader)
         follower.kill9()
         if bucket == "wiped":
-            shutil.rmtree(os.path.join(follower.directory, "master"))
-        s3_bulk.store(cluster.s3(leader), bucket, missed)
-        expected = s3_bulk.listing(cluster.s3(leader), bucket)
-        with Load([cluster.s3(leader)], f"load-{bucket}") as load:
+            shutil.rmtree(follower.directory / "master")
+        s3_bulk.store(leader.s3, bucket, missed)
+        expected = s3_bulk.listing(leader.s3, bucket)
+        with Load([leader.s3], f"load-{bucket}") as load:
             load.wait_for_writes(20)
-            began, before = time.monotonic(), slow_links.received_bytes(network, follower.label)
-            follower.run(cluster.binary)
+            began, before = time.monotonic(), slow_links.received_bytes(network, follower.name)
+            follower.launch()
             cluster.wait_until_whole(limit_s)
             seconds = time.monotonic() - began
-            megabytes = (slow_links.received_bytes(network, follower.label) - before) / 1e6
+            megabytes = (slow_links.received_bytes(network, follower.name) - before) / 1e6
         cluster.make_leader(follower)
-        s3_bulk.verify(cluster.s3(follower), bucket, missed, expected)
+        s3_bulk.verify(follower.s3, bucket, missed, expected)
         say(f"{bucket}: caught up in {seconds:.1f} s, receiving {megabytes:.1f} MB over {mbit_per_s} Mbit/s")
         load.verify()
 
@@ -94,7 +94,7 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=100_000, help="writes that the follower misses")
     parser.add_argument("--join-seconds", type=int, default=120, help="how long it may take to catch up")
     options = parser.parse_args()
-    with contextlib.closing(Network()) as network, Deployment(os.environ["DULSE"], network) as cluster:
+    with contextlib.closing(Network()) as network, Deployment(network=network) as cluster:
         network.add("client")
         network.enter("client")
         if options.only == "catch-up":
@@ -106,7 +106,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

@@ -1,9 +1,10 @@
 """Upgrades a cluster one process at a time under fid and S3 load, then finalizes the upgrade.
 
-    scripts/check s3-upgrade OLD_BINARY [--objects 5500] [--writes 200] [--watch 30]
+    scripts/check s3-upgrade [OLD_BINARY] [--objects 5500] [--writes 200] [--watch 30]
 
 The cluster has three servers, three volume servers and a standalone gateway. Its volumes invite moves: some have a
-single replica, some a narrower erasure code than six servers allow, and one server is empty.
+single replica, some a narrower erasure code than six servers allow, and one server is empty. The old binary is by
+default RELEASED_DULSE, or a build of the last release that is made once.
 
 Exit 1 if anything is lost or changed, if a replica or shard moves, if a volume changes its replication or code, or if
 the old binary is still admitted afterwards.
@@ -12,18 +13,19 @@ the old binary is still admitted afterwards.
 import argparse
 import hashlib
 import os
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from xml.etree import ElementTree
 
 import s3_bulk
-from file_ledger import BackgroundLoad, FidApi, Ledger, Violation, retry
+from dulse_process import Dulse
+from entry import run_check
+from file_ledger import BackgroundLoad, FidApi, Ledger, Violation
+from launcher import wait_until
 from process import ScriptError
-from s3_deployment import Deployment, Host, wait_until
+from release import released_binary
+from s3_deployment import Deployment
 from s3_load import Load
 from s3_sample import Response, Sample, call
 from servers import get_json, say
@@ -31,10 +33,8 @@ from volume_placement import Placement, placements
 
 # Short, so that the new collector runs beside old gateways and before the final check.
 GC_GRACE_S = 5
-NEW_FLAGS = (f"--s3-gc-grace={GC_GRACE_S}s",)
 # An old server that is admitted at all has joined by then.
 JOIN_S = 5
-VOLUME_PORT = 8080
 CODING_LEVEL = 2
 # Volumes with one replica in collections whose default is two, as a server that grew into a cluster has them.
 SINGLE_REPLICA_QUERIES = ("replication=000", "replication=000&collection=s3", "replication=000&collection=single")
@@ -50,7 +50,7 @@ class Placements:
         self.known: dict[int, Placement] = {}
 
     def verify(self, when: str) -> None:
-        found = wait_until("the cluster is healthy", lambda: placements(self.cluster.leader().address))
+        found = wait_until("the cluster is healthy", lambda: placements(self.cluster.leader().master))
         for volume, placement in self.known.items():
             if found.get(volume) != placement:
                 raise Violation(f"volume {volume} has changed {when}: from {placement} to {found.get(volume)}")
@@ -69,55 +69,28 @@ class Placements:
 
 
 def masters(cluster: Deployment) -> list[str]:
-    return [server.address for server in cluster.servers]
+    return [server.master for server in cluster.servers]
 
 
-def wait_for_volume_server(cluster: Deployment, host: Host) -> None:
-    def has_joined() -> bool:
-        servers = get_json(cluster.leader().address, "/ui/status.json")["servers"]
-        return any(server["is_alive"] and server["url"] == f"{host.ip}:{VOLUME_PORT}" for server in servers)
-
-    wait_until(f"{host.label} has joined", has_joined)
-
-
-def add_volume_server(cluster: Deployment, label: str) -> Host:
+def add_volume_server(cluster: Deployment, label: str) -> Dulse:
     host = cluster.add("volume", label)
-    host.run(cluster.binary)
-    wait_for_volume_server(cluster, host)
+    host.launch()
+    cluster.wait_until_joined(host)
     return host
 
 
 def store_files(cluster: Deployment, ledger: Ledger, *queries: str) -> None:
     for query in queries:
-        api = FidApi(partial(masters, cluster), query)
-        for _ in range(FILES_PER_QUERY):
-            retry(partial(ledger.upload, api, FILE_BYTES))
+        ledger.store(FidApi(partial(masters, cluster), query), [FILE_BYTES] * FILES_PER_QUERY)
 
 
 def encode_volumes(cluster: Deployment) -> None:
     """Codes every volume that holds data, if the old binary can."""
-    view = get_json(cluster.leader().address, "/ui/status.json")
+    view = get_json(cluster.leader().master, "/ui/status.json")
     if view.get("feature_level", 1) < CODING_LEVEL:
         say("the old binary has no erasure coding")
         return
     cluster.admin("volume", "encode", *(str(volume["id"]) for volume in view["volumes"] if volume["live_needles"]))
-
-
-@contextmanager
-def stopped(cluster: Deployment, host: Host) -> Iterator[None]:
-    """Announces the downtime as the manual says, and stops a host. The body starts it again."""
-    maintenance = ("cluster", "maintenance", f"{host.ip}:{VOLUME_PORT}")
-    has_volumes = host.arguments[0] != "s3"
-    if has_volumes:
-        wait_until("the maintenance begins", lambda: cluster.admin(*maintenance, "--for=10m"))
-    host.stop()
-    yield
-    if has_volumes:
-        wait_for_volume_server(cluster, host)
-    cluster.wait_until_whole()
-    if has_volumes:
-        # An open window could hold back a move that the check is to find.
-        wait_until("the maintenance ends", lambda: cluster.admin(*maintenance, "--for=0s"))
 
 
 def content(response: Response) -> Response:
@@ -133,8 +106,8 @@ def content(response: Response) -> Response:
     return replace(response, body=flatten(ElementTree.fromstring(response.body)))
 
 
-def compare(cluster: Deployment, host: Host, sample: Sample, expected: list[Response]) -> None:
-    found = wait_until(f"{host.name} serves the sample", lambda: sample.responses(cluster.s3(host)))
+def compare(cluster: Deployment, host: Dulse, sample: Sample, expected: list[Response]) -> None:
+    found = wait_until(f"{host.name} serves the sample", lambda: sample.responses(host.s3))
     for before, after in zip(expected, found, strict=True):
         if content(before) != content(after):
             raise ScriptError(f"at {host.name}: expected {before}, found {after}")
@@ -149,10 +122,10 @@ def require_finalize_refused(cluster: Deployment) -> None:
         raise ScriptError("finalize-upgrade succeeded while a server ran the old binary")
 
 
-def require_gateway_refused(cluster: Deployment, gateway: Host) -> None:
+def require_gateway_refused(cluster: Deployment, gateway: Dulse) -> None:
     """It may neither serve a request nor claim that an object is absent."""
     for method in ("GET", "PUT", "DELETE"):
-        status, _, body = cluster.s3(gateway).call(method, "plain/old/described")
+        status, _, body = gateway.s3.call(method, "plain/old/described")
         if status < 400 or status == 404:
             raise ScriptError(f"an old gateway returned {status} to a {method} after the upgrade")
     say(f"old gateway refused: {status} {body.decode()}")
@@ -161,25 +134,27 @@ def require_gateway_refused(cluster: Deployment, gateway: Host) -> None:
 
 def require_servers_refused(cluster: Deployment, old: str) -> None:
     newcomer = cluster.add("volume", "old-volume")
-    newcomer.run(old)
+    newcomer.binary = old
+    newcomer.launch()
     time.sleep(JOIN_S)
-    servers = get_json(cluster.leader().address, "/ui/status.json")["servers"]
-    if any(server["is_alive"] and f"{newcomer.ip}:" in str(server) for server in servers):
+    if cluster.has_joined(newcomer):
         raise ScriptError("an old volume server joined after the upgrade")
     say(f"old volume server refused: {newcomer.log_tail(1).strip()}")
     newcomer.kill9()
 
     server = cluster.servers[0]
-    with stopped(cluster, server):
-        server.run(old)
-        wait_until("the old binary refuses an upgraded directory", server.exit_code, 30)
+    with cluster.stopped(server):
+        server.binary = old
+        server.launch()
+        wait_until("the old binary refuses an upgraded directory", lambda: server.exit_code, 30)
         say(f"downgrade refused: {server.log_tail(1).strip()}")
-        server.run(cluster.binary, *NEW_FLAGS)
+        server.binary = cluster.binary
+        server.launch()
 
 
 def finish_sample(cluster: Deployment, sample: Sample) -> None:
     """Locks of the old binary hold, and its open upload can be completed."""
-    s3 = cluster.s3(cluster.servers[0])
+    s3 = cluster.servers[0].s3
     for version in sample.locked:
         path, _, query = version.partition("?")
         if (status := s3.call("DELETE", path, query=query)[0]) != 403:
@@ -196,38 +171,39 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int, watch_s: f
     volume_servers = [add_volume_server(cluster, label) for label in ("v1", "v2")]
     gateway, forgotten = cluster.add("s3", "gateway"), cluster.add("s3", "forgotten-gateway")
     for host in (gateway, forgotten):
-        host.run(old)
-        cluster.wait_for_s3(host)
+        host.launch()
+        host.wait_for_s3()
     store_files(cluster, ledger, "", "collection=photos")
-    sample = Sample(cluster.s3(gateway))
+    sample = Sample(gateway.s3)
     sample.write("old")
     sample.change("old")
-    expected = sample.responses(cluster.s3(gateway))
+    expected = sample.responses(gateway.s3)
     encode_volumes(cluster)
     store_files(cluster, ledger, "", *SINGLE_REPLICA_QUERIES)
     # One log entry for each object: 5,000 of them make the old binary take a snapshot.
-    s3_bulk.store(cluster.s3(cluster.leader()), "bulk", objects, concurrency=1)
-    listing = s3_bulk.verify(cluster.s3(gateway), "bulk", objects)
+    s3_bulk.store(cluster.leader().s3, "bulk", objects, concurrency=1)
+    listing = s3_bulk.verify(gateway.s3, "bulk", objects)
     volume_servers.append(add_volume_server(cluster, "v3"))
     placed.verify("before the upgrade")
 
     cluster.binary = new
     gateways = [*cluster.servers, gateway]
     fid_load = BackgroundLoad(ledger, [FidApi(partial(masters, cluster))], FID_PAUSE_S)
-    with Load([cluster.s3(host) for host in gateways], "load") as load, fid_load:
+    with Load([host.s3 for host in gateways], "load") as load, fid_load:
         for host in (*cluster.servers, *volume_servers, gateway):
             load.wait_for_writes(writes)
             if host in (cluster.servers[-1], volume_servers[-1]):
                 require_finalize_refused(cluster)
-            with stopped(cluster, host):
-                host.run(new, *(NEW_FLAGS if host in gateways else ()))
+            with cluster.stopped(host):
+                host.binary, host.settings["DULSE_S3_GC_GRACE"] = new, f"{GC_GRACE_S}s"
+                host.launch()
             # Old and new masters both lead while versions are mixed.
             for leader in (cluster.servers[-1], cluster.servers[0]):
                 cluster.make_leader(leader)
                 load.wait_for_writes(writes)
             compare(cluster, host if host in gateways else gateway, sample, expected)
-            placed.verify(f"with the upgrade of {host.label}")
-            say(f"{host.label} upgraded")
+            placed.verify(f"with the upgrade of {host.name}")
+            say(f"{host.name} upgraded")
         compare(cluster, forgotten, sample, expected)
         say(wait_until("the upgrade is finalized", lambda: cluster.admin("cluster", "finalize-upgrade")))
         load.wait_for_writes(writes)
@@ -240,7 +216,7 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int, watch_s: f
     for server in cluster.servers:
         cluster.make_leader(server)
         compare(cluster, gateway, sample, expected)
-        s3_bulk.verify(cluster.s3(server), "bulk", objects, listing)
+        s3_bulk.verify(server.s3, "bulk", objects, listing)
     load.verify()
     say(f"files by fid: none of {ledger.read_all()} is lost; {fid_load.summary()}")
     placed.verify("by the end")
@@ -252,17 +228,14 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int, watch_s: f
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", type=os.path.realpath, help="a binary of a lower feature level")
+    parser.add_argument("old", nargs="?", type=os.path.realpath, help="a binary of a lower feature level")
     parser.add_argument("--objects", type=int, default=5_500, help="stored first; the default forces a snapshot")
     parser.add_argument("--writes", type=int, default=200, help="acknowledged writes between two steps")
     parser.add_argument("--watch", type=float, default=30, help="seconds to watch for moves after finalizing")
     options = parser.parse_args()
-    with Deployment(options.old) as cluster:
+    with Deployment(options.old or released_binary()) as cluster:
         upgrade(cluster, os.environ["DULSE"], options.objects, options.writes, options.watch)
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, Violation) as error:
-        sys.exit(f"error: {error}")
+    run_check(main, Violation)

@@ -1,46 +1,42 @@
 """Destroys and replaces each disk of a `dulse server` in turn, under S3 load.
 
-    scripts/check several-disks [--disks 4] [--machines 1] [--objects 200] [--rounds 1] [SERVER FLAGS...]
+    scripts/check several-disks [--disks 4] [--machines 1] [--objects 200] [--rounds 1] [--replace N] [SERVER FLAGS...]
 
 Each disk is an ext4 on a loop device. It is shut down while the server writes to it, unmounted, and formatted
 anew. While every second one is missing, the server is also killed and started again. With --machines 3, three
 servers run with --peers, and the disks of the first are destroyed. --objects of up to 2 MiB are stored for each
-machine beforehand. Other flags go to `dulse server`.
+machine beforehand. --replace stops after N disks. Other flags go to `dulse server`.
 
 Exit 1 unless every object stays readable and writes go on at the same address, each replacement is refilled
 without a command, and no acknowledged write is lost. Needs root, util-linux, iproute2 and e2fsprogs.
 """
 
 import argparse
-import hashlib
 import json
 import os
 import random
-import subprocess
-import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from cut_disk import CutDisk, Unavailable
+from dulse_process import Dulse, new_secret
+from entry import run_check
+from file_ledger import Ledger, S3Api, Violation
 from isolation import isolate
+from launcher import wait_until
 from process import ScriptError
-from s3_client import S3
-from s3_deployment import MASTER_PORT, S3_PORT, Host, wait_until
 from s3_load import Load
-from s3_sample import call
 from servers import get_json, say
 
-ACCESS_KEY, SECRET_KEY = "several-disks", "several-disks-secret"
 DISK_BYTES = 512 << 20
 MAX_OBJECT_BYTES = 2 << 20
 WRITES_PER_STEP = 100
 REPAIR_LIMIT_S = 600
 
 
-class Machine:
+class Machine(Dulse):
     """A `dulse server` and its disks."""
 
     def __init__(self, number: int, disks: int, cleanup: ExitStack) -> None:
@@ -49,30 +45,22 @@ class Machine:
         for disk in self.disks:
             cleanup.callback(disk.detach)
             disk.attach()
-        self.host = Host(f"machine {number}", f"127.0.0.{number}", directory, ())
-        self.host.arguments = ["server", *(f"--dir={disk.mount_point}" for disk in self.disks)]
-        self.host.env |= {"DULSE_S3_ACCESS_KEY": ACCESS_KEY, "DULSE_S3_SECRET_KEY": SECRET_KEY}
-        self.s3 = S3(f"{self.host.ip}:{S3_PORT}", ACCESS_KEY, SECRET_KEY)
-        cleanup.callback(self.host.kill9)
-
-    def start(self) -> None:
-        self.host.run(os.environ["DULSE"])
-
-    def wait_for_s3(self) -> None:
-        wait_until(f"{self.host.name} serves S3", lambda: self.s3.call("GET", "", timeout=10)[0] == 200)
+        super().__init__(directory, *(f"--dir={disk.mount_point}" for disk in self.disks), ip=f"127.0.0.{number}")
+        self.log_path = Path(os.environ["CHECK_CACHE"], self.log_path.name)
+        self.log_path.unlink(missing_ok=True)
+        cleanup.callback(self.kill9)
 
     def unmount(self, disk: CutDisk) -> None:
         try:
             # Requests that went through the disk's server may wait for other disks first.
             wait_until("the disk is unmounted", lambda: disk.unmount() is None, 30)
         except ScriptError as error:
-            process: subprocess.Popen[bytes] | None = self.host.process
-            files = map(os.path.realpath, Path(f"/proc/{process.pid}/fd").iterdir()) if process else ()
+            files = map(os.path.realpath, Path(f"/proc/{self.pid}/fd").iterdir())
             held = [file for file in files if file.startswith(disk.mount_point)]
             raise ScriptError(f"{error}; the server holds {held}") from None
 
     def ask(self, path: str) -> Any:
-        return get_json(f"{self.host.ip}:{MASTER_PORT}", path, timeout=5)
+        return get_json(self.master, path, timeout=5)
 
     def findings(self) -> dict[str, str]:
         return {finding["code"]: finding["sentence"] for finding in self.ask("/cluster/health")["findings"]}
@@ -83,39 +71,6 @@ class Machine:
             raise ScriptError(str(health["findings"]))
         alive = [server for server in health["servers"] if server["state"] == "alive"]
         return len(alive) == servers and len(health["masters"]) == 3
-
-
-class Objects:
-    """Objects that are stored once, and whose checksums are known."""
-
-    def __init__(self, s3: S3, count: int) -> None:
-        self.s3 = s3
-        wait_until("the bucket exists", lambda: s3.call("PUT", "stored")[0] in (200, 409))
-        with ThreadPoolExecutor(4) as pool:
-            self.digests = dict(pool.map(self._store, range(count)))
-
-    def _store(self, number: int) -> tuple[str, bytes]:
-        path, body = f"stored/{number}", os.urandom(random.randrange(1, MAX_OBJECT_BYTES))
-        wait_until(f"{path} is stored", lambda: call(self.s3, "PUT", path, body))
-        return path, hashlib.sha256(body).digest()
-
-    def verify(self) -> int:
-        """Reads all of them. Returns how many reads had to be repeated."""
-        with ThreadPoolExecutor(4) as pool:
-            return sum(pool.map(self._verify, self.digests))
-
-    def _verify(self, path: str) -> int:
-        statuses: list[int] = []
-
-        def read() -> tuple[bytes] | None:
-            statuses.append(0)
-            statuses[-1], _, body = self.s3.call("GET", path)
-            return (body,) if statuses[-1] < 500 else None
-
-        (body,) = wait_until(f"{path} is readable", read, 30)
-        if hashlib.sha256(body).digest() != self.digests[path]:
-            raise ScriptError(f"{path} is lost or changed: status {statuses[-1]}, {body[:200]!r}")
-        return len(statuses) - 1
 
 
 def is_refilled(disk: CutDisk) -> bool:
@@ -129,7 +84,7 @@ def data_bytes(disk: CutDisk) -> int:
     return sum(file.stat().st_size for file in Path(disk.mount_point).iterdir() if file.is_file())
 
 
-def replace(machines: list[Machine], number: int, load: Load, objects: Objects) -> None:
+def replace(machines: list[Machine], number: int, load: Load, objects: Ledger) -> None:
     machine, is_restarted = machines[0], number % 2 == 1
     disk = machine.disks[number]
     had_bytes, had_master = data_bytes(disk), Path(disk.mount_point, "master").exists()
@@ -139,13 +94,13 @@ def replace(machines: list[Machine], number: int, load: Load, objects: Objects) 
     wait_until("the failure is reported", lambda: disk.mount_point in machine.findings().get("DISK_FAILED", ""))
     machine.unmount(disk)
     unmounted_s = time.monotonic() - began
-    repeated = objects.verify()
+    objects.read_all()
     load.wait_for_writes(WRITES_PER_STEP)
     if is_restarted:
-        machine.host.kill9()
-        machine.start()
+        machine.kill9()
+        machine.launch()
         machine.wait_for_s3()
-        repeated += objects.verify()
+        objects.read_all()
         load.wait_for_writes(WRITES_PER_STEP)
     if stray := os.listdir(disk.mount_point):
         raise ScriptError(f"the server wrote to the empty mount point: {stray}")
@@ -158,7 +113,7 @@ def replace(machines: list[Machine], number: int, load: Load, objects: Objects) 
         raise ScriptError(f"the replacement of disk {number + 1} holds only {has_bytes} bytes")
     say(
         f"disk {number + 1} ({had_bytes >> 20} MiB{' and a master' if had_master else ''}) destroyed: unmounted after "
-        f"{unmounted_s:.1f} s; {len(objects.digests)} objects intact, {repeated} reads repeated; "
+        f"{unmounted_s:.1f} s; {len(objects.files)} objects intact; "
         f"{'server killed and restarted; ' if is_restarted else ''}"
         f"replacement holds {has_bytes >> 20} MiB after {time.monotonic() - began:.1f} s"
     )
@@ -174,28 +129,30 @@ def verify_separation(machine: Machine) -> None:
 
 
 def run(machines: list[Machine], options: argparse.Namespace, flags: list[str]) -> None:
-    if len(machines) > 1:
-        secret = Path(os.environ["SCRATCH"], "secret")
-        subprocess.run([os.environ["DULSE"], "cluster", "new-secret", secret], check=True, capture_output=True)
-        peers = ",".join(machine.host.address for machine in machines)
-        flags = [*flags, f"--peers={peers}", f"--cluster-secret-file={secret}"]
+    secret = new_secret(Path(os.environ["SCRATCH"], "secret"))
     for machine in machines:
-        machine.host.arguments += flags
-        machine.start()
+        machine.flags += flags
+        if len(machines) > 1:
+            machine.flags.append(f"--peers={','.join(each.master for each in machines)}")
+            machine.settings = secret
+        machine.launch()
     for machine in machines:
         machine.wait_for_s3()
-    objects = Objects(machines[0].s3, options.objects * len(machines))
+    objects, api = Ledger(), S3Api(lambda: [machines[0].s3], "stored")
+    api.create_bucket()
+    objects.store(api, random.choices(range(1, MAX_OBJECT_BYTES), k=options.objects * len(machines)))
+    numbers = ([*range(options.disks)] * options.rounds)[: options.replace]
     with Load([machine.s3 for machine in machines], "load") as load:
-        for number in [*range(options.disks)] * options.rounds:
+        for number in numbers:
             replace(machines, number, load, objects)
         load.wait_for_writes(WRITES_PER_STEP)
     load.verify()
-    objects.verify()
+    objects.read_all()
     if len(machines) > 1:
         verify_separation(machines[0])
-    if (code := machines[0].host.stop()) != 0:
+    if (code := machines[0].stop()) != 0:
         raise ScriptError(f"the server stopped with exit code {code}")
-    say(f"{options.disks * options.rounds} disks replaced; all {len(objects.digests)} stored objects are intact")
+    say(f"{len(numbers)} disks replaced; all {len(objects.files)} stored objects are intact")
 
 
 def main() -> None:
@@ -204,22 +161,14 @@ def main() -> None:
     parser.add_argument("--machines", type=int, choices=(1, 3), default=1)
     parser.add_argument("--objects", type=int, default=200)
     parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--replace", type=int)
     options, flags = parser.parse_known_args()
     isolate(Path(os.environ["SCRATCH"]))
     with ExitStack() as cleanup:
         machines = [Machine(number, options.disks, cleanup) for number in range(1, options.machines + 1)]
-        try:
-            run(machines, options, [flag for flag in flags if flag != "--"])
-        finally:
-            for machine in machines:
-                log = Path(machine.host.log_path)
-                if log.exists():
-                    Path(os.environ["CHECK_CACHE"], log.name).write_bytes(log.read_bytes())
-            say(f"server logs: {os.environ['CHECK_CACHE']}")
+        say(f"server logs: {os.environ['CHECK_CACHE']}")
+        run(machines, options, [flag for flag in flags if flag != "--"])
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, Unavailable) as error:
-        sys.exit(f"error: {error}")
+    run_check(main, Violation, Unavailable)

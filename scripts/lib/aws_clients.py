@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import boto3
@@ -20,8 +21,8 @@ class Credentials(NamedTuple):
     session_token: str | None = None
 
 
-def client(service: str, address: str, credentials: Credentials) -> Any:
-    """Does not retry, and leaves the validation of parameters to the server."""
+def client(service: str, address: str, credentials: Credentials, ca: Path | None = None) -> Any:
+    """Does not retry, and leaves the validation of parameters to the server. With `ca`, it uses TLS."""
     config = Config(
         parameter_validation=False,
         retries={"total_max_attempts": 1},
@@ -30,7 +31,8 @@ def client(service: str, address: str, credentials: Credentials) -> Any:
     )
     return boto3.client(
         service,
-        endpoint_url=f"http://{address}",
+        endpoint_url=f"{'https' if ca else 'http'}://{address}",
+        verify=str(ca) if ca else None,
         region_name="us-east-1",
         aws_access_key_id=credentials.access_key,
         aws_secret_access_key=credentials.secret_key,

@@ -4,18 +4,15 @@ import asyncio
 import json
 import re
 import socket
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple, Self, cast
+from typing import Any, BinaryIO, NamedTuple, cast
 
-from process import ServerProcess
+from launcher import Process, reserve_port, wait_until
 from s3_client import S3
-from s3_deployment import wait_until
 from s3_sample import call
-from servers import free_port
 
 CONTENT_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
@@ -26,31 +23,16 @@ class Delivery(NamedTuple):
     message: Any
 
 
-class Receiver(ServerProcess):
-    """A process that listens on a loopback port while the context is open, and can be killed and started again."""
+class Receiver(Process):
+    """A process that listens on a loopback port."""
 
     def __init__(self, name: str, directory: Path) -> None:
-        self.name, self.log_path = name, directory / f"{name}.log"
-        self.port: int = free_port()
-        self.command: list[str] = []
-        self.environment: dict[str, str] | None = None
-        self.process: subprocess.Popen[bytes] | None = None
+        super().__init__(directory / f"{name}.log")
+        self.port = reserve_port()
 
-    def __enter__(self) -> Self:
-        try:
-            self.start()
-        except BaseException:
-            self.kill9()
-            raise
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.kill9()
-
-    def start(self) -> None:
-        with self.log_path.open("ab") as log:
-            self.process = subprocess.Popen(self.command, env=self.environment, stdout=log, stderr=log)
-        wait_until(f"the {self.name} listens", lambda: socket.create_connection(("127.0.0.1", self.port), 5)).close()
+    def is_ready(self) -> object:
+        with socket.create_connection(("127.0.0.1", self.port), 5):
+            return True
 
 
 class Webhook(Receiver):
@@ -62,12 +44,12 @@ class Webhook(Receiver):
         self.command = [sys.executable, __file__, str(self.port), str(self.journal)]
         self._offset = 0
 
-    def start(self) -> None:
+    def launch(self) -> None:
         """Removes a line that a kill cut short. Its message was not acknowledged."""
         with self.journal.open("r+b") as journal:
             journal.seek(self._offset)
             journal.truncate(self._offset + journal.read().rfind(b"\n") + 1)
-        super().start()
+        super().launch()
 
     def take(self) -> Iterator[Delivery]:
         """The deliveries since the last call."""

@@ -7,17 +7,21 @@ import enum
 import hashlib
 import http.client
 import json
+import math
 import random
 import threading
 import time
 import urllib.parse
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
-from typing import Protocol, Self, TypeVar
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Protocol, TypeVar
 
 import http_requests
+from background import Background
+from launcher import wait_until
 from process import ScriptError
 from s3_client import S3
 from servers import request
@@ -27,7 +31,6 @@ REQUEST_LIMIT_S = 30
 # Longer than an election followed by the default repair delay, on a busy machine.
 RETRY_LIMIT_S = 45
 THREADS = 4
-LOAD_FILE_BYTES = 1000
 
 
 class RequestFailed(ScriptError):
@@ -121,7 +124,7 @@ class S3Api:
         return name
 
     def read(self, name: str) -> bytes:
-        status, body = self._send("GET", name, (200, 404))
+        status, _, body = self._send("GET", name, (200, 404))
         if status == 404:
             raise NotFound(f"S3 GET returns 404 {body!r}")
         return body
@@ -129,36 +132,29 @@ class S3Api:
     def delete(self, name: str) -> None:
         self._send("DELETE", name, (204,))
 
-    def _send(self, method: str, path: str, expected: Sequence[int], body: bytes = b"") -> tuple[int, bytes]:
+    def _send(self, method: str, target: str, expected: Sequence[int], body: bytes = b"") -> tuple[int, Any, bytes]:
         if not (gateways := self.gateways()):
             raise RequestFailed("no gateway is running")
-        gateway = random.choice(gateways)
+        gateway, (path, _, query) = random.choice(gateways), target.partition("?")
         try:
-            status, _, text = gateway.call(method, path, body, timeout=REQUEST_LIMIT_S)
+            status, headers, text = gateway.call(method, path, body, query=query, timeout=REQUEST_LIMIT_S)
         except OSError as error:
             raise RequestFailed(f"S3 {method} {gateway.address}/{path}: {error!r}") from None
         if status not in expected:
             cause = text[:400].decode(errors="replace")
             raise RequestFailed(f"S3 {method} {gateway.address}/{path}: {status} {cause}")
-        return status, text
+        return status, headers, text
 
 
 def retry(action: Callable[[], T]) -> T:
     """Repeats a request as a patient client does."""
-    deadline = time.monotonic() + RETRY_LIMIT_S
-    while True:
-        try:
-            return action()
-        except RequestFailed as error:
-            if time.monotonic() > deadline:
-                raise ScriptError(f"a request kept failing for {RETRY_LIMIT_S} s: {error}") from None
-            time.sleep(0.2)
+    return wait_until("a request succeeds", lambda: [action()], RETRY_LIMIT_S)[0]
 
 
 class State(enum.Enum):
     STORED = enum.auto()
-    # A delete was sent and not acknowledged, so either result of a read is right.
-    DELETING = enum.auto()
+    # Either result of a read is right, for example after a delete that was not acknowledged.
+    UNKNOWN = enum.auto()
     DELETED = enum.auto()
 
 
@@ -168,6 +164,9 @@ class File:
     name: str
     size_bytes: int
     digest: bytes
+    # When the upload and the delete were acknowledged.
+    stored_at: float = field(default_factory=time.time)
+    deleted_at: float = math.inf
     state: State = State.STORED
     delete_attempts: int = 0
 
@@ -185,27 +184,33 @@ class Ledger:
 
     def upload(self, api: Api, size_bytes: int) -> File:
         body = random.randbytes(size_bytes)
-        file = File(api, api.upload(body), size_bytes, hashlib.sha256(body).digest())
+        return self.record(api, api.upload(body), body)
+
+    def record(self, api: Api, name: str, body: bytes) -> File:
+        """Notes an acknowledged upload."""
+        file = File(api, name, len(body), hashlib.sha256(body).digest())
         self.files.append(file)
         return file
 
-    def read(self, file: File) -> None:
+    def read(self, file: File) -> bool:
+        """Returns whether the file exists."""
         was_deleted = file.state is State.DELETED
         try:
             body = file.api.read(file.name)
         except NotFound as response:
             if file.state is State.STORED:
                 raise Violation(f"{file.name} is lost: its upload was acknowledged, but {response}") from None
-            return
+            return False
         if was_deleted:
             raise Violation(f"{file.name} is back: its delete was acknowledged, but a read returns it")
         if hashlib.sha256(body).digest() != file.digest:
             raise Violation(f"{file.name} has changed: a read returns {len(body)} other bytes")
+        return True
 
     def delete(self, file: File) -> None:
         with self.lock:
             if file.state is State.STORED:
-                file.state = State.DELETING
+                file.state = State.UNKNOWN
             file.delete_attempts += 1
         try:
             file.api.delete(file.name)
@@ -213,7 +218,7 @@ class Ledger:
             # Otherwise another attempt may have deleted it.
             if file.delete_attempts == 1:
                 raise Violation(f"{file.name} is lost: it was never deleted, but {response}") from None
-        file.state = State.DELETED
+        file.state, file.deleted_at = State.DELETED, time.time()
 
     def read_all(self) -> int:
         """Reads every file, the deleted ones too. Returns their number."""
@@ -221,59 +226,44 @@ class Ledger:
         _with_retries(self.read, files)
         return len(files)
 
+    def store(self, api: Api, sizes: Iterable[int]) -> None:
+        """Uploads a file of each size, with retries."""
+        _with_retries(partial(self.upload, api), sizes)
+
     def delete_all(self, files: Iterable[File]) -> None:
         _with_retries(self.delete, files)
 
 
-def _with_retries(action: Callable[[File], None], files: Iterable[File]) -> None:
+def _with_retries(action: Callable[[T], object], items: Iterable[T]) -> None:
     pool = ThreadPoolExecutor(THREADS)
     try:
-        list(pool.map(lambda file: retry(lambda: action(file)), files))
+        list(pool.map(lambda item: retry(lambda: action(item)), items))
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-class BackgroundLoad:
+class BackgroundLoad(Background):
     """While the context is open, one client for each API uploads small files, reads any, and deletes its own."""
 
-    def __init__(self, ledger: Ledger, apis: Sequence[Api], pause_s: float) -> None:
-        self.ledger, self.apis, self.pause_s = ledger, apis, pause_s
+    def __init__(self, ledger: Ledger, apis: Sequence[Api], pause_s: float, sizes: Sequence[int] = (1000,)) -> None:
+        super().__init__(pause_s, *(partial(self._request, api, []) for api in apis))
+        self.ledger, self.sizes = ledger, sizes
         self.succeeded: list[str] = []
         self.failed: list[str] = []
-        self.stopping = threading.Event()
-        self.pool = ThreadPoolExecutor(len(apis))
-        self.clients: list[Future[None]] = []
-
-    def __enter__(self) -> Self:
-        self.clients = [self.pool.submit(self._run, api) for api in self.apis]
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stopping.set()
-        self.pool.shutdown()
-        self.check()
-
-    def check(self) -> None:
-        """Raises the violation that has stopped a client, if any."""
-        for client in self.clients:
-            if client.done():
-                client.result()
 
     def summary(self) -> str:
         counts = ", ".join(f"{self.succeeded.count(kind)} {kind}s" for kind in ("upload", "read", "delete"))
         return f"{counts}; {len(self.failed)} requests failed"
 
-    def _run(self, api: Api) -> None:
-        own: list[File] = []
-        while not self.stopping.wait(self.pause_s):
-            kind = random.choice(("upload", "upload", "read", "read", "delete")) if own else "upload"
-            try:
-                if kind == "upload":
-                    own.append(self.ledger.upload(api, LOAD_FILE_BYTES))
-                elif kind == "read":
-                    self.ledger.read(random.choice(self.ledger.files))
-                else:
-                    self.ledger.delete(own.pop(random.randrange(len(own))))
-                self.succeeded.append(kind)
-            except RequestFailed as error:
-                self.failed.append(str(error))
+    def _request(self, api: Api, own: list[File]) -> None:
+        kind = random.choice(("upload", "upload", "read", "read", "delete")) if own else "upload"
+        try:
+            if kind == "upload":
+                own.append(self.ledger.upload(api, random.choice(self.sizes)))
+            elif kind == "read":
+                self.ledger.read(random.choice(self.ledger.files))
+            else:
+                self.ledger.delete(own.pop(random.randrange(len(own))))
+            self.succeeded.append(kind)
+        except RequestFailed as error:
+            self.failed.append(str(error))

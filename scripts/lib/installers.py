@@ -1,14 +1,13 @@
 """Installs the applications that are not Python packages into CHECK_CACHE. Each function returns a binary's path."""
 
 import os
-import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
+from launcher import attempt
 from process import ScriptError
-from programs import executable, find_program
+from programs import executable, find_program, install_with_conda
 from servers import say
 
 OPENTOFU_VERSION, AWS_PROVIDER_VERSION = "1.11.5", "6.46.0"
@@ -23,12 +22,8 @@ def opentofu() -> Path:
     prefix = Path(os.environ["CHECK_CACHE"], f"opentofu-{OPENTOFU_VERSION}-aws-{AWS_PROVIDER_VERSION}")
     program = prefix / "bin/tofu"
     if not program.exists() or not (prefix / "plugins").exists():
-        if not shutil.which("micromamba"):
-            raise ScriptError("cannot install OpenTofu: install micromamba")
         say(f"installing OpenTofu in {prefix}")
-        create = ["micromamba", "create", "-qy", "--override-channels", "-c", "conda-forge", "-p", str(prefix)]
-        packages = [f"opentofu={OPENTOFU_VERSION}", f"terraform-provider-aws={AWS_PROVIDER_VERSION}"]
-        subprocess.run([*create, *packages], stdout=sys.stderr, check=True)
+        install_with_conda(prefix, f"opentofu={OPENTOFU_VERSION}", f"terraform-provider-aws={AWS_PROVIDER_VERSION}")
     return program
 
 
@@ -49,8 +44,7 @@ def _debian_program(package: str, version: str, variable: str) -> Path:
     if not program.exists():
         say(f"installing {package} in {prefix}")
         with tempfile.TemporaryDirectory() as downloads:
-            command = ["apt-get", "download", "-qq", f"{package}={version}"]
-            done = subprocess.run(command, cwd=downloads, capture_output=True, text=True, check=False)
+            done = attempt("apt-get", "download", "-qq", f"{package}={version}", cwd=downloads)
             if done.returncode:
                 advice = f"run apt-get update on Debian 12, or set {variable} to a binary"
                 raise ScriptError(f"cannot download {package} {version}: {done.stderr.strip()}; {advice}")

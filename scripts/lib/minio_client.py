@@ -1,14 +1,12 @@
 """MinIO's `mc`, with a configuration directory that has only the given aliases."""
 
-import contextlib
 import json
 import os
-import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from process import ScriptError
+from launcher import Process, run
 
 COMMAND_LIMIT_S = 60
 
@@ -41,25 +39,11 @@ class Mc:
     def run(self, *arguments: str) -> str:
         """Returns the output. Raises if the command fails."""
         command, env = self.invocation(arguments)
-        done = subprocess.run(
-            command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False
-        )
-        if done.returncode:
-            raise ScriptError(f"mc {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
-        return done.stdout
+        return run(*command, cwd=self.directory, env=env, limit_s=COMMAND_LIMIT_S)
 
-    @contextlib.contextmanager
-    def running(self, output: Path, *arguments: str) -> Iterator[None]:
+    def running(self, output: Path, *arguments: str) -> Process:
         """For a command that does not end by itself."""
-        command, env = self.invocation(arguments)
-        with (
-            output.open("wb") as log,
-            subprocess.Popen(command, cwd=self.directory, env=env, stdout=log, stderr=log) as process,
-        ):
-            try:
-                yield
-            finally:
-                process.kill()
+        return Process(output, *self.invocation(arguments))
 
     def invocation(self, arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
         command = [self.program, f"--config-dir={self.directory}", "--no-color", *arguments]

@@ -17,12 +17,14 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
+from entry import run_check
+from launcher import Process, reserve_port, run
 from process import STOP_LIMIT_S, TICKS_PER_S, ScriptError
-from servers import READY_LIMIT_S, free_port
+from servers import READY_LIMIT_S
 
 SUPERUSER = "postgres"
 BASE_SETTINGS = {
@@ -33,30 +35,18 @@ BASE_SETTINGS = {
 }
 
 
-class Postgres:
+class Postgres(Process):
     """A server in `directory`, which is initialised unless it holds one. It runs while the context is open."""
 
     def __init__(self, directory: Path, settings: Mapping[str, str] | None = None) -> None:
         self.directory = directory.resolve()
-        self.settings = dict(settings or {})
-        self.port: int = free_port()
-        self.log_path = self.directory / "server.log"
+        super().__init__(self.directory / "server.log")
+        self.name, self.options = f"PostgreSQL in {directory.name}", _as_owner()
+        self.settings, self.port = dict(settings or {}), reserve_port()
         self._data, self._password_file = self.directory / "data", self.directory / "password"
-        self._process: subprocess.Popen[bytes] | None = None
-
-    def __enter__(self) -> Self:
-        self.start()
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.stop()
-
-    @property
-    def pid(self) -> int:
-        """The postmaster's process id."""
-        if self._process is None:
-            raise ScriptError(f"PostgreSQL in {self.directory} is not running")
-        return self._process.pid
 
     @property
     def credentials(self) -> str:
@@ -77,38 +67,27 @@ class Postgres:
 
     def sql(self, text: str, database: str = "postgres") -> str:
         """Runs statements, and returns their rows as `psql_command` prints them."""
-        return _run(self.psql_command(database), input=text)
+        return run(*self.psql_command(database), stdin=text)
 
-    def start(self) -> None:
-        """Returns when the server accepts connections. A restart keeps the port."""
+    def launch(self) -> None:
+        """A restart keeps the port."""
         if not (self._data / "PG_VERSION").exists():
             self._initialise()
         settings = BASE_SETTINGS | self.settings | {"port": str(self.port)}
-        command = [program("postgres"), "-D", str(self._data), *(f"--{key}={text}" for key, text in settings.items())]
-        with self.log_path.open("ab") as log:
-            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **_as_owner())
-        probe = [program("pg_isready"), "--quiet", f"--dbname={self.url()}"]
-        try:
-            self._wait_until("it accepts connections", lambda: subprocess.run(probe, check=False).returncode == 0)
-        except BaseException:
-            self.kill()
-            raise
+        flags = (f"--{key}={text}" for key, text in settings.items())
+        self.command = [program("postgres"), "-D", self._data, *flags]
+        super().launch()
+
+    def is_ready(self) -> object:
+        return run(program("pg_isready"), f"--dbname={self.url()}")
 
     def stop(self) -> None:
         """A fast shutdown, which disconnects clients and writes a checkpoint."""
-        if self._process is None:
-            return
-        self._process.send_signal(signal.SIGINT)
-        try:
-            self._process.wait(STOP_LIMIT_S)
-        except subprocess.TimeoutExpired:
-            self.kill()
-            raise ScriptError(f"PostgreSQL did not stop within {STOP_LIMIT_S} s\n{self.log_tail()}") from None
-        self._process = None
+        self._end(signal.SIGINT)
 
-    def kill(self) -> None:
+    def kill9(self) -> None:
         """Sends SIGKILL to the postmaster and all its children, as a crash of the host would."""
-        process, self._process = self._process, None
+        process, self.process = self.process, None
         if process is None or process.poll() is not None:
             return
         # Each child has its own process group. A stopped postmaster neither forks nor reaps, so the list stays true.
@@ -131,19 +110,19 @@ class Postgres:
 
     def synchronous_standby(self, directory: Path) -> "Postgres":
         """Starts a standby, for which every later commit waits. The caller stops it, e.g. with `with`."""
-        standby = _Standby(directory, self.settings)
+        standby = Postgres(directory, self.settings)
         _create_directory(standby.directory)
         shutil.copy(self._password_file, standby._password_file)
         source = f"--dbname={self.url()}&application_name=standby"
         options = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
-        _run([program("pg_basebackup"), source, f"--pgdata={standby._data}", *options], **_as_owner())
+        run(program("pg_basebackup"), source, f"--pgdata={standby._data}", *options, **_as_owner())
         standby.start()
         try:
             self.sql("ALTER SYSTEM SET synchronous_standby_names = 'standby'; SELECT pg_reload_conf()")
             query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'"
-            self._wait_until("its standby is synchronous", lambda: self.sql(query) == "1")
+            self.wait_until("its standby is synchronous", lambda: self.sql(query) == "1")
         except BaseException:
-            standby.kill()
+            standby.kill9()
             raise
         return standby
 
@@ -152,9 +131,6 @@ class Postgres:
         if self.sql(f"SELECT pg_promote(true, {READY_LIMIT_S})") != "t":
             raise ScriptError(f"PostgreSQL was not promoted within {READY_LIMIT_S} s\n{self.log_tail()}")
 
-    def log_tail(self, lines: int = 40) -> str:
-        return "\n".join(self.log_path.read_text(errors="replace").splitlines()[-lines:])
-
     def _initialise(self) -> None:
         _create_directory(self.directory)
         self._password_file.touch(0o600)
@@ -162,51 +138,21 @@ class Postgres:
         _give_to_owner(self._password_file)
         options = ["--data-checksums", "--no-sync", "--encoding=UTF8", "--locale=C", "--auth=scram-sha-256"]
         account = [f"--username={SUPERUSER}", f"--pwfile={self._password_file}"]
-        _run([program("initdb"), f"--pgdata={self._data}", *options, *account], **_as_owner())
-
-    def _wait_until(self, what: str, probe: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + READY_LIMIT_S
-        while not probe():
-            if self._process is None or self._process.poll() is not None:
-                raise ScriptError(f"PostgreSQL exited:\n{self.log_tail()}")
-            if time.monotonic() > deadline:
-                raise ScriptError(f"PostgreSQL: not within {READY_LIMIT_S} s: {what}\n{self.log_tail()}")
-            time.sleep(0.05)
+        run(program("initdb"), f"--pgdata={self._data}", *options, *account, **_as_owner())
 
 
-class _Standby(Postgres):
-    """Is already running when its context opens."""
-
-    def __enter__(self) -> Self:
-        return self
-
-
-class PgBouncer:
+class PgBouncer(Process):
     """Pools transactions for all databases and users of `server`, while the context is open."""
 
     def __init__(self, server: Postgres) -> None:
-        self.server = server
-        self.port: int = free_port()
-        self.log_path = server.directory / "pgbouncer.log"
-
-    def __enter__(self) -> Self:
         if not (binary := shutil.which("pgbouncer", path=f"{os.environ.get('PATH', '')}:/usr/sbin")):
             raise ScriptError("pgbouncer was not found: install the package pgbouncer")
-        with self.log_path.open("ab") as log:
-            command = [binary, str(self._write_settings())]
-            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **_as_owner())
-        probe = [program("psql"), "-Xqw", "--command=SELECT", self.url()]
-        deadline = time.monotonic() + READY_LIMIT_S
-        while subprocess.run(probe, capture_output=True, check=False).returncode:
-            if self._process.poll() is not None or time.monotonic() > deadline:
-                self.__exit__()
-                raise ScriptError(f"PgBouncer did not start:\n{self.log_path.read_text(errors='replace')[-2000:]}")
-            time.sleep(0.05)
-        return self
+        self.server, self.port = server, reserve_port()
+        super().__init__(server.directory / "pgbouncer.log", [binary, self._write_settings()])
+        self.options = _as_owner()
 
-    def __exit__(self, *_: object) -> None:
-        self._process.kill()
-        self._process.wait()
+    def is_ready(self) -> object:
+        return run(program("psql"), "-Xqw", "--command=SELECT 1", self.url())
 
     def url(self, database: str = "postgres") -> str:
         return f"postgres://{self.server.credentials}@127.0.0.1:{self.port}/{database}?sslmode=disable"
@@ -276,13 +222,6 @@ def _create_directory(directory: Path) -> None:
             parent.chmod(mode | stat.S_IXOTH)
 
 
-def _run(command: list[str], **options: Any) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False, **options)
-    if done.returncode:
-        raise ScriptError(f"{Path(command[0]).name} exited with {done.returncode}: {done.stderr.strip()}")
-    return str(done.stdout).strip()
-
-
 def _stat(pid: int) -> list[str]:
     """The fields of /proc/PID/stat from the state on. Empty if the process is gone."""
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -312,7 +251,4 @@ def main(command: list[str]) -> int:
 if __name__ == "__main__":
     if len(sys.argv) < 2 or sys.argv[1] in ("-h", "--help"):
         sys.exit(__doc__)
-    try:
-        sys.exit(main(sys.argv[1:]))
-    except (OSError, ScriptError) as error:
-        sys.exit(f"error: {error}")
+    run_check(lambda: main(sys.argv[1:]))

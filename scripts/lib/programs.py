@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from launcher import run
 from process import ScriptError
 from servers import say
 
@@ -40,19 +41,18 @@ def find_program(system: str) -> str:
 
 
 def _install(system: str, prefix: Path) -> None:
-    if system == "seaweedfs":
-        commands = [
-            [sys.executable, "-m", "venv", "--clear", str(prefix)],
-            [str(prefix / "bin/pip"), "install", "-q", "--disable-pip-version-check", SEAWEEDFS_PACKAGE],
-        ]
-    elif shutil.which("micromamba"):
-        create = ["micromamba", "create", "-qy", "--override-channels", "-c", "conda-forge"]
-        commands = [[*create, "-p", str(prefix), CONDA_PACKAGES[system]]]
-    else:
-        raise ScriptError(f"cannot install {system}: install micromamba, or set {_ALL_VARIABLES[system]} to a binary")
-    for command in commands:
-        if subprocess.run(command, stdout=sys.stderr, check=False).returncode:
-            raise ScriptError(f"cannot install {system}: set {_ALL_VARIABLES[system]} to a binary")
+    try:
+        if system == "seaweedfs":
+            run(sys.executable, "-m", "venv", "--clear", prefix)
+            run(prefix / "bin/pip", "install", "-q", "--disable-pip-version-check", SEAWEEDFS_PACKAGE)
+        else:
+            install_with_conda(prefix, CONDA_PACKAGES[system])
+    except (OSError, ScriptError) as error:
+        raise ScriptError(f"cannot install {system}: {error}\nSet {_ALL_VARIABLES[system]} to a binary") from None
+
+
+def install_with_conda(prefix: Path, *packages: str) -> None:
+    run("micromamba", "create", "-qy", "--override-channels", "-c", "conda-forge", "-p", prefix, *packages)
 
 
 def read_version(system: str, program: str) -> str:

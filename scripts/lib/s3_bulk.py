@@ -5,11 +5,14 @@ import contextlib
 import hashlib
 import socket
 import time
+from collections.abc import Iterator
+from html import unescape
 from typing import NamedTuple
+from urllib.parse import quote
 
+from launcher import wait_until
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import wait_until
 from s3_sample import call, elements
 from servers import say
 
@@ -98,6 +101,18 @@ def listing(s3: S3, bucket: str) -> Listing:
             after = elements(entries[entries.rindex("<Key>") :], "Key")[0]
         if "<IsTruncated>true" not in page:
             return Listing(count, digest.hexdigest())
+
+
+def version_pages(s3: S3, bucket: str) -> Iterator[str]:
+    """The XML of each page of ListObjectVersions."""
+    markers = ""
+    while True:
+        page = read(s3, f"{bucket}?versions{markers}")
+        yield page
+        if "<IsTruncated>true" not in page:
+            return
+        key, version = (quote(unescape(elements(page, name)[0])) for name in ("NextKeyMarker", "NextVersionIdMarker"))
+        markers = f"&key-marker={key}&version-id-marker={version}"
 
 
 def verify(s3: S3, bucket: str, count: int, expected: Listing | None = None) -> Listing:

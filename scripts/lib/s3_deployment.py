@@ -1,127 +1,104 @@
 """Three `dulse server` processes and any standalone gateways, each at its own address with default ports."""
 
-import http.client
-import json
+import contextlib
 import os
 import random
-import subprocess
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any
 
-from cluster import Node
+from dulse_process import Admin, Dulse, new_secret
+from launcher import run, wait_until
 from namespaces import Network
 from process import ScriptError
-from s3_client import S3
-from servers import get_json, say
+from servers import get_json
 
-T = TypeVar("T")
-MASTER_PORT, S3_PORT = 9333, 8333
+# tests/fixtures imports `wait_until` from here.
+__all__ = ["Deployment", "wait_until"]
+
 # A follower that keeps up under load is at most this many log entries behind.
 MAX_LAG_ENTRIES = 20
 
 
-def wait_until(what: str, probe: Callable[[], T | None], limit_s: float = 60) -> T:
-    """Polls until `probe` returns something true. A failed request counts as not yet."""
-    deadline, last = time.monotonic() + limit_s, ""
-    while time.monotonic() < deadline:
-        try:
-            if found := probe():
-                return found
-            last = ""
-        except (OSError, http.client.HTTPException, ScriptError) as error:
-            last = f" (last error: {error})"
-        time.sleep(0.2)
-    raise ScriptError(f"not within {limit_s} s: {what}{last}")
-
-
-class Host(Node):
-    """One process, whose binary can change between starts."""
-
-    def __init__(self, label: str, ip: str, directory: Path, prefix: Sequence[str]) -> None:
-        super().__init__(label, "", str(directory), MASTER_PORT, [], ip)
-        self.label, self.ip, self.prefix = label, ip, prefix
-        self.arguments: list[str] = []
-
-    def run(self, binary: str, *flags: str) -> None:
-        self.command = [*self.prefix, binary, *self.arguments, f"--ip={self.ip}", *flags]
-        self.start()
-
-    def exit_code(self) -> int | None:
-        """None while it runs."""
-        process: subprocess.Popen[bytes] | None = self.process
-        return process.poll() if process else None
-
-
-class Deployment:
+class Deployment(contextlib.ExitStack):
     """On loopback, or in the namespaces of `network`. Leaving the context kills every process."""
 
-    def __init__(self, binary: str, network: Network | None = None, directory: Path | None = None) -> None:
-        self.binary, self.network = binary, network
-        self.directory = directory or Path(os.environ["SCRATCH"])
+    def __init__(
+        self, binary: str | None = None, network: Network | None = None, directory: Path | None = None
+    ) -> None:
+        super().__init__()
+        self.binary = self.first_binary = binary or os.environ["DULSE"]
+        self.network, self.directory = network, directory or Path(os.environ["SCRATCH"])
         self.subnet = f"127.{random.randrange(1, 255)}.{random.randrange(255)}"
-        secret = self.directory / "secret"
-        subprocess.run([binary, "cluster", "new-secret", secret], check=True, capture_output=True)
-        self.secret_flag = f"--cluster-secret-file={secret}"
+        self.settings = new_secret(self.directory / "secret")
         self.key = ("", "")
-        self.hosts: list[Host] = []
-        self.servers = [self._add_host(f"s{number}") for number in (1, 2, 3)]
-        self.masters = ",".join(server.address for server in self.servers)
+        self.hosts: list[Dulse] = []
+        self.servers = [self.add("server", f"s{number}") for number in (1, 2, 3)]
+        self.masters = ",".join(server.master for server in self.servers)
         for server in self.servers:
-            server.arguments = ["server", f"--dir={server.directory}", f"--peers={self.masters}", self.secret_flag]
+            server.flags.append(f"--peers={self.masters}")
 
-    def __enter__(self) -> Self:
-        return self
+    @property
+    def admin(self) -> Admin:
+        return Admin(self.binary, self.masters, self.settings)
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        for host in self.hosts:
-            host.kill9()
-            if kind and os.path.exists(host.log_path):
-                say(f"== {host.name}\n{host.log_tail()}")
-
-    def add(self, role: str, label: str) -> Host:
-        """A `dulse s3` or `dulse volume` that is not started yet."""
-        host = self._add_host(label)
-        host.arguments = [role, f"--master={self.masters}", self.secret_flag]
-        if role == "volume":
-            host.arguments.append(f"--dir={host.directory}")
+    def add(self, role: str, name: str) -> Dulse:
+        """A process that is not launched yet."""
+        ip = self.network.add(name) if self.network else f"{self.subnet}.{len(self.hosts) + 1}"
+        flags = [] if role == "server" else [f"--master={self.masters}"]
+        host = Dulse(self.directory / name, *flags, role=role, ip=ip, settings=self.settings)
+        host.binary, host.has_root_key, host.key = self.binary, False, self.key
+        host.prefix = self.network.command(name) if self.network else ()
+        self.hosts.append(self.push(host))
         return host
 
     def start(self) -> None:
         """Starts the three servers and waits until each serves S3."""
         for server in self.servers:
-            server.run(self.binary)
+            server.launch()
         self.wait_until_whole()
-        keys = wait_until("the first key exists", lambda: self.admin("s3", "keys", "--json"))
-        key = json.loads(keys.splitlines()[0])
+        key = wait_until("the first key exists", lambda: self.admin.rows("s3", "keys"))[0]
         self.key = key["access_key"], key["secret_key"]
+        for host in self.hosts:
+            host.key = self.key
         for server in self.servers:
-            self.wait_for_s3(server)
+            server.wait_for_s3()
 
-    def s3(self, host: Host) -> S3:
-        return S3(f"{host.ip}:{S3_PORT}", *self.key)
+    @contextlib.contextmanager
+    def stopped(self, host: Dulse) -> Iterator[None]:
+        """Stops a process for an upgrade, as docs/upgrades.md says. The body launches it again."""
+        maintenance = ("cluster", "maintenance", host.volume)
+        if has_volumes := host.role != "s3":
+            # The leader may still run the first binary.
+            if "prepare-stop" in run(self.first_binary, "cluster", "--help"):
+                self.admin("cluster", "prepare-stop", host.volume, "--timeout=5m")
+            # On a busy machine, a restart can take longer than the repair delay.
+            wait_until("the maintenance begins", lambda: self.admin(*maintenance, "--for=10m"))
+        host.stop()
+        yield
+        if has_volumes:
+            self.wait_until_joined(host)
+        self.wait_until_whole()
+        if has_volumes:
+            # An open window could hold back a move that a check is to find.
+            wait_until("the maintenance ends", lambda: self.admin(*maintenance, "--for=0s"))
 
-    def wait_for_s3(self, host: Host) -> None:
-        wait_until(f"{host.name} serves S3", lambda: self.s3(host).call("GET", "", timeout=10)[0] == 200)
+    def has_joined(self, host: Dulse) -> bool:
+        servers = get_json(self.leader().master, "/ui/status.json")["servers"]
+        return any(server["is_alive"] and server["url"] == host.volume for server in servers)
 
-    def admin(self, *words: str) -> str:
-        """The output of an administrative command. Raises if it fails."""
-        command = [self.binary, *words, f"--master={self.masters}", self.secret_flag]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
-        if done.returncode:
-            raise ScriptError(f"dulse {' '.join(words)}: {done.stdout[-2000:]}{done.stderr}".strip())
-        return done.stdout.strip()
+    def wait_until_joined(self, host: Dulse) -> None:
+        host.wait_until("it has joined", lambda: get_json(host.volume, "/status", timeout=5) and self.has_joined(host))
 
-    def leader(self) -> Host:
+    def leader(self) -> Dulse:
         return wait_until("a master leads", self._find_leader)
 
-    def make_leader(self, server: Host) -> None:
+    def make_leader(self, server: Dulse) -> None:
         """S3 reads the leader's catalog, so this chooses whose catalog a listing shows."""
 
         def transfer() -> bool:
             if self._find_leader() is not server:
-                self.admin("cluster", "masters", "transfer", f"--to={server.address}")
+                self.admin("cluster", "masters", "transfer", f"--to={server.master}")
             return self._find_leader() is server
 
         wait_until(f"{server.name} leads", transfer)
@@ -133,25 +110,20 @@ class Deployment:
     def _is_whole(self) -> bool:
         if not all(_status(server)["Leader"] for server in self.servers) or not (leader := self._find_leader()):
             return False
-        page = get_json(leader.address, "/ui/status.json", timeout=5)
+        page = get_json(leader.master, "/ui/status.json", timeout=5)
         others = [master for master in page["masters"] if not master["is_this_one"]]
         if len(others) != 2 or not all(map(_keeps_up, others)):
             raise ScriptError(f"the leader sees {others}")
-        volumes = get_json(leader.address, "/cluster/health", timeout=5)["volumes"]
+        volumes = get_json(leader.master, "/cluster/health", timeout=5)["volumes"]
         alive = [server for server in page["servers"] if server["is_alive"]]
         return len(alive) >= len(self.servers) and set(volumes) <= {"writable", "full"}
 
-    def _find_leader(self) -> Host | None:
+    def _find_leader(self) -> Dulse | None:
         return next((server for server in self.servers if server.process and _status(server)["IsLeader"]), None)
 
-    def _add_host(self, label: str) -> Host:
-        ip = self.network.add(label) if self.network else f"{self.subnet}.{len(self.hosts) + 1}"
-        self.hosts.append(Host(label, ip, self.directory / label, self.network.command(label) if self.network else ()))
-        return self.hosts[-1]
 
-
-def _status(server: Host) -> Any:
-    return get_json(server.address, "/cluster/status", timeout=5)
+def _status(server: Dulse) -> Any:
+    return get_json(server.master, "/cluster/status", timeout=5)
 
 
 def _keeps_up(master: dict[str, Any]) -> bool:

@@ -1,17 +1,16 @@
-"""S3 endpoints on loopback, each running for the length of a `with` block that is given its port."""
+"""Processes that serve S3 with known keys, and their certificates."""
 
-import contextlib
-import http.client
 import os
 import ssl
-import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+import urllib.request
+from collections.abc import Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
+from typing import Any
 
-from process import ScriptError
-from s3_deployment import wait_until
-from s3_server import ACCESS_KEY, SECRET_KEY, s3_server
-from servers import free_port
+from launcher import Process, reserve_port, run
+from s3_client import S3
+from s3_server import ACCESS_KEY, SECRET_KEY
 
 
 class Certificates:
@@ -30,44 +29,72 @@ class Certificates:
             "-subj /CN=server -keyout private.key -out public.crt -CA ca.pem -CAkey ca.key"
             f" -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1{names}",
         ):
-            subprocess.run(f"{request} {arguments}".split(), cwd=directory, check=True, capture_output=True)
+            run(*f"{request} {arguments}".split(), cwd=directory)
+        self.flags = [f"--tls-cert-file={self.certificate}", f"--tls-key-file={self.key}", f"--tls-ca-file={self.ca}"]
 
 
-@contextlib.contextmanager
-def dulse(directory: Path, tls: Certificates | None = None, extra_flags: Sequence[str] = ()) -> Iterator[int]:
-    flags = (
-        [f"--tls-cert-file={tls.certificate}", f"--tls-key-file={tls.key}", f"--tls-ca-file={tls.ca}"] if tls else []
-    )
-    server, _ = s3_server("dulse", str(directory), [*flags, *extra_flags])
-    with _running(server.command, server.env, directory, _Probe(server.s3_port, "/readyz", tls)):
-        yield server.s3_port
+def responds(url: str, tls: Certificates | None = None) -> bool:
+    """True, unless the GET raises an OSError."""
+    https = [urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=tls.ca))] if tls else []
+    with urllib.request.build_opener(urllib.request.ProxyHandler({}), *https).open(url, timeout=10):
+        return True
 
 
-@contextlib.contextmanager
-def minio(
-    directory: Path, program: str, tls: Certificates | None = None, settings: Mapping[str, str] = {}
-) -> Iterator[int]:
-    directory.mkdir()
-    port = free_port()
-    command = [program, "server", f"--address=127.0.0.1:{port}", f"--certs-dir={tls.directory if tls else directory}"]
-    env = {
-        "HOME": str(directory),
-        "PATH": os.environ["PATH"],
-        "MINIO_BROWSER": "off",
-        "MINIO_UPDATE": "off",
-        "MINIO_ROOT_USER": ACCESS_KEY,
-        "MINIO_ROOT_PASSWORD": SECRET_KEY,
-        **settings,
-    }
-    with _running([*command, str(directory / "data")], env, directory, _Probe(port, "/minio/health/cluster", tls)):
-        yield port
+class Endpoint(Process):
+    def __init__(self, directory: Path, s3_port: int, tls: Certificates | None) -> None:
+        super().__init__(Path(f"{directory}.log"))
+        self.directory, self.ip, self.s3_port, self.tls = directory, "127.0.0.1", s3_port, tls
+        self.key = ACCESS_KEY, SECRET_KEY
+
+    @property
+    def url(self) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.ip}:{self.s3_port}"
+
+    @property
+    def s3(self) -> S3:
+        """Only without TLS."""
+        return S3(f"{self.ip}:{self.s3_port}", *self.key)
+
+    @cached_property
+    def boto(self) -> Any:
+        # Not every check installs boto3.
+        from aws_clients import Credentials, client
+
+        return client("s3", self.s3.address, Credentials(*self.key), self.tls.ca if self.tls else None)
+
+    def key_flags(self, prefix: str = "") -> list[str]:
+        """Its key, for a dulse command that connects to it."""
+        file = Path(f"{self.directory}.secret-key")
+        file.touch(0o600)
+        file.write_text(self.key[1])
+        return [f"--{prefix}access-key={self.key[0]}", f"--{prefix}secret-key-file={file}"]
+
+    def is_ready(self) -> object:
+        return responds(f"{self.url}/readyz", self.tls)
+
+    def wait_for_s3(self, status: int = 200, limit_s: float = 60) -> None:
+        self.wait_until(f"ListBuckets returns {status}", lambda: self.s3.call("GET", "")[0] == status, limit_s)
 
 
-@contextlib.contextmanager
-def nginx(directory: Path, upstream_port: int, tls: Certificates) -> Iterator[int]:
+class Minio(Endpoint):
+    def __init__(
+        self, directory: Path, program: str, tls: Certificates | None = None, settings: Mapping[str, str] = {}
+    ) -> None:
+        super().__init__(directory, reserve_port(), tls)
+        directory.mkdir()
+        flags = [f"--address={self.s3.address}", f"--certs-dir={tls.directory if tls else directory}"]
+        self.command = [program, "server", *flags, directory / "data"]
+        self.env = {"HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        self.env |= {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, **settings}
+
+    def is_ready(self) -> object:
+        return responds(f"{self.url}/minio/health/cluster", self.tls)
+
+
+def nginx(directory: Path, upstream_port: int, tls: Certificates) -> Endpoint:
     """Terminates TLS in front of a plain HTTP gateway. The `server` block is the manual's recipe."""
     directory.mkdir()
-    port = free_port()
+    proxy = Endpoint(directory, reserve_port(), tls)
     temporary = " ".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     (directory / "nginx.conf").write_text(f"""
         daemon off; master_process off; user root; pid nginx.pid; error_log stderr;
@@ -75,7 +102,7 @@ def nginx(directory: Path, upstream_port: int, tls: Certificates) -> Iterator[in
         http {{
             access_log off; {temporary}
             server {{
-                listen 127.0.0.1:{port} ssl;
+                listen {proxy.s3.address} ssl;
                 ssl_certificate {tls.certificate};
                 ssl_certificate_key {tls.key};
                 client_max_body_size 0;
@@ -94,39 +121,5 @@ def nginx(directory: Path, upstream_port: int, tls: Certificates) -> Iterator[in
             }}
         }}
     """)
-    command = ["nginx", "-e", "stderr", "-p", str(directory), "-c", "nginx.conf"]
-    with _running(command, os.environ, directory, _Probe(port, "/readyz", tls)):
-        yield port
-
-
-class _Probe:
-    def __init__(self, port: int, path: str, tls: Certificates | None) -> None:
-        self.path = path
-        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-        if tls:
-            context = ssl.create_default_context(cafile=tls.ca)
-            self.connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=10, context=context)
-
-    def succeeds(self) -> bool:
-        with contextlib.closing(self.connection), contextlib.suppress(OSError, http.client.HTTPException):
-            self.connection.request("GET", self.path)
-            return self.connection.getresponse().status == 200
-        return False
-
-
-@contextlib.contextmanager
-def _running(command: list[str], env: Mapping[str, str], directory: Path, probe: _Probe) -> Iterator[None]:
-    log = directory / "server.log"
-    with log.open("wb") as output, subprocess.Popen(command, env=env, stdout=output, stderr=output) as process:
-
-        def require_running() -> None:
-            if process.poll() is not None:
-                raise ScriptError(f"{command[0]} exited with {process.returncode}:\n{log.read_text()[-4000:]}")
-
-        try:
-            wait_until(f"{command[0]} is ready", lambda: process.poll() is not None or probe.succeeds())
-            require_running()
-            yield
-            require_running()
-        finally:
-            process.kill()
+    proxy.command = ["nginx", "-e", "stderr", "-p", directory, "-c", "nginx.conf"]
+    return proxy

@@ -3,15 +3,17 @@
 import itertools
 import random
 import statistics
-import threading
 import time
 from collections import defaultdict
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Self
 
+from background import Background
+from launcher import wait_until
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import wait_until
 from s3_sample import call, upload_parts
 from servers import say
 
@@ -21,10 +23,11 @@ PAUSE_S = 0.03
 REQUESTS_PER_KEY = 6
 
 
-class Load:
+class Load(Background):
     """Runs while the context is open, each request through a random gateway. None stands for no object."""
 
     def __init__(self, gateways: list[S3], bucket: str) -> None:
+        super().__init__(PAUSE_S, *(partial(self._request, writer, itertools.count()) for writer in range(WRITERS)))
         self.gateways, self.bucket = gateways, bucket
         self.current: dict[str, bytes | None] = {}
         # Writes without a definite response. Each may take effect once, at any later time.
@@ -32,23 +35,16 @@ class Load:
         self.writes: list[tuple[float, float]] = []
         self.failures: list[str] = []
         self.violations: list[str] = []
-        self.stopping = threading.Event()
-        self.pool = ThreadPoolExecutor(WRITERS)
-        self.writers: list[Future[None]] = []
         self.began = self.ended = 0.0
 
     def __enter__(self) -> Self:
         wait_until(f"bucket {self.bucket} exists", lambda: self.gateways[0].call("PUT", self.bucket)[0] in (200, 409))
         self.began = time.monotonic()
-        self.writers = [self.pool.submit(self._run, number) for number in range(WRITERS)]
-        return self
+        return super().__enter__()
 
     def __exit__(self, *_: object) -> None:
-        self.stopping.set()
-        self.pool.shutdown()
+        super().__exit__()
         self.ended = time.monotonic()
-        for writer in self.writers:
-            writer.result()
 
     def wait_for_writes(self, count: int) -> None:
         goal = len(self.writes) + count
@@ -80,21 +76,18 @@ class Load:
         for failure in self.failures[:5]:
             say(f"{self.bucket}: failed: {failure}")
 
-    def _run(self, writer: int) -> None:
-        for number in itertools.count():
-            if self.stopping.wait(PAUSE_S):
-                return
-            path = f"{self.bucket}/{writer}-{number // REQUESTS_PER_KEY + random.randrange(3)}"
-            s3, choice = random.choice(self.gateways), random.random()
-            try:
-                if choice < 0.3:
-                    self._read(s3, path)
-                else:
-                    self._write(s3, path, None if choice < 0.45 else f"{path} {number}\n".encode() * 20)
-            except ConnectionRefusedError:
-                pass  # A gateway that the script has stopped.
-            except (OSError, ScriptError) as error:
-                self.failures.append(str(error))
+    def _request(self, writer: int, numbers: Iterator[int]) -> None:
+        number, s3, choice = next(numbers), random.choice(self.gateways), random.random()
+        path = f"{self.bucket}/{writer}-{number // REQUESTS_PER_KEY + random.randrange(3)}"
+        try:
+            if choice < 0.3:
+                self._read(s3, path)
+            else:
+                self._write(s3, path, None if choice < 0.45 else f"{path} {number}\n".encode() * 20)
+        except ConnectionRefusedError:
+            pass  # A gateway that the script has stopped.
+        except (OSError, ScriptError) as error:
+            self.failures.append(str(error))
 
     def _write(self, s3: S3, path: str, body: bytes | None) -> None:
         start = time.monotonic()

@@ -71,6 +71,11 @@ def tagging(value: str) -> str:
     return f"<Tagging><TagSet><Tag><Key>label</Key><Value>{value}</Value></Tag></TagSet></Tagging>"
 
 
+def set_versioning(s3: S3, bucket: str, status: str = "Enabled") -> None:
+    body = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
+    call(s3, "PUT", f"{bucket}?versioning", body)
+
+
 def upload_parts(s3: S3, path: str, parts: list[bytes]) -> Upload:
     upload_id = elements(call(s3, "POST", f"{path}?uploads")[1], "UploadId")[0]
     target, listed = f"{path}?uploadId={upload_id}", ""
@@ -96,7 +101,7 @@ class Sample:
         headers = {"locked": {"x-amz-bucket-object-lock-enabled": "true"}, "public": {"x-amz-acl": "public-read"}}
         for bucket in BUCKETS:
             call(s3, "PUT", bucket, headers=headers.get(bucket))
-        self._set_versioning("versioned", "Enabled")
+        set_versioning(s3, "versioned")
         call(s3, "PUT", "plain?cors", CORS)
         call(s3, "PUT", "plain?lifecycle", LIFECYCLE)
         call(s3, "PUT", "plain?tagging", tagging("bucket"))
@@ -142,10 +147,6 @@ class Sample:
         self.objects += [path, target]
         return target
 
-    def _set_versioning(self, bucket: str, status: str) -> None:
-        body = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
-        call(self.s3, "PUT", f"{bucket}?versioning", body)
-
     def _write_plain(self, base: str) -> None:
         for name in ("overwritten", "deleted", "größe & more//"):
             self._put(f"{base}/{name}")
@@ -169,7 +170,7 @@ class Sample:
         self._put(f"versioned/{prefix}/hidden")
         call(self.s3, "DELETE", f"versioned/{prefix}/hidden")
         for status in ("Enabled", "Suspended"):
-            self._set_versioning("suspended", status)
+            set_versioning(self.s3, "suspended", status)
             self._put(f"suspended/{prefix}/object")
 
     def _write_locks(self, base: str) -> None:

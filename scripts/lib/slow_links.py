@@ -12,11 +12,11 @@ import os
 import select
 import socket
 import struct
-import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+from launcher import run
 from namespaces import Network
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
@@ -35,9 +35,9 @@ def latency(network: Network, names: list[str], round_trip_ms: float) -> Iterato
     try:
         for name in names:
             namespace, own, _ = network.members[name]
-            _run("ip", "-n", namespace, "link", "set", DEVICE, "up")
+            run("ip", "-n", namespace, "link", "set", DEVICE, "up")
             for other in devices.keys() - {own}:
-                _run("ip", "-n", namespace, "route", "add", other, "dev", DEVICE, "src", own)
+                run("ip", "-n", namespace, "route", "add", other, "dev", DEVICE, "src", own)
         yield
     finally:
         relay.kill()
@@ -51,11 +51,11 @@ def limit_rate(network: Network, name: str, mbit_per_s: int) -> None:
     bucket = ("root", "tbf", "rate", f"{mbit_per_s}mbit", "burst", "128k", "latency", "50ms")
     port = f"port{list(network.members).index(name) + 1}"
     for namespace, device in ((network.bridge, port), (network.members[name][0], "eth0")):
-        _run("tc", "-n", namespace, "qdisc", "replace", "dev", device, *bucket)
+        run("tc", "-n", namespace, "qdisc", "replace", "dev", device, *bucket)
 
 
 def received_bytes(network: Network, name: str) -> int:
-    return int(_run(*network.command(name), "cat", "/sys/class/net/eth0/statistics/rx_bytes"))
+    return int(run(*network.command(name), "cat", "/sys/class/net/eth0/statistics/rx_bytes"))
 
 
 def measure_round_trip_ms(network: Network, name: str, address: tuple[str, int]) -> float:
@@ -92,7 +92,3 @@ def _relay(devices: dict[str, int], delay_s: float) -> None:
             _, target, packet = queue.popleft()
             with contextlib.suppress(OSError):  # The device is not up yet.
                 os.write(target, packet)
-
-
-def _run(*command: str) -> str:
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout

@@ -1,16 +1,15 @@
-"""A TCP proxy on loopback. Subclasses decide what happens to the bytes."""
+"""A TCP proxy on loopback. Subclasses decide what happens to the bytes, in `relay` or `relays`."""
 
 import contextlib
 import socket
 import threading
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Self
 
 CHUNK_BYTES = 1 << 16
 
 
-class TcpProxy(ABC):
+class TcpProxy:
     """Accepts connections on `port` while the context is open. If the upstream refuses one, it is closed."""
 
     def __init__(self, upstream_port: int) -> None:
@@ -26,9 +25,12 @@ class TcpProxy(ABC):
         disconnect(self._listener)
         self._listener.close()
 
-    @abstractmethod
+    def relay(self, source: socket.socket, destination: socket.socket) -> None:
+        raise NotImplementedError
+
     def relays(self, client: socket.socket, server: socket.socket) -> tuple[Callable[[], None], Callable[[], None]]:
         """One function for each direction of a connection. When either returns, both sockets are shut down."""
+        return lambda: self.relay(client, server), lambda: self.relay(server, client)
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):

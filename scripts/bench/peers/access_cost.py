@@ -23,9 +23,6 @@ half of the free space: a PUT round ends early once it has written its share.
 
 import argparse
 import os
-import shutil
-import signal
-import sys
 from pathlib import Path
 
 from botocore.exceptions import ClientError
@@ -37,8 +34,8 @@ from results import LABELS
 from store import running
 from systems import Dulse
 
+from entry import positive, run_check
 from isolation import isolate
-from process import ScriptError
 from programs import find_program, read_version
 
 WORKLOADS = ("policies", "encryption")
@@ -47,20 +44,13 @@ WORKLOADS = ("policies", "encryption")
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check s3-access-cost", usage="%(prog)s [OPTIONS]; see --help")
     parser.add_argument("--workloads", type=list_of({name: name for name in WORKLOADS}), default=WORKLOADS)
-    parser.add_argument("--seconds", type=float, default=1.5)
-    parser.add_argument("--rounds", type=int, default=7)
-    options = parser.parse_args()
-    if not options.seconds > 0 or options.rounds < 1:
-        parser.error("--seconds and --rounds must be positive")
-    return options
+    parser.add_argument("--seconds", type=positive(float), default=1.5)
+    parser.add_argument("--rounds", type=positive(int), default=7)
+    return parser.parse_args()
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     options, scratch = parse_options(), Path(os.environ["SCRATCH"])
-    if not shutil.which("wrk"):
-        raise ScriptError("wrk is not installed")
     systems = ("dulse", "minio") if "encryption" in options.workloads else ("dulse",)
     programs = {name: find_program(name) for name in systems}
     isolate(scratch)
@@ -78,9 +68,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, ClientError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main, ClientError)

@@ -34,9 +34,6 @@ the data goes to TMPDIR. Loading takes far longer than the other stages; it can 
 import argparse
 import fcntl
 import os
-import shutil
-import signal
-import sys
 from pathlib import Path
 
 import scale_stages
@@ -46,6 +43,7 @@ from scale_objects import MIN_FOLLOWING_KEYS
 from scale_report import markdown
 from scale_results import SavedResults
 
+from entry import positive, run_check
 from isolation import isolate
 from process import ScriptError
 from programs import find_program
@@ -62,11 +60,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--small", type=int, default=1_000_000)
     parser.add_argument("--large", type=int, default=10_000_000)
     parser.add_argument("--deployments", type=list_of({name: name for name in FIRST_PORTS}), default=list(FIRST_PORTS))
-    parser.add_argument("--seconds", type=float, default=2)
-    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--seconds", type=positive(float), default=2)
+    parser.add_argument("--rounds", type=positive(int), default=7)
     options = parser.parse_args()
-    if not options.seconds > 0 or options.rounds < 1:
-        parser.error("--seconds and --rounds must be positive")
     if min(options.small, options.large) <= MIN_FOLLOWING_KEYS:
         parser.error(f"--small and --large must be above {MIN_FOLLOWING_KEYS}, so that listings have full pages")
     return options
@@ -95,11 +91,7 @@ def run_stage(stage: str, deployments: list[Deployment], results: SavedResults, 
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     options, scratch = parse_options(), Path(os.environ["SCRATCH"])
-    if not shutil.which("wrk"):
-        raise ScriptError("wrk is not installed")
     directory = (options.keep or scratch).resolve()
     directory.mkdir(parents=True, exist_ok=True)
     if stages := [stage for stage in options.stages if stage != "report"]:
@@ -113,9 +105,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

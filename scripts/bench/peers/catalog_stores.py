@@ -1,9 +1,7 @@
 """Stores whose metadata can be in PostgreSQL, and rounds that count the database's work as theirs."""
 
-import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
-from pathlib import Path
 
 from measurement import Load, measure
 from results import Round
@@ -19,12 +17,6 @@ POSTGRES_SETTINGS = {"shared_buffers": "1GB", "max_wal_size": "4GB", "max_connec
 def describe_postgres(server: Postgres) -> str:
     settings = ", ".join(f"{name}={value}" for name, value in POSTGRES_SETTINGS.items())
     return f"PostgreSQL {server.sql('SHOW server_version').split()[0]} with {settings}"
-
-
-def memory_bytes(pid: int, field: str) -> int:
-    """A field of /proc/PID/status. Zero if the process has exited but was not yet reaped."""
-    found = re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
-    return int(found[1]) << 10 if found else 0
 
 
 @dataclass(kw_only=True)
@@ -54,7 +46,7 @@ class CatalogStore(Store):
         return super().cpu_seconds() + self._database_cpu_seconds()
 
     def anonymous_bytes(self) -> int:
-        return sum(memory_bytes(process.pid, "RssAnon") for process in self.processes)
+        return sum(process.memory_bytes("RssAnon") for process in self.processes)
 
     def sql(self, text: str) -> str:
         assert self.database

@@ -15,7 +15,6 @@ import random
 import shutil
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -23,10 +22,11 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from entry import run_check
 from isolation import isolate
-from process import ScriptError, ServerProcess
+from launcher import Process, attempt, wait_until
+from process import ScriptError
 from programs import find_program
-from s3_deployment import wait_until
 from servers import get_json, request, say
 from wrk_load import Load
 
@@ -40,21 +40,11 @@ WRITERS = 4
 WAIT_LIMIT_S = 120
 
 
-class Process(ServerProcess):
+class Server(Process):
     def __init__(self, directory: Path, address: str, command: list[str]) -> None:
+        super().__init__(Path(f"{directory}.log"), command)
         directory.mkdir(parents=True)
         self.directory, self.address = directory, address
-        self.name, self.log_path = directory.name, f"{directory}.log"
-        with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
-        self.proc = Path("/proc", str(self.process.pid))
-
-    def reset_peak(self) -> None:
-        (self.proc / "clear_refs").write_text("5")
-
-    def peak_bytes(self) -> int:
-        lines = (self.proc / "status").read_text().splitlines()
-        return next(int(line.split()[1]) << 10 for line in lines if line.startswith("VmHWM:"))
 
 
 @dataclass(frozen=True)
@@ -69,10 +59,6 @@ class System:
     shard_pattern: Callable[[int], str]
 
 
-def run(command: list[str], text: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=text, capture_output=True, text=True, timeout=1800, check=False)
-
-
 def dulse(program: str) -> System:
     master = "--master=127.0.0.1:9333"
     return System(
@@ -80,7 +66,7 @@ def dulse(program: str) -> System:
         "127.0.0.1",
         lambda at, port: [program, "master", f"--dir={at}", f"--port={port}", "--volume-size-limit=30GB"],
         lambda at, port: [program, "volume", f"--dir={at}", f"--port={port}", master],
-        lambda volume: run([program, "volume", "encode", volume, "--code=10+4", master]),
+        lambda volume: attempt(program, "volume", "encode", volume, "--code=10+4", master, limit_s=1800),
         lambda number: f"*.{number}.shard",
     )
 
@@ -92,7 +78,9 @@ def seaweedfs(program: str) -> System:
         PRIVATE_HOST,
         lambda at, port: [program, "master", f"-mdir={at}", f"-port={port}", at_host, "-telemetry=false"],
         lambda at, port: [program, "volume", f"-dir={at}", f"-port={port}", at_host, master, "-preStopSeconds=0"],
-        lambda volume: run([program, "shell", master], f"lock\nec.encode -volumeId={volume}\nunlock\n"),
+        lambda volume: attempt(
+            program, "shell", master, stdin=f"lock\nec.encode -volumeId={volume}\nunlock\n", limit_s=1800
+        ),
         lambda number: f"*.ec{number:02}",
     )
 
@@ -105,16 +93,16 @@ class Cluster:
         self.servers = [self.start(stack, f"volume{n}", 8080 + n, system.volume) for n in range(SERVERS)]
         wait_until("all servers have joined", self.is_complete, WAIT_LIMIT_S)
 
-    def start(self, stack: ExitStack, name: str, port: int, command: Callable[[Path, int], list[str]]) -> Process:
-        process = Process(self.root / name, f"{self.system.host}:{port}", command(self.root / name, port))
-        stack.callback(process.kill9)
-        return process
+    def start(self, stack: ExitStack, name: str, port: int, command: Callable[[Path, int], list[str]]) -> Server:
+        return stack.enter_context(
+            Server(self.root / name, f"{self.system.host}:{port}", command(self.root / name, port))
+        )
 
     def is_complete(self) -> bool:
         status = request(self.master.address, "GET", "/dir/status")[2].decode()
         return all(server.address in status for server in self.servers)
 
-    def fill(self, megabytes: int) -> tuple[str, Process, dict[str, bytes]]:
+    def fill(self, megabytes: int) -> tuple[str, Server, dict[str, bytes]]:
         """Returns the volume, a server with a replica, and the small files by fid."""
         count = (megabytes << 20) // (LARGE_BYTES + SMALL_PER_LARGE * SMALL_BYTES) * (SMALL_PER_LARGE + 1)
         get_json(self.master.address, "/vol/grow?count=1&replication=001")
@@ -136,13 +124,13 @@ class Cluster:
             list(writers.map(write, [fids[n::WRITERS] for n in range(WRITERS)]))
         return volume, next(server for server in self.servers if server.address == assigned["url"]), small
 
-    def holder(self, shard: int) -> Process:
+    def holder(self, shard: int) -> Server:
         holders = [server for server in self.servers if any(server.directory.glob(self.system.shard_pattern(shard)))]
         if len(holders) != 1:
             raise ScriptError(f"{self.system.name} has shard {shard} on {len(holders)} servers")
         return holders[0]
 
-    def running(self) -> list[Process]:
+    def running(self) -> list[Server]:
         return [process for process in (self.master, *self.servers) if process.process]
 
     def cpu_seconds(self) -> float:
@@ -151,7 +139,7 @@ class Cluster:
     def encode(self, volume: str) -> dict[str, float]:
         os.sync()
         for process in self.running():
-            process.reset_peak()
+            process.reset_peak_memory()
         cpu, started = self.cpu_seconds(), time.monotonic()
         done = self.system.encode(volume)
         seconds = time.monotonic() - started
@@ -163,10 +151,10 @@ class Cluster:
             "Encoding, seconds": seconds,
             "Encoding until the shards are on disk, seconds": seconds + time.monotonic() - started,
             "Encoding, CPU seconds": cpu,
-            "Encoding, peak memory of a process, MiB": max(each.peak_bytes() for each in self.running()) / (1 << 20),
+            "Encoding, peak memory of a process, MiB": max(each.memory_bytes() for each in self.running()) / (1 << 20),
         }
 
-    def reads_per_cpu_second(self, server: Process, files: dict[str, bytes], seconds: int, rounds: int) -> float:
+    def reads_per_cpu_second(self, server: Server, files: dict[str, bytes], seconds: int, rounds: int) -> float:
         def are_correct() -> bool:
             sample = random.sample(sorted(files), 200)
             return all(request(server.address, "GET", f"/{fid}")[2] == files[fid] for fid in sample)
@@ -222,7 +210,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(str(error))
+    run_check(main)

@@ -26,10 +26,7 @@ import argparse
 import contextlib
 import os
 import random
-import shutil
-import signal
 import statistics
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -43,6 +40,7 @@ from peers import describe_machine, list_of
 from results import KIB, MIB
 from store import BUCKET, Store, running
 
+from entry import run_check
 from event_webhook import Webhook
 from isolation import isolate
 from postgres import Postgres
@@ -188,17 +186,14 @@ def compare(programs: Mapping[str, str], webhook: Webhook, options: argparse.Nam
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     options, scratch = parse_options(), Path(os.environ["SCRATCH"])
-    if not shutil.which("wrk"):
-        raise ScriptError("wrk is not installed")
-    programs = {name: find_program(name) for name in ("dulse", "minio")}
+    is_compared = {"cpu", "delay"} & set(options.workloads)
+    programs = {name: find_program(name) for name in (("dulse", "minio") if is_compared else ("dulse",))}
     isolate(scratch)
     versions = "; ".join(f"{name} {read_version(name, program)}" for name, program in programs.items())
     print(f"{describe_machine(scratch)}. {versions}. {options.rounds} rounds.", flush=True)
     with Webhook(scratch) as webhook:
-        if {"cpu", "delay"} & set(options.workloads):
+        if is_compared:
             compare(programs, webhook, options)
         if "backlog" in options.workloads:
             store = EventDulse("backlog", programs["dulse"], servers=1)
@@ -207,9 +202,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

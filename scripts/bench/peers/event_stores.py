@@ -13,8 +13,8 @@ from store import Store
 from systems import Minio
 
 from event_webhook import Webhook, subscribe
+from launcher import wait_until
 from process import ScriptError
-from s3_deployment import wait_until
 from s3_sample import call
 
 # Names of buckets, and of the targets that they subscribe to. Only MinIO has a queue in memory.

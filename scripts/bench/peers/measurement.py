@@ -6,6 +6,7 @@ import json
 import math
 import os
 import random
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -17,6 +18,7 @@ from page_cache import flush
 from results import KIB, Round
 from store import Store
 
+from launcher import attempt
 from process import ScriptError
 from servers import request
 
@@ -111,6 +113,8 @@ def _spot_check(load: Load) -> int:
 
 
 def _run_wrk(load: Load) -> Any:
+    if not shutil.which("wrk"):
+        raise ScriptError("wrk is not installed")
     scratch = Path(os.environ["SCRATCH"])
     paths, body, report = scratch / "paths", scratch / f"body-{load.size_bytes}", scratch / "report"
     paths.write_text("\n".join(load.targets) + "\n")
@@ -133,7 +137,7 @@ def _run_wrk(load: Load) -> Any:
     command = ["wrk", "-t1", f"-c{load.connections}", f"-d{limit_s}s", f"--timeout={TIMEOUT_S}s"]
     command += ["-s", str(Path(__file__).with_name("load.lua")), f"http://{load.address}"]
     env = os.environ | {name: str(value) for name, value in settings.items()}
-    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=limit_s + 60, check=False)
+    done = attempt(*command, env=env, limit_s=limit_s + 60)
     if done.returncode or done.stderr:
         raise ScriptError(f"wrk failed: {done.stderr.strip() or done.returncode}")
     return json.loads(report.read_text())

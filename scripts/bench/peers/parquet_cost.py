@@ -21,8 +21,6 @@ import argparse
 import contextlib
 import os
 import random
-import signal
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -37,8 +35,8 @@ from store import Store, running
 from systems import STORES
 from tables import table
 
+from entry import positive, run_check
 from isolation import isolate
-from process import ScriptError
 from programs import executable, find_program, read_version
 
 MEASURES: dict[str, Callable[[Round], float]] = {
@@ -53,13 +51,11 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check parquet", usage="%(prog)s [OPTIONS]; see --help")
     parser.add_argument("--before")
     parser.add_argument("--rounds", type=int, default=9)
-    parser.add_argument("--row-group-rows", type=int)
+    parser.add_argument("--row-group-rows", type=positive(int))
     parser.add_argument("--upload", choices=("multipart", "put"), default="multipart")
     options = parser.parse_args()
     if not 1 <= options.rounds <= 63:
         parser.error("--rounds must be from 1 to 63")
-    if options.row_group_rows is not None and options.row_group_rows < 1:
-        parser.error("--row-group-rows must be positive")
     return options
 
 
@@ -97,8 +93,6 @@ def report(rounds: Mapping[str, list[Round]]) -> str:
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     options, scratch = parse_options(), Path(os.environ["SCRATCH"])
     before = {"before": executable(options.before)} if options.before else {}
     programs = {"dulse": find_program("dulse"), **before, "minio": find_program("minio")}
@@ -109,9 +103,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

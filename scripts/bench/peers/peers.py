@@ -45,9 +45,7 @@ import argparse
 import os
 import re
 import shutil
-import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -60,6 +58,7 @@ from schedule import Schedule
 from systems import STORES
 from tables import markdown
 
+from entry import positive, run_check
 from isolation import isolate
 from process import ScriptError
 from programs import VARIABLES, executable, find_program, read_version
@@ -92,11 +91,9 @@ def parse_options() -> argparse.Namespace:
         parser.add_argument(flag)
     for flag in ("--json", "--from-json", "--chart", "--profile"):
         parser.add_argument(flag, type=Path)
-    parser.add_argument("--seconds", type=float, default=1.0)
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=positive(float), default=1.0)
+    parser.add_argument("--rounds", type=positive(int), default=3)
     options = parser.parse_args()
-    if not options.seconds > 0 or options.rounds < 1:
-        parser.error("--seconds and --rounds must be positive")
     for path in (options.json, options.chart):
         if path and not path.parent.is_dir():
             parser.error(f"cannot write {path}: its directory does not exist")
@@ -152,8 +149,6 @@ def load(path: Path) -> Results:
 
 
 def main() -> None:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     options = parse_options()
     results = load(options.from_json) if options.from_json else run(options)
     print(markdown(results))
@@ -166,9 +161,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

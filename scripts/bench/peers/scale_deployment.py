@@ -3,21 +3,20 @@
 import contextlib
 import json
 import re
-import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from catalog_stores import POSTGRES_SETTINGS, CatalogDulse, memory_bytes
+from catalog_stores import POSTGRES_SETTINGS, CatalogDulse
 from measurement import IDLE_SHARE
 from store import ACCESS_KEY, BUCKET, SECRET_KEY, running
 from systems import LOOPBACK
 
+from launcher import Process, wait_until
 from postgres import Postgres
-from process import STOP_LIMIT_S, ScriptError
-from s3_deployment import wait_until
+from process import ScriptError
 from servers import get_json, request, say
 
 Backend = Literal["embedded", "postgres"]
@@ -85,14 +84,7 @@ class Deployment(CatalogDulse):
     def stop(self) -> None:
         """Shuts the server down, and keeps its data."""
         while self.processes:
-            process = self.processes.pop()
-            process.terminate()
-            try:
-                process.wait(STOP_LIMIT_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
-                raise ScriptError(f"{self.name} did not stop within {STOP_LIMIT_S} s") from None
+            self.processes.pop().stop()
 
     def settle(self) -> None:
         """Waits for the work that follows a start, above all the scrub of the embedded catalog, even a stale one."""
@@ -135,23 +127,17 @@ class Deployment(CatalogDulse):
     def time_command(self, *arguments: str) -> CommandCost:
         """Runs `dulse s3 ARGUMENTS`. Its memory is polled, because ru_maxrss would include that of this process."""
         command = [self.program, "s3", *arguments, f"--master={self.master}"]
-        log_path = self.directory / "command.log"
+        child = Process(self.directory / "command.log", command, self.environment())
         self.reset_peak_memory()
         began, peak_bytes = time.monotonic(), 0
-        with (
-            log_path.open("wb") as log,
-            subprocess.Popen(
-                command, env=self.environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            ) as child,
-        ):
-            try:
-                while child.poll() is None and time.monotonic() < began + COMMAND_LIMIT_S:
-                    peak_bytes = max(peak_bytes, memory_bytes(child.pid, "VmHWM"))
-                    time.sleep(MEMORY_POLL_S)
-            finally:
-                child.kill()
-        seconds = time.monotonic() - began
-        if child.returncode:
-            raise ScriptError(f"dulse s3 {arguments[0]} exited with {child.returncode} after {seconds:.0f} s")
-        say(log_path.read_text(errors="replace")[-1500:].strip())
+        child.launch()
+        try:
+            while child.exit_code is None and time.monotonic() < began + COMMAND_LIMIT_S:
+                peak_bytes = max(peak_bytes, child.memory_bytes())
+                time.sleep(MEMORY_POLL_S)
+        finally:
+            code, seconds = child.kill9(), time.monotonic() - began
+        if code:
+            raise ScriptError(f"dulse s3 {arguments[0]} exited with {code} after {seconds:.0f} s")
+        say(child.output()[-1500:].strip())
         return CommandCost(seconds, peak_bytes, self.peak_bytes())

@@ -5,32 +5,21 @@ import os
 import re
 import secrets
 import shutil
-import subprocess
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
+from launcher import Process, run, wait_until
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import wait_until
-from servers import free_port, say
+from servers import say
 
 BUCKET = "bench"
 # In the only format that Garage imports.
 ACCESS_KEY, SECRET_KEY = f"GK{secrets.token_hex(12)}", secrets.token_hex(32)
 READY_LIMIT_S = 60
-
-_ports: set[int] = set()
-
-
-def reserve_port() -> int:
-    """A free port that no other store was given, even one that does not listen yet."""
-    while (port := free_port()) in _ports:
-        pass
-    _ports.add(port)
-    return int(port)
 
 
 class Store(ABC):
@@ -43,7 +32,7 @@ class Store(ABC):
     def __init__(self, name: str, program: str, servers: int, s3: bool = True) -> None:
         self.name, self.program, self.servers, self.s3 = name, program, servers, s3
         self.directory = Path(os.environ["SCRATCH"], name)
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.processes: list[Process] = []
         # The addresses that receive the load.
         self.s3_address = self.master = self.volume = ""
         self.counted_cpu_seconds = 0.0
@@ -74,18 +63,16 @@ class Store(ABC):
         return 0, 0
 
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
-        with (self.directory / f"{len(self.processes)}.log").open("wb") as log:
-            command = [self.program, *arguments]
-            process = subprocess.Popen(command, env=self.environment(env), cwd=self.directory, stdout=log, stderr=log)
+        process = Process(
+            self.directory / f"{len(self.processes)}.log", [self.program, *arguments], self.environment(env)
+        )
+        process.options["cwd"] = self.directory
+        process.launch()
         self.processes.append(process)
 
     def run(self, *arguments: str) -> str:
         """The output of an administrative command."""
-        command = [self.program, *arguments]
-        done = subprocess.run(command, env=self.environment(), capture_output=True, text=True, timeout=60, check=False)
-        if done.returncode:
-            raise ScriptError(f"{self.name} {' '.join(arguments)}: {done.stderr[-500:].strip()}")
-        return done.stdout.strip()
+        return run(self.program, *arguments, env=self.environment(), limit_s=60)
 
     def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
         """Leaves out the caller's settings, proxies and credentials."""
@@ -96,7 +83,7 @@ class Store(ABC):
         self.require_running()
 
     def has_exited(self) -> bool:
-        return any(process.poll() is not None for process in self.processes)
+        return any(process.exit_code is not None for process in self.processes)
 
     def require_running(self) -> None:
         if self.has_exited():
@@ -109,9 +96,7 @@ class Store(ABC):
     def stop(self) -> None:
         """Kills the servers and removes their data."""
         for process in self.processes:
-            process.kill()
-        for process in self.processes:
-            process.wait()
+            process.kill9()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def cpu_seconds(self) -> float:
@@ -128,12 +113,11 @@ class Store(ABC):
 
     def reset_peak_memory(self) -> None:
         for process in self.processes:
-            Path(f"/proc/{process.pid}/clear_refs").write_text("5")
+            process.reset_peak_memory()
 
     def peak_bytes(self) -> int:
         """The sum of the servers' VmHWM."""
-        statuses = "".join(Path(f"/proc/{process.pid}/status").read_text() for process in self.processes)
-        return sum(int(kib) << 10 for kib in re.findall(r"VmHWM:\s*(\d+)", statuses))
+        return sum(process.memory_bytes() for process in self.processes)
 
 
 @contextlib.contextmanager

@@ -6,8 +6,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from store import ACCESS_KEY, BUCKET, SECRET_KEY, Store, reserve_port
+from store import ACCESS_KEY, BUCKET, SECRET_KEY, Store
 
+from launcher import reserve_port
 from s3_client import S3
 from servers import get_json, request
 

@@ -16,7 +16,6 @@ import importlib
 import multiprocessing
 import os
 import signal
-import subprocess
 import sys
 import time
 import traceback
@@ -28,8 +27,8 @@ from application_cluster import ApplicationCluster, running_cluster
 from job import Job
 
 import installers
+from entry import run_check
 from isolation import isolate
-from process import ScriptError
 
 # OpenTofu has needed more than ten minutes on an overloaded machine.
 JOB_LIMIT_S = 1800
@@ -117,7 +116,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

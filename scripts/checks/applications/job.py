@@ -3,8 +3,6 @@
 import json
 import os
 import random
-import subprocess
-from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -15,14 +13,12 @@ from botocore.config import Config
 
 from aws_clients import Credentials, create_user, policy_document
 from expectations import OK, Expectations, outcome
-from process import ScriptError
-from s3_deployment import wait_until
+from launcher import wait_until
 
 REGION = "us-east-1"
 MIB = 1 << 20
 # Has characters that must be encoded in a URL, in a signature and in XML.
 AWKWARD_NAME = "é a+b=c&d 50%.txt"
-COMMAND_LIMIT_S = 600
 
 
 class Job:
@@ -121,21 +117,3 @@ class Job:
         path = self.directory / name
         path.write_text(json.dumps(value))
         return path
-
-
-def run_command(command: Sequence[str | Path], extra_environment: Mapping[str, str] = {}, **options: Any) -> str:
-    """Returns the standard output. If the command fails, the error has its exit status and the end of its output."""
-    done = subprocess.run(
-        command,
-        env={**os.environ, **extra_environment},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=COMMAND_LIMIT_S,
-        check=False,
-        **options,
-    )
-    if done.returncode:
-        name = " ".join([Path(command[0]).name, *map(str, command[1:])])
-        raise ScriptError(f"{name} exited with {done.returncode}:\n{done.stdout[-2000:]}{done.stderr[-4000:]}")
-    return str(done.stdout)

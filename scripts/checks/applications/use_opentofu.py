@@ -1,12 +1,14 @@
 """OpenTofu with the AWS provider applies, changes and destroys main.tf, with its state and lock in a bucket."""
 
 import json
+import os
 import shutil
 from pathlib import Path
 from typing import Any
 
-from job import Job, run_command
+from job import Job
 
+import launcher
 from aws_clients import Credentials, create_user
 from expectations import outcome
 from process import ScriptError
@@ -34,7 +36,7 @@ class Tofu:
         (job.directory / "backend.hcl").write_text(f'bucket = "{job.bucket}"\nendpoints = {{ {endpoints} }}\n')
 
     def __call__(self, command: str, *arguments: str) -> str:
-        return run_command([self.program, command, "-no-color", *arguments], self.environment)
+        return launcher.run(self.program, command, "-no-color", *arguments, env=os.environ | self.environment)
 
 
 def run(job: Job) -> None:

@@ -2,14 +2,16 @@
 
 import contextlib
 import json
+import os
 import shutil
 from collections.abc import Iterator
 
-from job import REGION, Job, run_command
+from job import REGION, Job
 
+import launcher
+from launcher import wait_until
 from postgres import SUPERUSER, Postgres
 from process import ScriptError
-from s3_deployment import wait_until
 
 DIGEST = "SELECT count(*), md5(string_agg(id || note, '' ORDER BY id)) FROM notes"
 
@@ -55,10 +57,10 @@ pg1-socket-path={self.server.directory}
 """)
 
     def __call__(self, *arguments: str, secret_key: str | None = None) -> str:
-        environment = {"PGPASSWORD": self.server.credentials.split(":")[1]}
+        environment = os.environ | {"PGPASSWORD": self.server.credentials.split(":")[1]}
         if secret_key:
             environment["PGBACKREST_REPO1_S3_KEY_SECRET"] = secret_key
-        return run_command([*self.command, *arguments], environment, user=SUPERUSER, group=SUPERUSER, cwd="/")
+        return launcher.run(*self.command, *arguments, env=environment, user=SUPERUSER, group=SUPERUSER, cwd="/")
 
     def backups(self) -> list[dict[str, str]]:
         return list(json.loads(self("info", "--output=json"))[0]["backup"])
@@ -127,7 +129,7 @@ def running(server: Postgres) -> Iterator[None]:
         yield
         server.stop()
     finally:
-        server.kill()
+        server.kill9()
 
 
 def insert(server: Postgres, first: int, last: int) -> None:

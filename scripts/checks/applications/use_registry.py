@@ -3,16 +3,15 @@
 import contextlib
 import hashlib
 import json
-import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from job import MIB, REGION, Job, run_command
+from job import MIB, REGION, Job
 
+import launcher
 from process import ScriptError
-from s3_deployment import wait_until
 from servers import free_port, request
 
 MEDIA_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
@@ -87,7 +86,7 @@ def run(job: Job) -> None:
         first.call("DELETE", f"/v2/team/app/manifests/{old_manifest}")
 
     job.expect.equal("the deleted image's layer", job.keys(blob_key(old)), [blob_key(old)])
-    run_command([job.program, "garbage-collect", settings[1]])
+    launcher.run(job.program, "garbage-collect", settings[1])
     job.expect.equal("that layer after garbage collection", job.keys(blob_key(old)), [])
     with serve(job, settings[0]) as registry:
         job.expect.equal("pulling the other image", registry.pull("team/app", "new"), [digest(base), digest(new)])
@@ -132,18 +131,9 @@ def write_settings(job: Job, server: int) -> Path:
 @contextlib.contextmanager
 def serve(job: Job, settings: Path) -> Iterator[Registry]:
     registry = Registry(json.loads(settings.read_text())["http"]["addr"])
-    log = settings.with_suffix(".log")
-    with (
-        log.open("ab") as file,
-        subprocess.Popen([job.program, "serve", settings], stdout=file, stderr=file) as process,
-    ):
-        try:
-            wait_until("the registry is ready", lambda: registry.call("GET", "/v2/"))
-            yield registry
-        except ScriptError as error:
-            raise ScriptError(f"{error}\n{log.read_text()[-2000:]}") from None
-        finally:
-            process.kill()
+    with launcher.Process(settings.with_suffix(".log"), [job.program, "serve", settings]) as process:
+        process.wait_until("it is ready", lambda: registry.call("GET", "/v2/"))
+        yield registry
 
 
 def digest(blob: bytes) -> str:

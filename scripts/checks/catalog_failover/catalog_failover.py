@@ -10,12 +10,8 @@ no write is acknowledged without the standby, no needle is missing, and each buc
 """
 
 import argparse
-import contextlib
 import os
-import sys
-import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -23,13 +19,15 @@ from commit_cutter import CommitCutter, Cut
 from races import PLAIN, VERSIONED, Races
 from standby_waits import verify_not_acknowledged
 
+from background import Background
 from catalog_deployment import CatalogDeployment
+from entry import run_check
+from launcher import wait_until
 from postgres import Postgres
 from process import ScriptError
-from s3_deployment import wait_until
+from s3_bulk import version_pages
 from s3_load import Load
 from s3_sample import elements
-from s3_versions import version_pages
 from servers import say
 
 DATABASE, LOAD_BUCKET = "catalog", "load"
@@ -39,25 +37,9 @@ GC_GRACE = "5s"
 MIN_WRITES_PER_PHASE = 100
 
 
-@contextlib.contextmanager
-def never_outdated(cluster: CatalogDeployment) -> Iterator[None]:
-    """Polls the findings while the context is open."""
-    stopping = threading.Event()
-
-    def watch() -> set[str]:
-        seen: set[str] = set()
-        while not stopping.wait(0.5):
-            seen |= cluster.findings()
-        return seen | cluster.findings()
-
-    with ThreadPoolExecutor(1) as pool:
-        watcher = pool.submit(watch)
-        try:
-            yield
-        finally:
-            stopping.set()
-        if OUTDATED in watcher.result():
-            raise ScriptError(f"{OUTDATED} was reported, although the standby was synchronous")
+def require_not_outdated(cluster: CatalogDeployment) -> None:
+    if OUTDATED in cluster.findings():
+        raise ScriptError(f"{OUTDATED} was reported, although the standby was synchronous")
 
 
 def run_phase(name: str, proxy: CommitCutter, races: Races, load: Load, winners: int) -> None:
@@ -66,17 +48,16 @@ def run_phase(name: str, proxy: CommitCutter, races: Races, load: Load, winners:
     writes = len(load.writes)
     races.wait_for_winners(winners)
     load.wait_for_writes(writes + MIN_WRITES_PER_PHASE - len(load.writes))
+    wait_until("every kind of cut has occurred", lambda: all(proxy.cuts[cut] for cut in Cut))
     cuts = ", ".join(f"{proxy.cuts[cut]} {cut.value}" for cut in Cut)
     say(f"{name}: {proxy.commits} writing transactions in {time.monotonic() - began:.0f} s; cuts: {cuts}")
-    if not all(proxy.cuts[cut] for cut in Cut):
-        raise ScriptError("a kind of cut did not occur: raise --races")
 
 
 def fail_over(cluster: CatalogDeployment, primary: Postgres, standby: Postgres) -> None:
     if UNAVAILABLE in cluster.findings():
         say(f"the cuts alone caused {UNAVAILABLE}")
     killed = time.monotonic()
-    primary.kill()
+    primary.kill9()
     requests = [(s3, method) for s3 in cluster.clients for method in ("GET", "PUT")]
     with ThreadPoolExecutor(len(requests)) as pool:
         responses = [pool.submit(s3.call, method, f"{PLAIN}/during-outage") for s3, method in requests]
@@ -88,7 +69,7 @@ def fail_over(cluster: CatalogDeployment, primary: Postgres, standby: Postgres) 
     standby.promote()
     promoted = time.monotonic()
     for gateway in cluster.gateways:
-        gateway.wait_for_status(200)
+        gateway.wait_for_s3(200, 120)
     serving_s = time.monotonic() - promoted
     wait_until(f"{UNAVAILABLE} clears", lambda: UNAVAILABLE not in cluster.findings())
     say(f"standby promoted: serving after {serving_s:.1f} s, finding cleared after {time.monotonic() - promoted:.1f} s")
@@ -124,7 +105,7 @@ def main() -> None:
         # The standby comes first, so that every connection before the failover has to pass over it.
         hosts = f"127.0.0.1:{standby_proxy.port},127.0.0.1:{primary_proxy.port}"
         cluster.start(f"postgres://{primary.credentials}@{hosts}/{DATABASE}?sslmode=disable")
-        with never_outdated(cluster):
+        with Background(0.5, lambda: require_not_outdated(cluster)):
             verify_not_acknowledged(cluster.clients[0], primary, standby)
             with Load(cluster.clients, LOAD_BUCKET) as load, Races(cluster.clients) as races:
                 run_phase("primary", primary_proxy, races, load, options.races // 2)
@@ -136,11 +117,9 @@ def main() -> None:
             verify_usage(cluster)
             # A write with an unknown outcome leaves an unreferenced needle. With the flag, only missing ones fail.
             say(cluster.admin("s3", "check", "--quarantine").splitlines()[-1])
+        require_not_outdated(cluster)
     say(f"passed in {time.monotonic() - began:.0f} s, without {OUTDATED}")
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

@@ -5,15 +5,18 @@ import hashlib
 import itertools
 import random
 import threading
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Self
 
+from background import Background
+from launcher import wait_until
 from process import ScriptError
+from s3_bulk import version_pages
 from s3_client import S3
-from s3_deployment import wait_until
-from s3_sample import call, elements
-from s3_versions import version_pages
+from s3_sample import call, elements, set_versioning
 from servers import say
 
 CONCURRENT_RACES = 16
@@ -51,33 +54,22 @@ class Race:
         return None
 
 
-class Races:
+class Races(Background):
     """Runs races while the context is open. No contender is retried."""
 
     def __init__(self, gateways: list[S3]) -> None:
+        super().__init__(0, *(partial(self._run, runner, itertools.count()) for runner in range(CONCURRENT_RACES)))
         self.gateways = gateways
         self.finished: list[Race] = []
         self.won = 0
         self._lock = threading.Lock()
-        self._stopping = threading.Event()
-        self._runners = ThreadPoolExecutor(CONCURRENT_RACES)
         self._contenders = ThreadPoolExecutor(CONCURRENT_RACES * len(gateways))
-        self._running: list[Future[None]] = []
 
     def __enter__(self) -> Self:
         for bucket in (PLAIN, VERSIONED):
             call(self.gateways[0], "PUT", bucket)
-        versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        call(self.gateways[0], "PUT", f"{VERSIONED}?versioning", versioning)
-        self._running = [self._runners.submit(self._run, runner) for runner in range(CONCURRENT_RACES)]
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stopping.set()
-        self._runners.shutdown()
-        self._contenders.shutdown()
-        for runner in self._running:
-            runner.result()
+        set_versioning(self.gateways[0], VERSIONED)
+        return super().__enter__()
 
     def wait_for_winners(self, count: int) -> None:
         """Waits until `count` more races have an acknowledged winner."""
@@ -114,23 +106,23 @@ class Races:
         except ScriptError as error:
             raise ScriptError(f"{error}; last races: {self.finished[-3:]}") from None
 
-    def _run(self, runner: int) -> None:
-        for number in itertools.count():
-            path = f"{VERSIONED if number % 4 < 2 else PLAIN}/{runner}-{number}"
-            initial = f"{path} initial".encode() if number % 2 else None
-            if self._stopping.is_set() or (initial and not self._create(path, initial)):
-                return
-            race = self._race(path, initial)
-            with self._lock:
-                self.finished.append(race)
-                self.won += bool(race.bodies(WON))
-            if not race.bodies(WON):
-                self._stopping.wait(PAUSE_AFTER_FAILURE_S)
+    def _run(self, runner: int, numbers: Iterator[int]) -> None:
+        number = next(numbers)
+        path = f"{VERSIONED if number % 4 < 2 else PLAIN}/{runner}-{number}"
+        initial = f"{path} initial".encode() if number % 2 else None
+        if initial and not self._create(path, initial):
+            return
+        race = self._race(path, initial)
+        with self._lock:
+            self.finished.append(race)
+            self.won += bool(race.bodies(WON))
+        if not race.bodies(WON):
+            self.stopping.wait(PAUSE_AFTER_FAILURE_S)
 
     def _create(self, path: str, body: bytes) -> bool:
         """Retries until the object exists. The condition keeps a late attempt from overwriting the race's winner."""
         while _put(random.choice(self.gateways), path, body, {"if-none-match": "*"}) not in (WON, PRECONDITION_FAILED):
-            if self._stopping.wait(PAUSE_AFTER_FAILURE_S):
+            if self.stopping.wait(PAUSE_AFTER_FAILURE_S):
                 return False
         return True
 

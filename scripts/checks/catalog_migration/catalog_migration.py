@@ -11,7 +11,6 @@ succeed and writes get 503 during the copy, and gateways with the other catalog 
 
 import argparse
 import os
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -25,10 +24,11 @@ from reader import Reader
 from throttle import Throttle
 
 from catalog_deployment import CatalogDeployment
+from entry import run_check
+from launcher import wait_until
 from postgres import Postgres
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import wait_until
 from s3_sample import Response
 from servers import say
 
@@ -111,11 +111,12 @@ class Scenario:
         """Checks that the previous catalog is refused, even after a restart, and then restarts with `url`."""
         for gateway in self.cluster.gateways:
             require_write_refused(gateway.s3, "with the previous catalog")
-            gateway.wait_for_status(503)
+            gateway.wait_for_s3(503, 120)
         wait_until(f"{REFUSED} is reported", lambda: REFUSED in self.cluster.findings())
         standalone = self.cluster.gateways[-1]
-        standalone.start(self.cluster.catalog_url)
-        standalone.wait_for_status(503)
+        standalone.stop()
+        standalone.launch()
+        standalone.wait_for_s3(503, 120)
         require_write_refused(standalone.s3, "after a restart with the previous catalog")
         self.cluster.start(url)
         wait_until(f"{REFUSED} clears", lambda: REFUSED not in self.cluster.findings(), 120)
@@ -173,7 +174,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

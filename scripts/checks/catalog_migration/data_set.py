@@ -9,7 +9,6 @@ import s3_bulk
 from process import ScriptError
 from s3_client import S3
 from s3_sample import DEFAULT_RETENTION, Response, Sample, call, tagging
-from s3_versions import version_pages
 
 BUCKET = "bulk"
 # One object in this many is overwritten, and as many get a delete marker.
@@ -52,7 +51,7 @@ class DataSet:
     def listing(self) -> Listing:
         """Of the large bucket. Raises unless it has as many entries as were written."""
         digest, versions, markers = hashlib.sha256(), 0, 0
-        for page in version_pages(self.s3, BUCKET):
+        for page in s3_bulk.version_pages(self.s3, BUCKET):
             digest.update(page.encode())
             versions += page.count("<Version>")
             markers += page.count("<DeleteMarker>")

@@ -1,13 +1,11 @@
 """A background client that GETs random objects of the large bucket."""
 
 import random
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from typing import Self
 
 from data_set import BUCKET, DataSet
 
+from background import Background
 from process import ScriptError
 from s3_bulk import object_path
 from s3_client import S3
@@ -15,33 +13,22 @@ from s3_client import S3
 PAUSE_S = 0.01
 
 
-class Reader:
+class Reader(Background):
     """Reads while the context is open, without retries. Leaving it raises if a response was neither correct nor 503."""
 
     def __init__(self, gateways: list[S3], data: DataSet) -> None:
+        super().__init__(PAUSE_S, self._read)
         self.gateways, self.data = gateways, data
         self.successes = 0
         self.first_refusal: tuple[float, bytes] | None = None
-        self._stopping = threading.Event()
-        self._pool = ThreadPoolExecutor(1)
 
-    def __enter__(self) -> Self:
-        self._running = self._pool.submit(self._run)
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stopping.set()
-        self._pool.shutdown()
-        self._running.result()
-
-    def _run(self) -> None:
-        while not self._stopping.wait(PAUSE_S):
-            number = random.randrange(self.data.objects)
-            path = object_path(BUCKET, number)
-            status, _, body = random.choice(self.gateways).call("GET", path)
-            if status == 503:
-                self.first_refusal = self.first_refusal or (time.monotonic(), body)
-            elif status == 404 if number in self.data.deleted else (status, body) == (200, path.encode()):
-                self.successes += 1
-            else:
-                raise ScriptError(f"GET {path} during the migration: {status} {body[:300]!r}")
+    def _read(self) -> None:
+        number = random.randrange(self.data.objects)
+        path = object_path(BUCKET, number)
+        status, _, body = random.choice(self.gateways).call("GET", path)
+        if status == 503:
+            self.first_refusal = self.first_refusal or (time.monotonic(), body)
+        elif status == 404 if number in self.data.deleted else (status, body) == (200, path.encode()):
+            self.successes += 1
+        else:
+            raise ScriptError(f"GET {path} during the migration: {status} {body[:300]!r}")

@@ -1,10 +1,8 @@
 """A TCP proxy with a rate limit."""
 
-import functools
 import socket
 import threading
 import time
-from collections.abc import Callable
 
 from tcp_proxy import TcpProxy, chunks
 
@@ -18,10 +16,7 @@ class Throttle(TcpProxy):
         self._busy_until = 0.0
         self._lock = threading.Lock()
 
-    def relays(self, client: socket.socket, server: socket.socket) -> tuple[Callable[[], None], Callable[[], None]]:
-        return functools.partial(self._relay, client, server), functools.partial(self._relay, server, client)
-
-    def _relay(self, source: socket.socket, destination: socket.socket) -> None:
+    def relay(self, source: socket.socket, destination: socket.socket) -> None:
         for chunk in chunks(source):
             with self._lock:
                 now = time.monotonic()

@@ -1,16 +1,16 @@
 """S3 and IAM without the browser: prepares each flow, and verifies what the page has done."""
 
 import json
-import os
-import subprocess
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
+from dulse_process import Admin
+from launcher import wait_until
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import wait_until
+from s3_sample import set_versioning
 from servers import request
 
 from . import names
@@ -50,8 +50,8 @@ def policy_of(*statements: dict[str, Any]) -> dict[str, Any]:
 class Gateway:
     """An administrator's client."""
 
-    def __init__(self, s3: S3, master: str) -> None:
-        self.s3, self.master = s3, master
+    def __init__(self, s3: S3, admin: Admin) -> None:
+        self.s3, self.admin = s3, admin
         self.verified = 0
 
     def expect(self, what: str, found: object, expected: object) -> None:
@@ -96,8 +96,7 @@ class Gateway:
         bucket = names.bucket_name()
         self.call("PUT", bucket)
         if is_versioned:
-            enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-            self.configure(bucket, "versioning", enabled)
+            set_versioning(self.s3, bucket)
         return bucket
 
     def keys(self, bucket: str) -> list[str]:
@@ -110,14 +109,6 @@ class Gateway:
 
     def iam(self, action: str, **parameters: str) -> Element:
         return parse(self.call("POST", "", urlencode({"Action": action, **parameters}, quote_via=quote))[1])
-
-    def command(self, *words: str) -> bytes:
-        """The output of `dulse s3 WORDS`."""
-        command = [os.environ["DULSE"], "s3", *words, f"--master={self.master}"]
-        done = subprocess.run(command, capture_output=True, check=False)
-        if done.returncode:
-            raise ScriptError(f"dulse s3 {words[0]}: {done.stderr.decode()}")
-        return done.stdout
 
     def client(self, access_key: str, secret_key: str) -> S3:
         return S3(self.s3.address, access_key, secret_key)
@@ -133,7 +124,7 @@ class Gateway:
 
     def create_read_only_key(self) -> S3:
         """A key with the built-in permission `*:read`."""
-        key = json.loads(self.command("add-key", "--bucket=*", "--json"))
+        key = self.admin.rows("s3", "add-key", "--bucket=*")[0]
         return self._when_known(key["access_key"], key["secret_key"])
 
     def _when_known(self, access_key: str, secret_key: str) -> S3:

@@ -5,7 +5,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from s3_deployment import wait_until
+from launcher import wait_until
 from servers import request
 
 from .gateway import Gateway, policy_of

@@ -20,7 +20,7 @@ def sign_in(page: Page, gateway: Gateway) -> None:
     bucket, name = gateway.create_bucket(), file_name("t")
     _, client = gateway.create_user(allow("*", "*"))
     role = {"RoleArn": "arn:aws:iam::000000000000:role/console", "RoleSessionName": "console"}
-    session = Gateway(client, gateway.master).iam("AssumeRole", **role)
+    session = Gateway(client, gateway.admin).iam("AssumeRole", **role)
     access_key, secret_key, token = (texts(session, it)[0] for it in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
     page.sign_in(access_key, secret_key, token)
     page.go(f"{bucket}/")

@@ -201,7 +201,7 @@ def events(page: Page, gateway: Gateway) -> None:
     def stored(path: str) -> list[str]:
         return texts(gateway.xml(bucket, "notification"), f"QueueConfiguration/{path}")
 
-    gateway.command("target", "add", "hook", "--webhook=http://hook.invalid/", "--replace")
+    gateway.admin("s3", "target", "add", "hook", "--webhook=http://hook.invalid/", "--replace")
     page.go(f"{bucket}/", "settings")
     page.fill(card, destination="unknown")
     page.press(card, "Subscribe", error="does not exist")

@@ -40,7 +40,7 @@ def add_policy(page: Page, **fields: str) -> str:
 
 
 def users(page: Page, gateway: Gateway) -> None:
-    gateway.command("add-user", iam_name(), "--bucket=photos", f"--bucket={bucket_name()}")
+    gateway.admin("s3", "add-user", iam_name(), "--bucket=photos", f"--bucket={bucket_name()}")
     page.press("#tabs", "Users")
     page.require_text("#rows", "photos:read")
     page.fill("#create-user", name=HTML)

@@ -13,108 +13,48 @@ refusal must end once its advice is followed.
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..200 by default
     --jobs N       seeds at a time; 4 for each core by default
 
-Exit 1 on a violation, whose steps are printed. Needs iproute2, and root or user namespaces: each job runs in a network
+Exit 1 on a violation, whose steps are printed. Needs iproute2, and root or user namespaces: each seed runs in a network
 namespace with only loopback. MINIO names a binary to use instead of the pinned one.
 """
 
 import argparse
-import multiprocessing
 import os
-import shutil
-import signal
-import sys
-import time
-import traceback
-from collections import Counter
 from contextlib import ExitStack
-from multiprocessing.queues import Queue
+from functools import partial
 from pathlib import Path
 from random import Random
 
 from copies_mirror import MirrorHistory
 from copies_replication import ReplicationHistory
-from copies_stores import Dulse, Journal, Minio, Store, Violation
+from copies_stores import Site
 
-from isolation import isolate
-from process import ScriptError
+from entry import positive, run_check
 from programs import find_program
-from seeds import parse_seeds
+from s3_endpoints import Minio
+from seeds import Journal, parse_seeds, play_seeds
 
 JOBS_PER_CORE = 4
-SEED_LIMIT_S = 600
-# The seed, the kind of its violation or None, its steps, and the number of claims that were compared.
-Result = tuple[int, str | None, str, int]
+TO_MINIO, TO_DULSE, MIRROR = KINDS = range(3)
 
 
-def play(seed: int, scratch: Path, other_ends: list[Store]) -> Result:
-    journal, directory, kind = Journal(), scratch / str(seed), None
-    directory.mkdir()
-    try:
-        with ExitStack() as stack:
-            if seed % 3 < len(other_ends):
-                ReplicationHistory(seed, directory, other_ends[seed % 3], journal, stack).play()
-            else:
-                MirrorHistory(Random(seed), directory, journal, stack).play()
-    except Violation as violation:
-        kind = violation.kind
-        journal.note(str(violation))
-    except Exception:
-        kind = "error"
-        journal.note(traceback.format_exc())
-    shutil.rmtree(directory)
-    return seed, kind, "\n".join(journal.lines), journal.claims
-
-
-def work(job: int, minio: str, seeds: "Queue[int | None]", results: "Queue[Result]") -> None:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    scratch = Path(os.environ["SCRATCH"]) / f"job{job}"
-    scratch.mkdir()
-    isolate(scratch)
-    with Minio(scratch / "minio", minio) as first, Dulse(scratch / "dulse") as second:
-        while (seed := seeds.get()) is not None:
-            results.put(play(seed, scratch, [first, second]))
+def play(minio: str, journal: Journal, directory: Path) -> None:
+    kind, other = journal.seed % len(KINDS), directory / "destination"
+    with ExitStack() as stack:
+        if kind == MIRROR:
+            MirrorHistory(Random(journal.seed), directory, journal, stack).play()
+        else:
+            destination = stack.enter_context(Minio(other, minio) if kind == TO_MINIO else Site(other))
+            ReplicationHistory(journal.seed, directory, destination, journal, stack).play()
 
 
 def main() -> int:
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check copies")
-    parser.add_argument("--seeds", type=parse_seeds, default=list(range(200)))
-    parser.add_argument("--jobs", type=int, default=JOBS_PER_CORE * len(os.sched_getaffinity(0)))
-    options, minio, began = parser.parse_args(), find_program("minio"), time.monotonic()
-    if options.jobs < 1:
-        parser.error("--jobs must be at least 1")
-    context, jobs = multiprocessing.get_context("fork"), min(options.jobs, len(options.seeds))
-    seeds: Queue[int | None] = context.Queue()
-    results: Queue[Result] = context.Queue()
-    workers = [context.Process(target=work, args=(job, minio, seeds, results)) for job in range(jobs)]
-    failed, claims = dict[int, str](), 0
-    for worker in workers:
-        worker.start()
-    try:
-        for item in [*options.seeds, *[None] * jobs]:
-            seeds.put(item)
-        for _ in options.seeds:
-            seed, kind, steps, compared = results.get(timeout=SEED_LIMIT_S)
-            claims += compared
-            if kind:
-                failed[seed] = kind
-                print(f"seed {seed}: {kind}\n{steps}\n  replay: scripts/check copies --seeds {seed}\n", flush=True)
-    finally:
-        for worker in workers:
-            worker.terminate()
-            worker.join()
-    for kind, count in Counter(failed.values()).most_common():
-        print(f"{count:4} {kind}: seeds {', '.join(str(seed) for seed in sorted(failed) if failed[seed] == kind)}")
-    print(
-        f"{len(options.seeds)} seeds, {len(failed)} failed; {claims} claims compared; {time.monotonic() - began:.0f} s"
-    )
-    return 1 if failed else 0
+    parser.add_argument("--seeds", type=parse_seeds, default=range(200))
+    parser.add_argument("--jobs", type=positive(int), default=JOBS_PER_CORE * len(os.sched_getaffinity(0)))
+    options = parser.parse_args()
+    minio = find_program("minio") if any(seed % len(KINDS) == TO_MINIO for seed in options.seeds) else ""
+    return int(any(journal.kind for journal in play_seeds("copies", partial(play, minio), options.seeds, options.jobs)))
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (ScriptError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

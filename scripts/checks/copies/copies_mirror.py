@@ -10,8 +10,9 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from copies_stores import Dulse, Journal, Violation, within_limit
+from copies_stores import Site, read, within_limit
 
+from seeds import Journal, Violation
 from servers import request
 
 STEPS = 12
@@ -30,7 +31,7 @@ class MirrorHistory:
     def __init__(self, random: Random, directory: Path, journal: Journal, stack: ExitStack) -> None:
         self.random, self.directory, self.journal, self.stack = random, directory, journal, stack
         self.default = random.choice(["000", "001"])
-        self.site = stack.enter_context(Dulse(directory / "site", f"--default-replication={self.default}"))
+        self.site = stack.enter_context(Site(directory / "site", f"--default-replication={self.default}"))
         self.second = stack.enter_context(self.site.volume_server(directory / "second"))
         self.mirror = directory / "mirror"
         self.mirror.mkdir()
@@ -43,7 +44,7 @@ class MirrorHistory:
 
     def play(self) -> None:
         self.journal.note(f"mirror a cluster with the default replication {self.default}")
-        self.site.s3.create_bucket(Bucket=BUCKET, ObjectLockEnabledForBucket=True)
+        self.site.boto.create_bucket(Bucket=BUCKET, ObjectLockEnabledForBucket=True)
         steps: dict[Callable[[], object], int] = {
             self.submit: 6,
             self.put: 4,
@@ -59,7 +60,7 @@ class MirrorHistory:
         self.run_round()
         self.take_over()
 
-    def upload(self, site: Dulse, collection: str, size: int = 64) -> File:
+    def upload(self, site: Site, collection: str, size: int = 64) -> File:
         body, path, fids = self.random.randbytes(size), f"/submit?collection={collection}", []
 
         def attempt() -> bool:
@@ -81,9 +82,9 @@ class MirrorHistory:
         self.journal.note("store a large file")
 
     def put(self) -> str:
-        key, body = f"key{len(self.journal.lines)}", self.random.randbytes(64)
+        key, body = f"key{len(self.journal.steps)}", self.random.randbytes(64)
         self.journal.note(f"put {key}, with a legal hold")
-        self.site.s3.put_object(Bucket=BUCKET, Key=key, Body=body, ObjectLockLegalHoldStatus="ON")
+        self.site.boto.put_object(Bucket=BUCKET, Key=key, Body=body, ObjectLockLegalHoldStatus="ON")
         self.objects[key] = body
         return key
 
@@ -106,16 +107,16 @@ class MirrorHistory:
         """Only while the other server has every volume too."""
         if self.default != "001":
             return
-        data, snapshot = self.second.directory / "data", self.directory / "snapshot"
+        data, snapshot = self.second.directory, self.directory / "snapshot"
         self.put()
-        self.second.stop(is_orderly=True)
+        self.second.stop()
         shutil.copytree(data, snapshot)
         self.second.start()
         self.site.await_health()
         self.put()
         self.run_round()
         self.journal.note("start the second server on a snapshot, and rebuild")
-        self.second.stop(is_orderly=True)
+        self.second.stop()
         shutil.rmtree(data)
         snapshot.rename(data)
         self.second.start()
@@ -124,9 +125,10 @@ class MirrorHistory:
     def lose_locked_version(self) -> None:
         """With its whole volume, before a round has copied it."""
         body = self.objects[self.put()]
-        self.second.stop()
-        self.site.stop()
-        paths = [path for path in self.directory.glob("*/data/s3_*.dat") if body in path.read_bytes()]
+        self.second.kill9()
+        self.site.kill9()
+        volumes = (path for server in (self.site, self.second) for path in server.directory.glob("s3_*.dat"))
+        paths = [path for path in volumes if body in path.read_bytes()]
         lost, volume = paths[0].read_bytes(), paths[0].stem.removeprefix("s3_")
         self.journal.note(f"lose volume {volume}, and accept that")
         self.objects = {key: body for key, body in self.objects.items() if body not in lost}
@@ -154,18 +156,18 @@ class MirrorHistory:
                 flags = [f"--accept={it}" for it in re.findall(r"`--accept (\w+)`", outcome.output)]
         raise Violation("refusal-is-permanent", outcome.output)
 
-    def is_healthy(self, site: Dulse) -> bool:
+    def is_healthy(self, site: Site) -> bool:
         return site.run("cluster", "wait", "--healthy", "--timeout=2s").code == 0
 
     def take_over(self) -> None:
         is_promotion = self.random.random() < 0.6
         self.journal.note("promote the mirror" if is_promotion else "restore the mirror")
-        self.journal.claims += 1
-        self.second.stop()
-        self.site.stop()
-        site = Dulse(self.directory / "new")
+        self.journal.counts["claims compared"] += 1
+        self.second.kill9()
+        self.site.kill9()
+        site = Site(self.directory / "new")
         if is_promotion:
-            shutil.copytree(self.mirror, site.data)
+            shutil.copytree(self.mirror, site.directory)
         self.stack.enter_context(site)
         if is_promotion and self.is_healthy(site):
             self.require_replicas(site)
@@ -180,9 +182,9 @@ class MirrorHistory:
         self.require_replicas(site)
         self.require_contents(site)
 
-    def require_replicas(self, site: Dulse) -> None:
-        self.journal.claims += 1
-        volumes = [path.read_bytes() for path in self.directory.glob("new*/data/*.dat")]
+    def require_replicas(self, site: Site) -> None:
+        self.journal.counts["claims compared"] += 1
+        volumes = [path.read_bytes() for path in self.directory.glob("new*/*.dat")]
         for file in [*self.files, *(File(key, "s3", body) for key, body in self.objects.items())]:
             wanted = 2 if self.default == "001" or file.collection in self.raised else 1
             if (found := sum(file.body in volume for volume in volumes)) < wanted:
@@ -190,11 +192,11 @@ class MirrorHistory:
                     "healthy-lacks-replica", f"{file.fid} has {found} of {wanted}:\n{site.run('status').output}"
                 )
 
-    def require_contents(self, site: Dulse) -> None:
+    def require_contents(self, site: Site) -> None:
         for file in self.files + self.deleted:
-            body = request(f"127.0.0.1:{site.volume_port}", "GET", f"/{file.fid}")[2]
+            body = request(site.volume, "GET", f"/{file.fid}")[2]
             if (body == file.body) != (file in self.files):
                 raise Violation("file-lost" if file in self.files else "deleted-file-returns", file.fid)
         for key, body in self.objects.items():
-            if (reading := site.read(BUCKET, key)) is None or (reading.body, reading.is_held) != (body, True):
+            if (reading := read(site, BUCKET, key)) is None or (reading.body, reading.is_held) != (body, True):
                 raise Violation("object-lost", key)

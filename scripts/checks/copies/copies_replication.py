@@ -9,9 +9,10 @@ from random import Random
 from typing import Any
 
 from botocore.exceptions import ClientError
-from copies_stores import Dulse, Journal, Reading, Store, Violation, within_limit
+from copies_stores import Reading, Site, find, read, within_limit
 
-from s3_server import ACCESS_KEY
+from s3_endpoints import Endpoint
+from seeds import Journal, Violation
 
 STEPS = 24
 KEYS = ("a", "b", "logs", "logs/1")
@@ -22,10 +23,10 @@ COUNTS = ("equal", "pending", "different", "requeued", "not_replicated")
 
 
 class ReplicationHistory:
-    def __init__(self, seed: int, directory: Path, destination: Store, journal: Journal, stack: ExitStack) -> None:
+    def __init__(self, seed: int, directory: Path, destination: Endpoint, journal: Journal, stack: ExitStack) -> None:
         self.random, self.bucket, self.directory = Random(seed), f"seed-{seed}", directory
         self.destination, self.journal, self.stack = destination, journal, stack
-        self.source = stack.enter_context(Dulse(directory / "source"))
+        self.source = stack.enter_context(Site(directory / "source"))
         # Keys that the status cannot answer for: others changed them there, or no rule covers them.
         self.tampered: set[str] = set()
         self.excluded: set[str] = set()
@@ -37,9 +38,8 @@ class ReplicationHistory:
 
     def play(self) -> None:
         self.journal.note(f"replicate to {self.destination.name}")
-        self.destination.start()
         for store in (self.source, self.destination):
-            store.s3.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=True)
+            store.boto.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=True)
         for _ in range(self.random.randrange(1, 5)):
             self.put(self.random.choice(KEYS))
         self.replicate(self.source, self.destination, copies_existing=True)
@@ -64,8 +64,8 @@ class ReplicationHistory:
                 self.audit()
         self.audit()
 
-    def replicate(self, source: Dulse, destination: Store, *, copies_existing: bool) -> None:
-        keys = (f"--access-key={ACCESS_KEY}", f"--secret-key-file={source.secret}")
+    def replicate(self, source: Site, destination: Endpoint, *, copies_existing: bool) -> None:
+        keys = destination.key_flags()
         source.admin("s3", "target", "add", self.bucket, f"--s3={destination.url}", f"--bucket={self.bucket}", *keys)
         rule = {
             "Status": "Enabled",
@@ -75,24 +75,24 @@ class ReplicationHistory:
             "Destination": {"Bucket": f"arn:aws:s3:::{self.bucket}"},
         }
         configuration = {"Role": f"arn:aws:iam::000000000000:role/{self.bucket}", "Rules": [rule]}
-        source.s3.put_bucket_replication(Bucket=self.bucket, ReplicationConfiguration=configuration)
+        source.boto.put_bucket_replication(Bucket=self.bucket, ReplicationConfiguration=configuration)
 
     def versions(self, key: str) -> list[str]:
         """Newest first."""
-        listed = self.source.s3.list_object_versions(Bucket=self.bucket, Prefix=key)
+        listed = self.source.boto.list_object_versions(Bucket=self.bucket, Prefix=key)
         found = [it for it in listed.get("Versions", []) + listed.get("DeleteMarkers", []) if it["Key"] == key]
         found.sort(key=lambda it: (it["IsLatest"], it["LastModified"]), reverse=True)
         return [version["VersionId"] for version in found]
 
-    def attempt(self, store: Store, operation: str, key: str, **parameters: object) -> None:
+    def attempt(self, store: Endpoint, operation: str, key: str, **parameters: object) -> None:
         """The key may have no version that the operation applies to."""
         with suppress(ClientError):
-            getattr(store.s3, operation)(Bucket=self.bucket, Key=key, **parameters)
+            getattr(store.boto, operation)(Bucket=self.bucket, Key=key, **parameters)
             self.journal.note(f"{operation} {key} {str(parameters)[:90]} at {store.name}")
 
     def put(self, key: str) -> None:
         metadata, body = self.random.choice(METADATA), self.random.randbytes(4).hex()
-        self.source.s3.put_object(Bucket=self.bucket, Key=key, Body=body, Metadata=metadata)
+        self.source.boto.put_object(Bucket=self.bucket, Key=key, Body=body, Metadata=metadata)
         self.journal.note(f"put {key}: {body}, with {sum(map(len, metadata.values()))} bytes of metadata")
 
     def delete(self, key: str) -> None:
@@ -123,20 +123,20 @@ class ReplicationHistory:
 
     def stop_destination(self, _: str) -> None:
         self.journal.note("kill the destination")
-        self.destination.stop()
+        self.destination.kill9()
 
     def kill_source(self, _: str) -> None:
         self.journal.note("kill the source, and start it")
-        self.source.stop()
+        self.source.kill9()
         self.source.start()
 
     def roll_back(self, _: str) -> None:
         """Takes a snapshot of the master, or returns to the last one."""
-        master, snapshot = self.source.data / "master", self.snapshot
+        master, snapshot = self.source.directory / "master", self.snapshot
         self.journal.note("roll the master back, and rebuild" if snapshot else "take a snapshot of the master")
-        self.source.stop(is_orderly=True)
+        self.source.stop()
         if not snapshot:
-            self.snapshot = shutil.copytree(master, self.source.directory / "snapshot")
+            self.snapshot = shutil.copytree(master, self.directory / f"{self.source.name}.snapshot")
             self.source.start()
             return
         shutil.rmtree(master)
@@ -144,7 +144,7 @@ class ReplicationHistory:
         self.snapshot = None
         self.source.start()
         self.forgotten |= set(KEYS)
-        self.source.run("cluster", "recover", f"--from=127.0.0.1:{self.source.volume_port}")
+        self.source.run("cluster", "recover", f"--from={self.source.volume}")
         within_limit(lambda: self.source.run("s3", "rebuild", "--replace").code == 0)
         self.source.admin("s3", "target", "resume", self.bucket)
 
@@ -152,19 +152,19 @@ class ReplicationHistory:
         """On a bucket of its own, because object lock would refuse it."""
         bucket, file = f"{self.bucket}-plain", self.directory / "declared.json"
         with suppress(ClientError):
-            self.source.s3.create_bucket(Bucket=bucket)
-        self.source.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+            self.source.boto.create_bucket(Bucket=bucket)
+        self.source.boto.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
         main, self.bucket = self.bucket, bucket
         if bucket not in self.source.admin("s3", "target", "list"):
             self.replicate(self.source, self.destination, copies_existing=True)
         self.bucket = main
         file.write_text(json.dumps({"buckets": [{"name": bucket, "versioning": False}]}))
         self.journal.note(f"declare a replicated bucket unversioned: {self.source.run('s3', 'apply', file).code}")
-        if self.source.s3.get_bucket_versioning(Bucket=bucket)["Status"] != "Enabled":
+        if self.source.boto.get_bucket_versioning(Bucket=bucket)["Status"] != "Enabled":
             raise Violation("replicated-bucket-unversioned", "`s3 apply` has done what the API refuses")
 
     def replicate_back(self, key: str) -> None:
-        if isinstance(self.destination, Dulse):
+        if isinstance(self.destination, Site):
             self.audit()
             self.journal.note("replicate the destination to the source")
             self.destination.run("s3", "target", "remove", self.bucket, "--force")
@@ -176,15 +176,15 @@ class ReplicationHistory:
 
     def fail_back(self, _: str) -> None:
         warnings = self.audit()
-        self.source.stop()
-        self.source = self.stack.enter_context(Dulse(self.directory / f"source{len(self.journal.lines)}"))
-        keys = (f"--source-access-key={ACCESS_KEY}", f"--source-secret-key-file={self.source.secret}")
+        self.source.kill9()
+        self.source = self.stack.enter_context(Site(self.directory / f"source{len(self.journal.steps)}"))
+        keys = self.destination.key_flags("source-")
         imported = self.source.run("s3", "import", self.destination.url, self.bucket, "--verify", *keys)
         copies_existing, self.snapshot = self.random.random() < 0.7, None
         self.journal.note(f"fail back: import exits with {imported.code}; existing objects: {copies_existing}")
-        self.journal.claims += 1
+        self.journal.counts["claims compared"] += 1
         for key in KEYS:
-            if self.source.read(self.bucket, key) != self.destination.read(self.bucket, key) and not imported.code:
+            if read(self.source, self.bucket, key) != read(self.destination, self.bucket, key) and not imported.code:
                 if "does not list" not in imported.output:
                     raise Violation("import-omits-key", f"{key} differs after: {imported.output}")
                 if f'"{key}"' not in warnings and key not in self.forgotten | self.excluded:
@@ -194,8 +194,7 @@ class ReplicationHistory:
         self.tampered, self.excluded = set(), set() if copies_existing else set(KEYS)
 
     def target(self) -> Any:
-        listed = map(json.loads, self.source.admin("s3", "target", "list", "--json").splitlines())
-        return next(target for target in listed if target["name"] == self.bucket)
+        return next(target for target in self.source.admin.targets() if target["name"] == self.bucket)
 
     def audit(self) -> str:
         """Waits until replication has caught up, and compares the claims. Returns the check's output."""
@@ -203,10 +202,12 @@ class ReplicationHistory:
         if not within_limit(lambda: (target := self.target())["state"] == "active" and target["backlog"] == 0):
             raise Violation("never-catches-up", str(self.target()))
         self.journal.note("caught up")
-        self.journal.claims += 2
+        self.journal.counts["claims compared"] += 2
         existing = {key for key in KEYS if self.versions(key)}
         compared = set(KEYS) - self.excluded - (self.forgotten - existing)
-        readings = {key: (self.source.read(self.bucket, key), self.destination.read(self.bucket, key)) for key in KEYS}
+        readings = {
+            key: (read(self.source, self.bucket, key), read(self.destination, self.bucket, key)) for key in KEYS
+        }
         self.require_history()
         has_dropped = self.target()["dropped"] > 0
         for key in sorted(compared - self.tampered):
@@ -224,11 +225,11 @@ class ReplicationHistory:
 
     def require_history(self) -> None:
         for (key, version), was_held in self.seen.items():
-            found = self.destination.find(self.bucket, key, VersionId=version)
+            found = find(self.destination, self.bucket, key, VersionId=version)
             if found is None or (was_held and found.get("ObjectLockLegalHoldStatus") != "ON"):
                 raise Violation("hold-lifted" if found else "version-lost", f"{key}, version {version}")
         for key in KEYS:
-            if found := self.destination.find(self.bucket, key):
+            if found := find(self.destination, self.bucket, key):
                 self.seen[key, found["VersionId"]] = found.get("ObjectLockLegalHoldStatus") == "ON"
 
 

@@ -17,9 +17,6 @@ everything runs in a network namespace that has only loopback. MC and MINIO name
 import argparse
 import contextlib
 import os
-import signal
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -31,16 +28,16 @@ from botocore.exceptions import ClientError
 from event_scene import TARGET, Scene
 
 import installers
-import s3_endpoints
-from aws_clients import Credentials, client
+from entry import run_check
 from event_webhook import Webhook
 from expectations import Expectations
 from isolation import isolate
+from launcher import wait_until
 from minio_client import Alias, Mc
 from process import ScriptError
 from programs import find_program
-from s3_deployment import Deployment, wait_until
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_deployment import Deployment
+from s3_endpoints import Minio
 
 PARTS: dict[str, Callable[[Scene], None]] = {
     "mc-event": event_mc.rules,
@@ -55,33 +52,24 @@ PARTS: dict[str, Callable[[Scene], None]] = {
 
 @contextlib.contextmanager
 def deployed(scratch: Path, mc: str, minio: str) -> Iterator[Scene]:
-    with Webhook(scratch) as webhook, Deployment(os.environ["DULSE"]) as cluster:
+    with Webhook(scratch) as webhook, Deployment() as cluster:
         cluster.start()
         wait_until(
             "a target is added", lambda: cluster.admin("s3", "target", "add", TARGET, f"--webhook={webhook.url}")
         )
-        first, second, _ = (cluster.s3(server).address for server in cluster.servers)
+        first, second, _ = cluster.servers
         settings = {
             f"MINIO_NOTIFY_WEBHOOK_ENABLE_{TARGET}": "on",
             f"MINIO_NOTIFY_WEBHOOK_ENDPOINT_{TARGET}": webhook.url,
         }
-        with s3_endpoints.minio(scratch / "minio", minio, settings=settings) as port:
-            peer = f"127.0.0.1:{port}"
-            aliases = {"dulse": Alias(second, *cluster.key), "minio": Alias(peer, ACCESS_KEY, SECRET_KEY)}
+        with Minio(scratch / "minio", minio, settings=settings) as peer:
+            aliases = {"dulse": Alias(second.s3.address, *second.key), "minio": Alias(peer.s3.address, *peer.key)}
             yield Scene(
-                directory=scratch,
-                cluster=cluster,
-                s3=client("s3", first, Credentials(*cluster.key)),
-                minio=client("s3", peer, Credentials(ACCESS_KEY, SECRET_KEY)),
-                mc=Mc(mc, scratch / "mc", aliases),
-                webhook=webhook,
-                expect=Expectations(),
+                scratch, cluster, first.boto, peer.boto, Mc(mc, scratch / "mc", aliases), webhook, Expectations()
             )
 
 
 def main() -> int:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check event-clients")
     parser.add_argument("names", nargs="*", metavar="PART")
     names = list(dict.fromkeys(parser.parse_args().names or PARTS))
@@ -105,9 +93,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

@@ -5,8 +5,8 @@ from typing import Any
 
 from event_scene import AWKWARD_NAME, MINIO_ARN, Scene
 
+from launcher import wait_until
 from process import ScriptError
-from s3_deployment import wait_until
 
 
 def rules(scene: Scene) -> None:

@@ -1,13 +1,12 @@
 """OpenTofu applies and destroys an `aws_s3_bucket_notification`."""
 
 import shutil
-import subprocess
 from pathlib import Path
 
 from event_scene import Scene
 
 import installers
-from process import ScriptError
+import launcher
 
 
 def run(scene: Scene) -> None:
@@ -17,11 +16,7 @@ def run(scene: Scene) -> None:
     env = scene.environment() | {"TF_INPUT": "false", "CHECKPOINT_DISABLE": "true"}
 
     def tofu(*arguments: str) -> str:
-        command = [str(program), *arguments, "-no-color"]
-        done = subprocess.run(command, cwd=directory, env=env, capture_output=True, text=True, timeout=600, check=False)
-        if done.returncode:
-            raise ScriptError(f"tofu {arguments[0]}: {done.stderr[-4000:]}")
-        return done.stdout
+        return launcher.run(program, *arguments, "-no-color", cwd=directory, env=env)
 
     scene.s3.create_bucket(Bucket="tofu")
     tofu("init", f"-plugin-dir={program.parents[1] / 'plugins'}")

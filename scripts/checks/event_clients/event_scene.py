@@ -8,8 +8,9 @@ from typing import Any
 from aws_clients import ACCOUNT_ID
 from event_webhook import Webhook
 from expectations import Expectations
+from launcher import wait_until
 from minio_client import Mc
-from s3_deployment import Deployment, wait_until
+from s3_deployment import Deployment
 
 TARGET = "hook"
 MINIO_ARN = f"arn:minio:sqs::{TARGET}:webhook"

@@ -1,7 +1,6 @@
 """Runs the manual's example, docs/examples/thumbnails.py."""
 
 import io
-import json
 import secrets
 import sys
 from pathlib import Path
@@ -10,7 +9,7 @@ from event_scene import AWKWARD_NAME, Scene, aws_arn
 from PIL import Image
 
 from event_webhook import Receiver, subscribe
-from s3_deployment import wait_until
+from launcher import wait_until
 from servers import request
 
 EXAMPLE = Path(__file__).resolve().parents[3] / "docs/examples/thumbnails.py"
@@ -30,16 +29,11 @@ def run(scene: Scene) -> None:
     token_file.write_text(f"{secrets.token_hex()}\n")
     example = Receiver("example", scene.directory)
     example.command = [sys.executable, str(EXAMPLE), str(example.port)]
-    example.environment = scene.environment() | {"WEBHOOK_TOKEN": token_file.read_text().strip()}
+    example.env = scene.environment() | {"WEBHOOK_TOKEN": token_file.read_text().strip()}
     address = f"127.0.0.1:{example.port}"
     cluster.admin("s3", "target", "add", "thumbnails", f"--webhook=http://{address}/", f"--token-file={token_file}")
     s3.create_bucket(Bucket=BUCKET)
-    subscribe(cluster.s3(cluster.servers[0]), BUCKET, aws_arn("thumbnails"))
-
-    def is_drained() -> bool:
-        return not any(
-            json.loads(line)["backlog"] for line in cluster.admin("s3", "target", "list", "--json").splitlines()
-        )
+    subscribe(cluster.servers[0].s3, BUCKET, aws_arn("thumbnails"))
 
     expected = {"thumbnails/early.jpg", f"thumbnails/{AWKWARD_NAME}.png"}
     for name in ("early.jpg", "deleted.jpg"):
@@ -51,7 +45,7 @@ def run(scene: Scene) -> None:
         s3.put_object(Bucket=BUCKET, Key="uploads/notes.txt", Body=b"not a picture")
         s3.put_object(Bucket=BUCKET, Key=f"uploads/{AWKWARD_NAME}.png", Body=picture("RGBA", "PNG"))
         wait_until("the thumbnails exist", lambda: scene.keys(BUCKET) >= expected)
-        wait_until("the example has acknowledged every event", is_drained)
+        cluster.admin.wait_until_drained()
     equal("the thumbnails", scene.keys(BUCKET, "thumbnails/"), expected)
     for key in expected:
         with Image.open(io.BytesIO(s3.get_object(Bucket=BUCKET, Key=key)["Body"].read())) as thumbnail:

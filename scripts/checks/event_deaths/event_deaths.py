@@ -17,37 +17,36 @@ Needs nats-server, iproute2, and root or user namespaces: everything runs in a n
 
 import argparse
 import itertools
-import json
 import os
 import re
-import signal
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from event_broker import SUBJECT, Broker
 from event_writes import PLAIN, VERSIONED, Change, Writer, committed
 
-from event_webhook import Receiver, Webhook, subscribe
+from background import Background
+from dulse_process import Dulse
+from entry import run_check
+from event_webhook import Webhook, subscribe
 from isolation import isolate
-from process import ScriptError
-from s3_deployment import Deployment, Host, wait_until
-from s3_sample import call
+from launcher import Process, wait_until
+from s3_deployment import Deployment
+from s3_sample import call, set_versioning
 from servers import request, say
 
-CLIENTS, RECOVERY_LIMIT_S = 32, 300
+CLIENTS, PAUSE_S, RECOVERY_LIMIT_S = 32, 0.01, 300
 VICTIMS = ("sender", "webhook", "leader", "broker", "follower")
 
 
 class Run:
     def __init__(self, cluster: Deployment, webhook: Webhook, broker: Broker) -> None:
         self.cluster, self.webhook, self.broker = cluster, webhook, broker
-        self.s3 = cluster.s3(cluster.servers[0])
-        self.writer = Writer([cluster.s3(server) for server in cluster.servers])
+        self.s3 = cluster.servers[0].s3
+        self.writer = Writer([server.s3 for server in cluster.servers])
 
     def prepare(self) -> None:
         self.broker.create_stream()
@@ -57,42 +56,31 @@ class Run:
         for bucket in (PLAIN, VERSIONED):
             call(self.s3, "PUT", bucket)
             subscribe(self.s3, bucket, "arn:aws:sqs:us-east-1:000000000000:hook", "arn:minio:sqs::stream:nats")
-        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        call(self.s3, "PUT", f"{VERSIONED}?versioning=", enabled)
+        set_versioning(self.s3, VERSIONED)
 
     def kill_during_writes(self, role: str, writes: int) -> None:
         """The victim is dead for the middle third of the writes."""
         victim = self._choose(role, wait_until("events are being sent", self._find_sender, RECOVERY_LIMIT_S))
-        with ThreadPoolExecutor(CLIENTS) as pool:
-            try:
-                for number, write in enumerate([pool.submit(self.writer.write) for _ in range(writes)]):
-                    write.result()
-                    if number == writes // 3:
-                        if (status := victim.kill9()) != -signal.SIGKILL:
-                            raise ScriptError(f"{victim.name} had exited with {status}")
-                    elif number == 2 * writes // 3:
-                        victim.start()
-            except BaseException:
-                self.writer.cancelled.set()
-                raise
+        with Background(PAUSE_S, *[self.writer.write] * CLIENTS):
+            self._await_writes(writes // 3)
+            victim.crash()
+            self._await_writes(writes // 3)
+            victim.launch()
+            self._await_writes(writes // 3)
         self.cluster.wait_until_whole(RECOVERY_LIMIT_S)
 
-    def wait_until_drained(self) -> None:
-        def is_drained() -> bool:
-            output = self.cluster.admin("s3", "target", "list", "--json")
-            if any(json.loads(line)["backlog"] for line in output.splitlines()):
-                raise ScriptError(output)
-            return True
+    def _await_writes(self, count: int) -> None:
+        acknowledged = self.writer.acknowledged
+        goal = len(acknowledged) + count
+        wait_until("writes succeed", lambda: len(acknowledged) >= goal, RECOVERY_LIMIT_S + count / 10)
 
-        wait_until("the queues are empty", is_drained, RECOVERY_LIMIT_S)
-
-    def _choose(self, role: str, sender: Host) -> Host | Receiver:
+    def _choose(self, role: str, sender: Dulse) -> Process:
         leader = self.cluster.leader()
         follower = next(server for server in self.cluster.servers if server not in (sender, leader))
-        victims: tuple[Host | Receiver, ...] = (sender, self.webhook, leader, self.broker, follower)
+        victims: tuple[Process, ...] = (sender, self.webhook, leader, self.broker, follower)
         return victims[VICTIMS.index(role)]
 
-    def _find_sender(self) -> Host | None:
+    def _find_sender(self) -> Dulse | None:
         """The server whose deliveries to both targets rise after a write."""
         before = {server: deliveries(server) for server in self.cluster.servers}
         self.writer.write()
@@ -103,8 +91,8 @@ class Run:
         return None
 
 
-def deliveries(server: Host) -> dict[str, int]:
-    metrics = request(server.address, "GET", "/metrics")[2].decode()
+def deliveries(server: Dulse) -> dict[str, int]:
+    metrics = request(server.master, "GET", "/metrics")[2].decode()
     return {labels: int(count) for labels, count in re.findall(r"s3_event_deliveries_total{(.*)} (\d+)", metrics)}
 
 
@@ -149,8 +137,6 @@ def verify(run: Run) -> bool:
 
 
 def main() -> int:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check event-deaths")
     parser.add_argument("--writes", type=int, default=100_000)
     parser.add_argument("--cycles", type=int, default=2)
@@ -159,21 +145,16 @@ def main() -> int:
     if not roles or options.writes < 100 * len(roles):
         parser.error(f"--cycles must be positive, and each needs at least {100 * len(VICTIMS)} writes")
     isolate(scratch)
-    with Webhook(scratch) as webhook, Broker(scratch) as broker, Deployment(os.environ["DULSE"]) as cluster:
+    with Webhook(scratch) as webhook, Broker(scratch) as broker, Deployment() as cluster:
         cluster.start()
         run, began = Run(cluster, webhook, broker), time.monotonic()
         run.prepare()
         for role in roles:
             run.kill_during_writes(role, options.writes // len(roles))
             say(f"{time.monotonic() - began:4.0f} s: killed the {role}; {len(run.writer.acknowledged)} writes")
-        run.wait_until_drained()
+        cluster.admin.wait_until_drained(RECOVERY_LIMIT_S)
         return 0 if verify(run) else 1
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (ScriptError, OSError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main)

@@ -3,20 +3,17 @@
 import itertools
 import random
 import re
-import threading
-import time
 from collections.abc import Sequence
-from functools import partial
 from typing import NamedTuple
 
 from process import ScriptError
+from s3_bulk import version_pages
 from s3_client import S3
-from s3_deployment import wait_until
-from s3_sample import call, elements
+from s3_sample import elements
 
 PLAIN, VERSIONED = "plain", "versioned"
 PUT, MARKER = "ObjectCreated:Put", "ObjectRemoved:DeleteMarkerCreated"
-VERSIONED_KEYS, RETRY_LIMIT_S = 500, 180
+VERSIONED_KEYS = 500
 
 
 class Change(NamedTuple):
@@ -34,19 +31,11 @@ class Writer:
         self.gateways = gateways
         self.acknowledged: list[Change] = []
         self.refused: list[int] = []
-        self.cancelled = threading.Event()
         self._numbers = itertools.count()
 
     def write(self) -> None:
-        """Sends different requests until one is acknowledged."""
-        deadline = time.monotonic() + RETRY_LIMIT_S
-        while not self.cancelled.is_set() and not self._attempt(next(self._numbers)):
-            if time.monotonic() > deadline:
-                raise ScriptError(f"no write succeeded in {RETRY_LIMIT_S} s")
-            time.sleep(0.01)
-
-    def _attempt(self, number: int) -> bool:
-        bucket = random.choice((PLAIN, VERSIONED))
+        """Sends one request, which may fail."""
+        number, bucket = next(self._numbers), random.choice((PLAIN, VERSIONED))
         key = f"{number if bucket == PLAIN else random.randrange(VERSIONED_KEYS):08}"
         method, body, headers = "PUT", f"{number} ".encode() * random.choice((1, 1000)), {}
         if bucket == VERSIONED and random.random() < 0.2:
@@ -56,28 +45,22 @@ class Writer:
         try:
             status, response, text = random.choice(self.gateways).call(method, f"{bucket}/{key}", body, headers)
         except OSError:
-            return False
+            return
         if status in (200, 204):
             version, etag = response.get("x-amz-version-id", "null"), response.get("ETag", "").strip('"')
             self.acknowledged.append(Change(bucket, key, PUT if method == "PUT" else MARKER, version, etag))
-            return True
-        if headers and status in (409, 412):
+        elif headers and status in (409, 412):
             self.refused.append(number)
         elif status < 500:
             raise ScriptError(f"{method} {bucket}/{key}: {status} {text[:300]!r}")
-        return False
 
 
 def committed(s3: S3, bucket: str) -> list[Change]:
     """By key, and each key's newest first."""
-    changes, markers = [], ""
-    while True:
-        list_page = partial(call, s3, "GET", f"{bucket}?versions={markers}")
-        _, page = wait_until(f"{bucket} is listed", list_page, RETRY_LIMIT_S)
+    changes = []
+    for page in version_pages(s3, bucket):
         for kind, entry in re.findall(r"<(Version|DeleteMarker)>(.*?)</\1>", page):
             key, version = elements(entry, "Key")[0], elements(entry, "VersionId")[0]
             etag = "".join(re.findall(r"<ETag>(?:&quot;|\")([0-9a-f]+)", entry))
             changes.append(Change(bucket, key, PUT if kind == "Version" else MARKER, version, etag))
-        if "<IsTruncated>true" not in page:
-            return changes
-        markers = f"&key-marker={changes[-1].key}&version-id-marker={changes[-1].version}"
+    return changes

@@ -1,6 +1,6 @@
 """Takes a cluster through its life on small file systems, under fid and S3 load.
 
-    scripts/check life-cycle [--file-system ext4|tmpfs] [--disk-mib 32]
+    scripts/check life-cycle [--file-system ext4|tmpfs] [--disk-mib 32] [--stages 8]
 
 One server grows to three, fills up, gets one more server, grows to six and is coded, fills up again, has half
 its files deleted, takes uploads again, and is drained back to three. The operator runs only `dulse server`,
@@ -17,7 +17,6 @@ import argparse
 import os
 import random
 import shutil
-import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,11 +24,12 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from entry import positive, run_check
 from file_ledger import Api, BackgroundLoad, FidApi, Ledger, RequestFailed, S3Api, Violation, retry
 from isolation import isolate
+from launcher import wait_until
 from operated_cluster import ERASURE_AFTER_S, MASTERS, RESERVE_BYTES, VOLUME_BYTES, Machine, OperatedCluster
 from process import ScriptError
-from s3_deployment import wait_until
 from servers import say
 from verdicts import PROBE_BYTES, Observation, Observer, Report
 
@@ -128,11 +128,11 @@ class LifeCycle:
         if not victims:
             return f"{self.ledger.read_all()} files verified"
         for victim in victims:
-            victim.host.kill9()
+            victim.kill9()
         count = self.ledger.read_all()
         self.observer.settle("the loss is reported", lambda _, now: "SERVER_GONE" in now.findings, SETTLE_LIMIT_S)
         for victim in victims:
-            victim.start()
+            victim.launch()
         self.observer.settle("the killed servers are back", self._is_whole, CONVERGE_LIMIT_S)
         return f"{count} files verified without {' and '.join(victim.name for victim in victims)}"
 
@@ -205,7 +205,7 @@ class LifeCycle:
         raise ScriptError(f"uploads were refused again and again, but the cluster never stayed full: {report}")
 
 
-def live(cluster: OperatedCluster) -> None:
+def live(cluster: OperatedCluster, stage_count: int | None) -> None:
     life = LifeCycle(cluster)
     # Each stage, and the number of the first machine that is killed after it.
     stages: list[tuple[str, Callable[[], Report], int]] = [
@@ -221,7 +221,7 @@ def live(cluster: OperatedCluster) -> None:
     cluster.start_alone()
     life.s3.create_bucket()
     with BackgroundLoad(life.ledger, life.apis, LOAD_PAUSE_S) as load:
-        for number, (name, reach, victim) in enumerate(stages, 1):
+        for number, (name, reach, victim) in enumerate(stages[:stage_count], 1):
             say(f"{time.strftime('%H:%M:%S', time.gmtime())} stage {number} of {len(stages)}: {name}")
             report = reach()
             say(
@@ -239,6 +239,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--file-system", choices=("ext4", "tmpfs"), default="ext4")
     parser.add_argument("--disk-mib", type=int, default=32, help="the size of each of the six file systems")
+    parser.add_argument("--stages", type=positive(int), help="stop after so many")
     options = parser.parse_args()
     if options.disk_mib << 20 < (min_bytes := 5 * RESERVE_BYTES):
         parser.error(f"--disk-mib must be at least {min_bytes >> 20}")
@@ -251,14 +252,11 @@ def main() -> None:
         for machine in cluster.machines:
             machine.mount(options.file_system, options.disk_mib << 20, cleanup)
         try:
-            live(cluster)
+            live(cluster, options.stages)
         finally:
             cluster.save_state()
             say(f"after {time.monotonic() - began:.0f} s; logs, the last status and the disks' files are in {logs}")
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, Violation) as error:
-        sys.exit(f"error: {error}")
+    run_check(main, Violation)

@@ -1,115 +1,64 @@
-"""Writes and deletes by fid and through S3, with the time at which each was acknowledged."""
+"""Files and S3 versions at a site that is lost, and what its mirror must have of them."""
 
-import contextlib
-import http.client
+import json
 import math
 import random
-import threading
-import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 
+from file_ledger import BackgroundLoad, FidApi, Ledger, S3Api, State
 from process import ScriptError
 from s3_client import S3
-from servers import get_json, request
+from s3_sample import set_versioning
 
-BUCKET = "versioned"
-MAX_BODY_BYTES = 8_000
+BUCKET, KEYS = "versioned", 200
+BODY_BYTES = range(1, 8_000)
 PAUSE_S = 0.02
 
 
-@dataclass
-class Write:
-    """A fid, or an S3 key with its version id."""
+class AssignedFiles(FidApi):
+    """Remembers every fid that was assigned, also if its upload fails."""
 
-    name: str
-    version: str | None
-    body: bytes
-    acknowledged: float
-    delete_sent: float = math.inf
-    deleted: float = math.inf
+    assigned: list[str]
 
-
-class Ledger:
-    def __init__(self, master: str, s3: S3) -> None:
-        self.master, self.s3 = master, s3
-        self.writes: list[Write] = []
-        self.assigned: list[str] = []
-
-    def create_bucket(self) -> None:
-        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
-        _require(self.s3.call("PUT", BUCKET)[0])
-        _require(self.s3.call("PUT", BUCKET, enabled, query="versioning")[0])
-
-    @contextlib.contextmanager
-    def load(self) -> Iterator[None]:
-        stop = threading.Event()
-        with ThreadPoolExecutor() as pool:
-            clients = [pool.submit(self._work, put, stop) for put in (self.put_file, self.put_version)]
-            try:
-                yield
-            finally:
-                stop.set()
-            for client in clients:
-                client.result()
-
-    def put_file(self, body: bytes) -> None:
-        assigned = get_json(self.master, "/dir/assign")
+    def upload(self, body: bytes) -> str:
+        assigned = json.loads(self._send(self._master(), "GET", "/dir/assign", (200,))[2])
         self.assigned.append(assigned["fid"])
-        _require(request(assigned["url"], "PUT", f"/{assigned['fid']}", body)[0])
-        self.writes.append(Write(assigned["fid"], None, body, time.time()))
+        self._send(assigned["url"], "PUT", f"/{assigned['fid']}", (201,), body)
+        return str(assigned["fid"])
 
-    def put_version(self, body: bytes) -> None:
-        path = f"{BUCKET}/{random.randrange(200)}"
-        status, headers, _ = self.s3.call("PUT", path, body)
-        _require(status)
-        self.writes.append(Write(path, headers["x-amz-version-id"], body, time.time()))
+
+class Versions(S3Api):
+    def upload(self, body: bytes) -> str:
+        path = f"{self.bucket}/{random.randrange(KEYS)}"
+        return f"{path}?versionId={self._send('PUT', path, (200,), body)[1]['x-amz-version-id']}"
+
+
+class SiteLedger(Ledger):
+    """`master` and `s3` are those of the site that serves."""
+
+    def __init__(self, master: str, s3: S3) -> None:
+        super().__init__()
+        self.master, self.s3 = master, s3
+        self.fids, self.versions = AssignedFiles(lambda: [self.master]), Versions(lambda: [self.s3], BUCKET)
+        self.fids.assigned = []
+        self.versions.create_bucket()
+        set_versioning(s3, BUCKET)
+
+    def load(self) -> BackgroundLoad:
+        return BackgroundLoad(self, [self.fids, self.versions], PAUSE_S, BODY_BYTES)
 
     def verify(self, cutoff: float) -> str:
         """Requires all that was acknowledged before `cutoff`. Afterwards, the ledger has what was found."""
-        present = absent = 0
-        for write in self.writes:
-            status, body = self._send("GET", write)
-            must_exist = write.acknowledged < cutoff and write.delete_sent == math.inf
-            must_be_gone = write.deleted < cutoff
-            if (status, body) == (200, write.body) and not must_be_gone:
-                write.delete_sent = write.deleted = math.inf
-            elif status == 404 and not must_exist:
-                write.delete_sent = write.deleted = 0
-            else:
-                raise ScriptError(f"{write.name} {write.version or ''}: unexpected {status} with {len(body)} bytes")
-            present += must_exist
-            absent += must_be_gone
+        for file in self.files:
+            if (file.deleted_at if file.state is State.DELETED else file.stored_at) >= cutoff:
+                file.state = State.UNKNOWN
+        present, absent = len(self.stored()), sum(file.state is State.DELETED for file in self.files)
         if not present or not absent:
             raise ScriptError("the load had no writes or no deletes before the last round")
+        for file in self.files:
+            file.state, file.deleted_at = (State.STORED, math.inf) if self.read(file) else (State.DELETED, 0)
         return f"{present} files and versions are intact, and {absent} are absent as required"
 
     def require_new_fids(self) -> None:
         """Without their cookies, which are random."""
-        if len({fid[:-8] for fid in self.assigned}) != len(self.assigned):
+        if len({fid[:-8] for fid in self.fids.assigned}) != len(self.fids.assigned):
             raise ScriptError("a fid was assigned twice")
-
-    def _work(self, put: Callable[[bytes], None], stop: threading.Event) -> None:
-        while not stop.wait(PAUSE_S):
-            with contextlib.suppress(OSError, http.client.HTTPException, ScriptError):
-                put(random.randbytes(random.randrange(1, MAX_BODY_BYTES)))
-                victim = random.choice(self.writes)
-                if random.random() < 0.3 and victim.delete_sent == math.inf:
-                    victim.delete_sent = time.time()
-                    _require(self._send("DELETE", victim)[0])
-                    victim.deleted = time.time()
-
-    def _send(self, method: str, write: Write) -> tuple[int, bytes]:
-        if write.version:
-            status, _, body = self.s3.call(method, write.name, query=f"versionId={write.version}")
-            return status, body
-        status, headers, body = request(self.master, "GET", f"/{write.name}")
-        if location := headers["location"]:
-            status, _, body = request(location.split("/")[2], method, f"/{write.name}")
-        return status, body
-
-
-def _require(status: int) -> None:
-    if status >= 300:
-        raise ScriptError(f"a request returned {status}")

@@ -6,15 +6,15 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from dulse_process import MASTER_PORT, S3_PORT, new_secret
+from launcher import Process, run
 from namespaces import Network
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import MASTER_PORT, S3_PORT, wait_until
 from servers import say
 
 LIMIT_S = 900
@@ -41,7 +41,7 @@ class Site:
         self.master = f"{self.ip}:{MASTER_PORT}"
         self.directory = scratch / name
         self.directory.mkdir()
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Process] = {}
         self.env = {
             "PATH": f"{scratch}:{os.environ['PATH']}",
             "XDG_STATE_HOME": str(self.directory),
@@ -51,40 +51,29 @@ class Site:
         }
 
     def run(self, script: str) -> str:
-        done = subprocess.run(
-            self._shell(script), env=self.env, capture_output=True, text=True, timeout=LIMIT_S, check=False
-        )
-        if done.returncode:
-            raise ScriptError(f"{script}: {done.stdout[-2000:]}{done.stderr[-2000:]}")
-        return done.stdout.strip()
+        return run(*self._shell(script), env=self.env, limit_s=LIMIT_S)
 
     def admin(self, words: str) -> str:
         return self.run(f"dulse {words} --master {self.master}")
 
     def start(self, label: str, command: str) -> None:
-        with (self.directory / f"{label}.log").open("wb") as log:
-            shell = self._shell(f"exec {command}")
-            self.processes[label] = subprocess.Popen(shell, env=self.env, stdout=log, stderr=log)
+        self.processes[label] = Process(self.directory / f"{label}.log", self._shell(f"exec {command}"), self.env)
+        self.processes[label].launch()
 
     def await_lines(self, label: str, word: str, count: int = 1) -> None:
         """Waits until a process has printed `count` lines that begin with `word`."""
         process = self.processes[label]
-
-        def has_printed() -> bool:
-            return len(re.findall(f"^{word}", self.log(label), re.M)) >= count or process.poll() is not None
-
-        wait_until(f"the {label} prints {word}", has_printed, LIMIT_S)
-        if process.poll() is not None:
-            raise ScriptError(f"the {label} exited with {process.returncode}")
-
-    def log(self, label: str) -> str:
-        return (self.directory / f"{label}.log").read_text()
+        process.wait_until(
+            f"it prints {word}", lambda: len(re.findall(f"^{word}", process.output(), re.M)) >= count, LIMIT_S
+        )
 
     def kill(self, *labels: str) -> None:
+        """All at once, so that none reacts to the loss of another."""
         for label in labels:
-            self.processes[label].kill()
+            if process := self.processes[label].process:
+                process.kill()
         for label in labels:
-            self.processes.pop(label).wait()
+            self.processes.pop(label).kill9()
 
     def destroy(self) -> None:
         self.kill(*self.processes)
@@ -108,7 +97,7 @@ def two_sites() -> Iterator[tuple[Site, Site]]:
     """Two empty sites with one cluster secret. The calling thread reaches both from a third namespace."""
     scratch = Path(os.environ["SCRATCH"])
     (scratch / "dulse").symlink_to(os.environ["DULSE"])
-    subprocess.run([scratch / "dulse", "cluster", "new-secret", scratch / "secret"], check=True, capture_output=True)
+    new_secret(scratch / "secret")
     with contextlib.closing(Network()) as network:
         first, second = Site(network, "first", scratch), Site(network, "second", scratch)
         first.env["OLD_MASTERS"], second.env["OLD_MASTERS"] = second.master, first.master

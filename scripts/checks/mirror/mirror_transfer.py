@@ -8,11 +8,11 @@ and with TCP and TLS. Exit 1 if they exceed the catalog and 1.2 times the writes
 """
 
 import argparse
-import sys
 import time
 
 from mirror_site import MANUAL, Site, two_sites
 
+from entry import run_check
 from process import ScriptError
 from servers import say
 
@@ -72,7 +72,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

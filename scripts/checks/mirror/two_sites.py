@@ -1,10 +1,10 @@
 """Destroys a mirrored site under load, then promotes the mirror and fails back by the manual.
 
-    scripts/check two-sites [--objects 100000] [--rounds 3] [--rtt-ms 100]
+    scripts/check two-sites [--objects 100000] [--rounds 3] [--rtt-ms 100] [--max-age 120]
 
 The first site has four volume servers, fid and S3 load, vacuums and erasure coding. The mirror has default flags.
 After its --rounds, the site is destroyed while the next round exports the catalog. Exit 1 unless every write that
-was acknowledged before the last published round is there, it began under two minutes earlier, the failback
+was acknowledged before the last published round is there, it began under --max-age seconds earlier, the failback
 loses nothing, and no fid is assigned twice. Needs root, iproute2 and /dev/net/tun.
 """
 
@@ -12,32 +12,31 @@ import argparse
 import contextlib
 import http.client
 import re
-import sys
 import time
 
-from mirror_load import Ledger
+from mirror_load import SiteLedger
 from mirror_site import LIMIT_S, MANUAL, Site, two_sites
 
 import s3_bulk
 import slow_links
+from dulse_process import MASTER_PORT, S3_PORT
+from entry import run_check
+from file_ledger import Violation
+from launcher import wait_until
 from process import ScriptError
 from s3_client import S3
-from s3_deployment import MASTER_PORT, S3_PORT, wait_until
 from servers import say
 
-MAX_AGE_S = 120
 BULK = "bulk"
 
 
-def found_cluster(site: Site) -> Ledger:
+def found_cluster(site: Site) -> SiteLedger:
     site.start("server", "dulse server --dir /srv/data --default-replication 001 --s3-gc-grace 5s")
     for port in (8081, 8082, 8083):
         site.start(f"volume-{port}", f"dulse volume --dir /srv/{port} --port {port} --master {site.master}")
     site.await_lines("server", "ready")
     site.admin("cluster wait --servers 4 --healthy")
-    ledger = Ledger(site.master, site.s3())
-    ledger.create_bucket()
-    return ledger
+    return SiteLedger(site.master, site.s3())
 
 
 def rewrite_volumes(site: Site, mirror: Site, coded: set[int]) -> None:
@@ -50,11 +49,11 @@ def rewrite_volumes(site: Site, mirror: Site, coded: set[int]) -> None:
         coded.add(volume)
 
 
-def mirror_until_destroyed(site: Site, mirror: Site, ledger: Ledger, rounds: int) -> float:
+def mirror_until_destroyed(site: Site, mirror: Site, ledger: SiteLedger, rounds: int) -> float:
     """Returns the time of the destruction."""
     coded: set[int] = set()
     with ledger.load():
-        wait_until("the load runs", lambda: len(ledger.writes) > 200)
+        wait_until("the load runs", lambda: len(ledger.files) > 200)
         mirror.start("mirror", MANUAL.mirror)
         for number in range(1, rounds + 1):
             mirror.await_lines("mirror", "published", number)
@@ -64,14 +63,14 @@ def mirror_until_destroyed(site: Site, mirror: Site, ledger: Ledger, rounds: int
         wait_until("a round exports the catalog", (mirror.directory / "mirror/backup.next/hold").exists, LIMIT_S)
         destroyed = time.time()
         site.destroy()
-    say(mirror.log("mirror").strip())
+    say(mirror.processes["mirror"].output().strip())
     say(f"destroyed the first site, which had {len(coded)} coded volumes")
     if not coded:
         raise ScriptError("no volume was erasure-coded")
     return destroyed
 
 
-def promote(site: Site, ledger: Ledger) -> None:
+def promote(site: Site, ledger: SiteLedger) -> None:
     began = time.monotonic()
     site.start("server", MANUAL.server)
     site.await_lines("server", "ready")
@@ -92,19 +91,19 @@ def read_all(s3: S3, count: int) -> None:
     say(f"all {count} objects are intact")
 
 
-def fail_back(site: Site, mirror: Site, ledger: Ledger) -> None:
-    before = len(ledger.writes)
+def fail_back(site: Site, mirror: Site, ledger: SiteLedger) -> None:
+    before = len(ledger.files)
     with ledger.load():
         mirror.start("mirror", MANUAL.mirror)
         wait_until("the mirror is current", lambda: re.search(r"standby +current", site.admin("status")), LIMIT_S)
-    if len({write.version is None for write in ledger.writes[before:]}) != 2:
+    if len({file.api for file in ledger.files[before:]}) != 2:
         raise ScriptError("the promoted site did not accept both files and objects")
     mirror.kill("mirror")
     say(mirror.run(MANUAL.last_round))
     site.destroy()
     promote(mirror, ledger)
-    ledger.put_file(b"after the failback")
-    ledger.put_version(b"after the failback")
+    for api in (ledger.fids, ledger.versions):
+        ledger.upload(api, 100)
     say(ledger.verify(time.time()))
 
 
@@ -113,6 +112,7 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=100_000)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--rtt-ms", type=int, default=100)
+    parser.add_argument("--max-age", type=float, default=120)
     options = parser.parse_args()
     with two_sites() as (first, second), slow_links.latency(first.network, [first.name, second.name], options.rtt_ms):
         ledger = found_cluster(first)
@@ -132,12 +132,9 @@ def main() -> None:
         fail_back(second, first, ledger)
         s3_bulk.verify(ledger.s3, BULK, options.objects, listing)
         ledger.require_new_fids()
-        if destroyed - began >= MAX_AGE_S:
-            raise ScriptError(f"the mirror was not younger than {MAX_AGE_S} s")
+        if destroyed - began >= options.max_age:
+            raise ScriptError(f"the mirror was not younger than {options.max_age} s")
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")
+    run_check(main, Violation)

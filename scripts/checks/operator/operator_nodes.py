@@ -5,19 +5,19 @@ import os
 import signal
 import socket
 import subprocess
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from process import ScriptError, ServerProcess
+from dulse_process import MASTER_PORT, VOLUME_PORT
+from launcher import Process, wait_until
 
 Role = Literal["server", "master", "volume"]
 # By the name without dashes. A name in capitals is an environment variable.
 Flags = dict[str, str]
 
 DEFAULT_HOST = "127.0.0.1"
-MASTER_PORT, VOLUME_PORT, CLUSTER_PORT_OFFSET = 9333, 8080, 10000
+CLUSTER_PORT_OFFSET = 10000
 START_LIMIT_S = 120
 # Idle masters cost less, a busy machine causes fewer elections, and repairs begin within a step.
 MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", "--repair-delay=2s"]
@@ -31,13 +31,12 @@ class Identity:
     cluster: str | None
 
 
-class Node(ServerProcess):
+class Node(Process):
     def __init__(self, name: str, role: Role, flags: Flags, root: Path, logs: Path) -> None:
-        self.name, self.role = name, role
+        super().__init__(logs / f"{name}.log")
+        self.role = role
         self.intended, self.flags = flags, dict(flags)
         self.directory, self.backup = root / name, root / f"{name}.backup"
-        self.log_path = logs / f"{name}.log"
-        self.process: subprocess.Popen[bytes] | None = None
         self.is_frozen = self.is_draining = False
         self.blocked_port: tuple[str, int] | None = None
         # Every address by which a finding may name it.
@@ -100,11 +99,6 @@ class Node(ServerProcess):
         return self.is_awake and self.flags == self.intended and self.blocked_port is None
 
     @property
-    def exit_code(self) -> int | None:
-        """Of a process that has ended by itself."""
-        return self.process.poll() if self.process else None
-
-    @property
     def has_given_up(self) -> bool:
         """It was started with the right command, and has refused to run."""
         return self.exit_code == 1 and self.flags == self.intended
@@ -131,16 +125,16 @@ class Node(ServerProcess):
         self.known_addresses |= self.advertised_addresses
         with self.log_path.open("a") as log:
             print("$", *(f"{name}={value}" for name, value in variables.items()), *command, file=log, flush=True)
-            env = base_environment(self.directory.parent) | variables
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env)
+        self.command, self.env = command, base_environment(self.directory.parent) | variables
+        super().launch()
 
     def await_port(self) -> None:
         """Returns once it listens or has exited. With a wrong command it may never be ready."""
-        deadline = time.monotonic() + START_LIMIT_S
-        while self.is_running and self.blocked_port is None and not accepts(self.machine, self.client_ports[0]):
-            if time.monotonic() > deadline:
-                raise ScriptError(f"{self} neither listens nor exits within {START_LIMIT_S} s")
-            time.sleep(0.1)
+        wait_until(
+            f"{self} listens or exits",
+            lambda: not self.is_running or self.blocked_port or accepts(self.machine, self.client_ports[0]),
+            START_LIMIT_S,
+        )
 
     def halt(self, *, is_orderly: bool = True) -> None:
         if is_orderly and not self.is_frozen:

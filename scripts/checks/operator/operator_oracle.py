@@ -12,8 +12,10 @@ from pathlib import Path
 from operator_claims import ADDRESS, Finding, Status, is_ready
 from operator_ledger import File, Response, send
 from operator_nodes import CLUSTER_PORT_OFFSET, Node, accepts
-from operator_site import Site, Violation
+from operator_site import Site
 from operator_stopwatch import Stopwatch
+
+from seeds import Violation
 
 DETECTION_S = 30
 # Servers that make a claim in every round get at least this share of the time, however busy the machine is.

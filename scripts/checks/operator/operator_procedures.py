@@ -10,8 +10,10 @@ from operator_mistakes import MAX_NODES, Turn, back_up, mistype
 from operator_nodes import Node, start
 from operator_oracle import DETECTION_S, audit, service_failure, settle
 from operator_remedies import follow_remedies
-from operator_site import Site, Violation
+from operator_site import Site
 from operator_stopwatch import Stopwatch
+
+from seeds import Violation
 
 # A drain goes on after its command was interrupted.
 DRAIN_WAIT_S = 8

@@ -21,8 +21,10 @@ from operator_prose import (
     save_last_copy,
     stop_older_copy,
 )
-from operator_site import Site, Undo, Violation
+from operator_site import Site, Undo
 from operator_stopwatch import Stopwatch
+
+from seeds import Violation
 
 # Without anything new to try, the operator waits this long before looking further, and this long in all.
 ESCALATE_S, PATIENCE_S = 4, 60

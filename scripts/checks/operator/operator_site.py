@@ -14,16 +14,12 @@ from operator_claims import Status, status_of
 from operator_ledger import Ledger, Response
 from operator_nodes import Flags, Node, Role, base_environment, start
 
+from launcher import attempt
+
 COMMAND_LIMIT_S = 60
 LOST_VOLUMES = re.compile(r"; lost volumes? (\d+(?:, \d+)*)")
 # What a master needs to hear from the rest of its cluster.
 CONTACT_FLAGS = ("peers", "ip", "cluster-secret-file")
-
-
-class Violation(Exception):
-    def __init__(self, kind: str, detail: str) -> None:
-        super().__init__(detail)
-        self.kind = kind
 
 
 @dataclass(frozen=True)
@@ -192,9 +188,7 @@ class Site:
         env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
         env |= {"DULSE_MASTER": masters} if masters else {}
         try:
-            done = subprocess.run(
-                [os.environ["DULSE"], *words], env=env, input="", capture_output=True, text=True, timeout=limit_s
-            )
+            done = attempt(os.environ["DULSE"], *words, env=env, limit_s=limit_s)
             outcome = Outcome(done.returncode, (done.stdout + done.stderr).strip())
         except subprocess.TimeoutExpired:
             outcome = Outcome(None, f"still running after {limit_s} s")

@@ -12,7 +12,6 @@ MinIO's client; by default it is installed with micromamba.
 """
 
 import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -21,13 +20,13 @@ import public_prefix
 import temporary_credentials
 from botocore.exceptions import ClientError
 
-import s3_endpoints
 from aws_clients import Credentials
+from dulse_process import Dulse
+from entry import run_check
 from expectations import Expectations
 from isolation import isolate
 from process import ScriptError
 from programs import find_program
-from s3_server import ACCESS_KEY, SECRET_KEY
 
 PARTS = {
     "public prefix": public_prefix.check,
@@ -42,11 +41,11 @@ def main() -> None:
     find_program("mc")
     isolate(scratch)
     violated = 0
-    with s3_endpoints.dulse(scratch / "dulse") as port:
+    with Dulse(scratch / "dulse") as server:
         for name, check in PARTS.items():
             expect = Expectations()
             try:
-                check(f"127.0.0.1:{port}", Credentials(ACCESS_KEY, SECRET_KEY), expect)
+                check(server.s3.address, Credentials(*server.key), expect)
             except (ClientError, ScriptError) as error:
                 expect.fail(f"{name} stopped early: {error}")
             print(f"{name}: {expect.met} expectations met, {expect.violated} violated", flush=True)
@@ -55,7 +54,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

@@ -19,7 +19,6 @@ MinIO's server; without it, that is installed with micromamba.
 
 import argparse
 import os
-import subprocess
 import sys
 from collections import Counter
 from dataclasses import dataclass, field
@@ -31,10 +30,12 @@ from comparison import differences
 from episode import GENERATORS, episode
 from exchange import Request, Response, Subject
 
-import s3_endpoints
+from dulse_process import Dulse
+from entry import positive, run_check
 from isolation import isolate
 from process import ScriptError
 from programs import find_program, read_version
+from s3_endpoints import Minio
 
 DEFAULT_EPISODES = 60
 # Well-formed on each server, and never issued.
@@ -75,12 +76,9 @@ class Tally:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check s3-differential")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--episodes", type=int, default=DEFAULT_EPISODES)
+    parser.add_argument("--episodes", type=positive(int), default=DEFAULT_EPISODES)
     parser.add_argument("--only", type=int)
-    options = parser.parse_args()
-    if options.episodes < 1:
-        parser.error("--episodes must be positive")
-    return options
+    return parser.parse_args()
 
 
 def compare(dulse: Subject, minio: Subject, options: argparse.Namespace, tally: Tally) -> None:
@@ -104,18 +102,12 @@ def main() -> None:
     tally, minio_program = Tally(reasons.load()), find_program("minio")
     isolate(scratch)
     print(f"seed {options.seed}, MinIO {read_version('minio', minio_program)}")
-    with (
-        s3_endpoints.dulse(scratch / "dulse") as dulse_port,
-        s3_endpoints.minio(scratch / "minio", minio_program) as minio_port,
-    ):
-        dulse, minio = Subject(dulse_port, DULSE_ABSENT_VERSION), Subject(minio_port, MINIO_ABSENT_VERSION)
+    with Dulse(scratch / "dulse") as ours, Minio(scratch / "minio", minio_program) as theirs:
+        dulse, minio = Subject(ours.s3_port, DULSE_ABSENT_VERSION), Subject(theirs.s3_port, MINIO_ABSENT_VERSION)
         compare(dulse, minio, options, tally)
     tally.print()
     sys.exit(1 if tally.unexplained else 0)
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main)

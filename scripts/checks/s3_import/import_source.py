@@ -1,14 +1,14 @@
 """Fills MinIO, and keeps changing it. The bulk bypasses boto3, which would take most of the CPU."""
 
 import base64
-import contextlib
 import hashlib
+import itertools
 import random
-import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from background import Background
 from process import ScriptError
 from s3_client import S3
 
@@ -108,29 +108,18 @@ def _fill_odd(boto: Any) -> None:
     _put_parts(boto, "odd", [(5 << 20) + 1, 7 << 20, 9])
 
 
-@contextlib.contextmanager
-def writing(s3: S3, objects: int) -> Iterator[None]:
+def writing(s3: S3, objects: int) -> Background:
     """Changes each object at most once, so that no request fails, and keeps adding new ones."""
-    stop = threading.Event()
+    draw, rounds = random.Random(0), itertools.count()
+    unchanged = draw.sample(range(objects), objects // 2)
 
-    def write() -> int:
-        draw, rounds = random.Random(0), 0
-        unchanged = draw.sample(range(objects), objects // 2)
-        while not stop.wait(WRITE_PAUSE_S):
-            if unchanged:
-                _change(s3, unchanged.pop(), draw)
-            if rounds % 5 == 0:
-                _put_small(s3, objects + rounds // 5)
-            rounds += 1
-        return rounds
+    def write() -> None:
+        if unchanged:
+            _change(s3, unchanged.pop(), draw)
+        if (number := next(rounds)) % 5 == 0:
+            _put_small(s3, objects + number // 5)
 
-    with ThreadPoolExecutor(1) as pool:
-        writer = pool.submit(write)
-        try:
-            yield
-        finally:
-            stop.set()
-        print(f"the writer stopped after {writer.result()} rounds", flush=True)
+    return Background(WRITE_PAUSE_S, write)
 
 
 def _change(s3: S3, number: int, draw: random.Random) -> None:

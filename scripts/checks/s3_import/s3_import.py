@@ -16,24 +16,21 @@ namespace that has only loopback. MC and MINIO name binaries to use instead of p
 import argparse
 import itertools
 import os
-import signal
-import subprocess
-import sys
 import time
 from pathlib import Path
 
 from botocore.exceptions import ClientError
-from import_comparison import connect, differences
+from import_comparison import differences
 from import_destination import empty_dulse
 from import_source import SMALL_BUCKETS, fill, key_of, writing
 
-import s3_endpoints
+from entry import run_check
 from expectations import Expectations
 from isolation import isolate
 from minio_client import Alias, Mc
-from process import ScriptError
 from programs import find_program
 from s3_client import S3
+from s3_endpoints import Minio
 from s3_server import ACCESS_KEY, SECRET_KEY
 
 PARTS = ["benchmark", "cut-over"]
@@ -93,8 +90,6 @@ def cut_over(scratch: Path, source: S3, objects: int, expect: Expectations) -> N
 
 
 def main() -> int:
-    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check s3-import")
     parser.add_argument("--objects", type=int, default=100_000)
     parser.add_argument("--large-mib", type=int, default=5120)
@@ -107,11 +102,10 @@ def main() -> int:
         parser.error("with fewer than 3000 objects or 200 MiB, the import ends before it can be killed")
     scratch, mc, minio = Path(os.environ["SCRATCH"]), find_program("mc"), find_program("minio")
     isolate(scratch)
-    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     expect, started = Expectations(), time.monotonic()
-    with s3_endpoints.minio(scratch / "minio", minio) as port:
-        source = S3(f"127.0.0.1:{port}", ACCESS_KEY, SECRET_KEY)
-        fill(source, connect(source.address), args.objects, args.large_mib << 20)
+    with Minio(scratch / "minio", minio) as server:
+        source = server.s3
+        fill(source, server.boto, args.objects, args.large_mib << 20)
         print(f"filled MinIO in {time.monotonic() - started:.0f} s", flush=True)
         if "benchmark" in names:
             benchmark(scratch, source, mc, expect)
@@ -122,9 +116,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (ScriptError, ClientError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+    run_check(main, ClientError)

@@ -13,7 +13,6 @@ import argparse
 import contextlib
 import os
 import re
-import subprocess
 import sys
 import tomllib
 from collections import Counter
@@ -27,10 +26,11 @@ import event_probes  # noqa: F401
 import probes
 import replication_probes  # noqa: F401
 import security_probes  # noqa: F401
+from dulse_process import Dulse, new_master_keys
+from entry import run_check
 from fixture import SENT, TARGET, Fixture
 from gateway import Gateway, Mismatch, checksum
 from process import ScriptError
-from s3_server import s3_server, start
 from shapes import MASTER_KEY, leaves
 
 IMPLEMENTED, HARMLESS, UNCLASSIFIED = "implemented", "harmless", "unclassified"
@@ -136,33 +136,24 @@ def check_accepted(fixture: Fixture, value: Any, verdict: str) -> None:
 
 @contextlib.contextmanager
 def dulse_with_master_keys(scratch: Path) -> Iterator[Gateway]:
-    key_file = scratch / "master-keys"
-    for name in ("default", MASTER_KEY):
-        add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
-        subprocess.run(add_key, check=True, capture_output=True)
-    server, s3 = s3_server("dulse", str(scratch / "dulse"), [f"--s3-key-file={key_file}"])
+    server = Dulse(scratch / "dulse", settings=new_master_keys(scratch / "master-keys", MASTER_KEY))
 
     def encrypts(name: str) -> bool:
         headers = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": name}
-        return bool(s3.call("PUT", "ready/key", headers=headers)[0] == 200)
+        return bool(server.s3.call("PUT", "ready/key", headers=headers)[0] == 200)
 
     def add_paused_target(name: str, *options: str) -> None:
-        for words in (["add", name, *options], ["pause", name]):
-            command = [os.environ["DULSE"], "s3", "target", *words, f"--master={server.master}"]
-            subprocess.run(command, check=True, capture_output=True)
+        server.admin("s3", "target", "add", name, *options)
+        server.admin("s3", "target", "pause", name)
 
     def add_s3_target(bucket: str) -> None:
-        keys = ("--access-key=unused", f"--secret-key-file={scratch}/dulse/secret", f"--s3-key-file={key_file}")
-        add_paused_target(bucket, "--s3=http://store.invalid", f"--bucket={bucket}", *keys)
+        add_paused_target(bucket, "--s3=http://store.invalid", f"--bucket={bucket}", *server.key_flags())
 
-    try:
-        start(server)
-        server.wait_until("it creates a bucket", lambda: s3.call("PUT", "ready")[0] == 200)
+    with server:
+        server.wait_until("it creates a bucket", lambda: server.s3.call("PUT", "ready")[0] == 200)
         server.wait_until("the master keys are active", lambda: encrypts("default") and encrypts(MASTER_KEY))
         add_paused_target(TARGET, "--webhook=http://hook.invalid/")
         yield Gateway(server.s3_port, add_s3_target)
-    finally:
-        server.kill9()
 
 
 def main() -> None:
@@ -188,7 +179,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(str(error))
+    run_check(main)

@@ -20,7 +20,6 @@ MC name MinIO's server and client; missing ones are installed with micromamba.
 
 import argparse
 import os
-import subprocess
 import sys
 from pathlib import Path
 from random import Random
@@ -31,11 +30,13 @@ from scenario import Caller, Scenario
 from subjects import DulseSubject, MinioSubject, Subject
 from tally import Tally
 
-import s3_endpoints
 from aws_clients import policy_document
+from dulse_process import Dulse
+from entry import positive, run_check
 from isolation import isolate
 from process import ScriptError
 from programs import find_program, read_version
+from s3_endpoints import Minio
 
 MAX_PRINTED_VIOLATIONS = 20
 
@@ -43,12 +44,9 @@ MAX_PRINTED_VIOLATIONS = 20
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check s3-policies")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--scenarios", type=int, default=300)
+    parser.add_argument("--scenarios", type=positive(int), default=300)
     parser.add_argument("--only", type=int)
-    options = parser.parse_args()
-    if options.scenarios < 1:
-        parser.error("--scenarios must be positive")
-    return options
+    return parser.parse_args()
 
 
 def describe(number: int, scenario: Scenario) -> str:
@@ -75,12 +73,9 @@ def main() -> None:
     minio_program, mc_program = find_program("minio"), find_program("mc")
     isolate(scratch)
     print(f"seed {options.seed}, MinIO {read_version('minio', minio_program)}")
-    with (
-        s3_endpoints.dulse(scratch / "dulse") as dulse_port,
-        s3_endpoints.minio(scratch / "minio", minio_program) as minio_port,
-    ):
-        dulse = DulseSubject(f"127.0.0.1:{dulse_port}")
-        minio = MinioSubject(f"127.0.0.1:{minio_port}", mc_program, scratch / "mc")
+    with Dulse(scratch / "dulse") as ours, Minio(scratch / "minio", minio_program) as theirs:
+        dulse = DulseSubject(ours.s3.address)
+        minio = MinioSubject(theirs.s3.address, mc_program, scratch / "mc")
         tally = compare(dulse, minio, options)
     tally.print()
     if rare := tally.rare_outcomes():
@@ -89,7 +84,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, ClientError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(f"error: {error}")
+    run_check(main, ClientError)

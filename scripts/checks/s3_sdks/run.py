@@ -23,11 +23,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
-import s3_endpoints
+from dulse_process import Dulse
+from entry import run_check
 from isolation import isolate
+from launcher import attempt
 from process import ScriptError
 from s3_client import S3
-from s3_endpoints import Certificates
+from s3_endpoints import Certificates, nginx
 from s3_server import ACCESS_KEY, SECRET_KEY
 
 HERE = Path(__file__).resolve().parent
@@ -107,8 +109,9 @@ class Trial:
         }
         for name in ("AWS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"):
             env[name] = str(self.tls.ca)
-        command = [*self.command, self.endpoint, self.bucket, PREFIX]
-        done = subprocess.run(command, cwd=self.files, env=env, capture_output=True, text=True, timeout=CLIENT_LIMIT_S)
+        done = attempt(
+            *self.command, self.endpoint, self.bucket, PREFIX, cwd=self.files, env=env, limit_s=CLIENT_LIMIT_S
+        )
         if done.returncode:
             raise ScriptError("\n".join(line for line in done.stderr.splitlines() if line[:1].strip())[-2000:])
         return dict(line.split(" ", 1) for line in done.stdout.splitlines())
@@ -135,9 +138,9 @@ class Trial:
 
 
 def serve(transport: str, scratch: Path, tls: Certificates, servers: contextlib.ExitStack) -> str:
-    port = servers.enter_context(s3_endpoints.dulse(scratch / transport, tls if transport == "tls" else None))
+    port = servers.enter_context(Dulse(scratch / transport, tls=tls if transport == "tls" else None)).s3_port
     if transport == "nginx":
-        port = servers.enter_context(s3_endpoints.nginx(scratch / "proxy", port, tls))
+        port = servers.enter_context(nginx(scratch / "proxy", port, tls)).s3_port
     return f"{'http' if transport == 'http' else 'https'}://localhost:{port}"
 
 
@@ -167,7 +170,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except (ScriptError, OSError, subprocess.SubprocessError) as error:
-        sys.exit(str(error))
+    run_check(main)
