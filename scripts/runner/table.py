@@ -1,0 +1,230 @@
+"""Every check: its program, its small form or why it has none, and what it needs."""
+
+from .check import Check, NoSmall, Small
+
+DOWNLOAD = NoSmall("it downloads other programs")
+OWN_BUILD = NoSmall("it needs a build of its own")
+CARGO_TEST = NoSmall("`cargo test` has one")
+SPEED = NoSmall("it always judges speed or memory")
+
+ISOLATED = "namespaces ip"
+NETWORKS = "root namespaces ip"
+SLOW_LINKS = f"{NETWORKS} tc /dev/net/tun"
+LOOP_DEVICES = "root namespaces /dev/loop-control losetup mkfs.ext4"
+POSTGRES = "/usr/lib/postgresql/*/bin/initdb|initdb"
+WITH_MINIO = f"{ISOLATED} micromamba"
+WRK = f"{ISOLATED} wrk"
+PODMAN = f"{NETWORKS} cargo podman runc catatonit busybox curl"
+
+AWS_CLIENTS = "lib/aws_clients.txt"
+
+
+def standalone(
+    name: str, summary: str, small: Small | NoSmall, needs: str = "", asks_for: str | None = None
+) -> dict[str, Check]:
+    """The script scripts/NAME.sh, which builds what it needs."""
+    return {name: Check(f"{name}.sh", small, needs, needs_dulse=False, asks_for=asks_for, summary=summary)}
+
+
+GROUPS = {
+    "Releases": {
+        "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        "semver": Check("checks/semver.py", OWN_BUILD, "cargo", needs_dulse=False),
+        "s3-upgrade": Check("checks/s3_upgrade.py", NoSmall("it needs a build of the last release")),
+        "rolling-upgrade": Check("checks/rolling_upgrade.py", Small("--before $DULSE --scenario spread --watch 0")),
+        **standalone(
+            "check-package",
+            "Installs the tarball and the wheel of scripts/package.sh, and stores a file",
+            OWN_BUILD,
+            f"{ISOLATED} curl target/package/SHA256SUMS",
+        ),
+    },
+    "Deployment": {
+        "container": Check(
+            "checks/deployment/container.py", DOWNLOAD, f"{PODMAN} micromamba iptables haproxy", needs_dulse=False
+        ),
+        "install": Check("checks/deployment/install.py", OWN_BUILD, f"{PODMAN} systemctl openssl", needs_dulse=False),
+        "kubernetes": Check(
+            "checks/deployment/kubernetes.py",
+            DOWNLOAD,
+            f"{PODMAN} {POSTGRES} micromamba iptables containerd dnsmasq promtool openssl",
+            needs_dulse=False,
+        ),
+    },
+    "Storage engine": {
+        **standalone(
+            "disk-errors", "Fails a server's syncs and writes with EIO and ENOSPC", Small("--rounds 3"), "strace"
+        ),
+        **standalone("disk-full", "Fills an ext4 to its last block, with and without a reserve", Small(), LOOP_DEVICES),
+        **standalone(
+            "engine-deep",
+            "Runs random writes, faults and crashes on a simulated disk against a model",
+            CARGO_TEST,
+            "cargo",
+        ),
+        **standalone(
+            "mutations", "Seeds defects in the engine, and requires a test to catch each", Small("--patterns")
+        ),
+        **standalone(
+            "power-cuts", "Cuts the power of an ext4 under writes", Small("--cuts 2 --clients 16"), LOOP_DEVICES
+        ),
+        **standalone("vacuum-kills", "Kills a server during vacuums", Small("--kills 2")),
+    },
+    "Cluster faults": {
+        **standalone(
+            "chaos",
+            "Injects process, network and disk faults into a cluster under fid load",
+            CARGO_TEST,
+            f"{NETWORKS} cargo",
+        ),
+        "erasure-chaos": Check("checks/erasure_chaos.sh", CARGO_TEST, f"{LOOP_DEVICES} ip cargo strace"),
+        "life-cycle": Check(
+            "checks/life_cycle/life_cycle.py", Small("--file-system tmpfs --stages 2"), ISOLATED, LOOP_DEVICES
+        ),
+        "life-cycle-simulation": Check("checks/life_cycle_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        **standalone(
+            "model-deep", "Searches the large cases of the replication and erasure coding models", CARGO_TEST, "cargo"
+        ),
+        "operator": Check("checks/operator/careless_operator.py", Small("--quick"), ISOLATED),
+        "several-disks": Check("checks/several_disks.py", Small("--objects 20 --replace 1"), f"{LOOP_DEVICES} ip"),
+        "two-sites": Check(
+            "checks/mirror/two_sites.py", Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"), SLOW_LINKS
+        ),
+    },
+    "S3 faults": {
+        "catalog-failover": Check("checks/catalog_failover/catalog_failover.py", Small("--races 40"), POSTGRES),
+        "catalog-migration": Check("checks/catalog_migration/catalog_migration.py", Small("--objects 10000"), POSTGRES),
+        "copies": Check("checks/copies/copies.py", Small("--seeds 1,2"), ISOLATED, "micromamba", AWS_CLIENTS),
+        "event-deaths": Check(
+            "checks/event_deaths/event_deaths.py", Small("--writes 500 --cycles 1"), f"{ISOLATED} nats-server"
+        ),
+        "replication": Check(
+            "checks/replication/replication.py", DOWNLOAD, f"{WITH_MINIO} openssl", requirements=AWS_CLIENTS
+        ),
+        "s3-chaos": Check("checks/s3_chaos.sh", CARGO_TEST, f"{NETWORKS} cargo"),
+        **standalone(
+            "s3-deaths",
+            "Kills a server and cuts its power during S3 uploads and deletes",
+            Small("--kills 0 --cuts 2"),
+            LOOP_DEVICES,
+        ),
+        "s3-replace-masters": Check("checks/s3_replace_masters.py", Small("--objects 50")),
+        "s3-simulation": Check("checks/s3_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        "s3-slow-network": Check("checks/s3_slow_network.py", Small("--only catch-up --objects 50"), SLOW_LINKS),
+    },
+    "S3 protocol and clients": {
+        "applications": Check(
+            "checks/applications/applications.py", DOWNLOAD, f"root {WITH_MINIO} {POSTGRES} openssl apt-get"
+        ),
+        "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
+        "s3-access": Check("checks/s3_access/s3_access.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        **standalone(
+            "s3-clients",
+            "Runs the AWS CLI, rclone, restic, s3cmd, DuckDB and other tools",
+            DOWNLOAD,
+            "rclone restic duplicity docker-registry s5cmd",
+        ),
+        "s3-differential": Check(
+            "checks/s3_differential/s3_differential.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
+        ),
+        "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
+        "s3-minio-go": Check("checks/s3_minio_go.py", DOWNLOAD, f"{ISOLATED} go"),
+        "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
+        "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        "s3-sdks": Check("checks/s3_sdks/run.py", DOWNLOAD, f"{ISOLATED} npm go javac mvn mc nginx curl openssl"),
+        **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, asks_for="a checkout of ceph/s3-tests"),
+    },
+    "SeaweedFS compatibility": {
+        **standalone("clients", "Runs published SeaweedFS clients", DOWNLOAD, "npm go javac mvn"),
+        **standalone(
+            "compare-with-weed", "Sends the same requests to SeaweedFS and dulse, and compares the responses", DOWNLOAD
+        ),
+        "import-ec": Check("checks/import_ec.py", DOWNLOAD),
+        **standalone("weed-reads-ours", "Has SeaweedFS serve volumes that dulse wrote", DOWNLOAD),
+    },
+    "Bad input": {
+        **standalone("hostile", "Measures latency and memory beside thousands of stalled connections", SPEED, "wrk"),
+        "parsers": Check("checks/parsers.py", CARGO_TEST, "cargo", needs_dulse=False),
+        "s3-policy-limit": Check(
+            "bench/policy_limit/policy_limit.py", Small("--seconds 0.1 --limit-ms inf"), requirements=AWS_CLIENTS
+        ),
+    },
+    "Web pages and alerts": {
+        **standalone("alerts", "Makes each alert rule fire and resolve in Prometheus", Small(), "prometheus openssl"),
+        "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver"),
+        "console": Check("checks/console.py", Small("--scheme light --flow buckets --flow users"), "chromedriver"),
+        **standalone(
+            "pages", "Follows a server's failure and repair on the status pages, in Chromium", SPEED, "chromedriver"
+        ),
+    },
+    "Benchmarks against other stores": {
+        "catalog-vs-weed": Check(
+            "bench/peers/catalog_vs_weed.py", DOWNLOAD, f"root {WRK} {POSTGRES}", only_measures=True
+        ),
+        "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
+        "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK, only_measures=True),
+        "event-cost": Check(
+            "bench/peers/event_cost.py",
+            Small("--workloads backlog --backlog 100"),
+            WRK,
+            f"root micromamba {POSTGRES}",
+            only_measures=True,
+        ),
+        "parquet": Check(
+            "bench/peers/parquet_cost.py",
+            DOWNLOAD,
+            WITH_MINIO,
+            requirements="bench/peers/parquet_requirements.txt",
+            only_measures=True,
+        ),
+        "peers": Check(
+            "bench/peers/peers.py",
+            Small("--systems dulse --workloads s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
+            WRK,
+            "micromamba",
+            only_measures=True,
+        ),
+        "s3-access-cost": Check(
+            "bench/peers/access_cost.py",
+            Small("--workloads policies --seconds 0.2 --rounds 1"),
+            WRK,
+            "micromamba",
+            AWS_CLIENTS,
+            only_measures=True,
+        ),
+    },
+    "Benchmarks of startup and scale": {
+        "catalog-scale": Check(
+            "bench/peers/catalog_scale.py",
+            Small("--small 2100 --large 2100 --deployments small --stages load,migrate"),
+            f"root {WRK} {POSTGRES}",
+            only_measures=True,
+        ),
+        "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False, only_measures=True),
+        **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
+        **standalone(
+            "large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, "wrk"
+        ),
+        **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
+        "memory-limit": Check(
+            "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
+        ),
+        **standalone("needle-map", "Measures the needle map's memory, lookups and inserts", OWN_BUILD, "cargo"),
+        **standalone(
+            "restart-million", "Measures the restart time and memory of a volume with a million needles", SPEED, "wrk"
+        ),
+        **standalone("start-time", "Measures the time to the first write, and an idle server's memory and CPU", SPEED),
+    },
+    "Benchmarks of failover and background work": {
+        "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --min-ratio 0"), POSTGRES),
+        "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False, only_measures=True),
+        "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED, only_measures=True),
+        **standalone("failover", "Measures the failover after the leader is killed, paused or stopped", SPEED),
+        "mirror-transfer": Check("checks/mirror/mirror_transfer.py", Small("--stored-mb 80 --written-mb 5"), NETWORKS),
+        **standalone("partitions", "Measures the failover after the leader is partitioned", SPEED, NETWORKS),
+        **standalone("repair-rate", "Measures the rate of repair, and read latency meanwhile", SPEED),
+        "submit-flow": Check("bench/submit_flow.py", Small("--only prepare-stop"), f"{ISOLATED} curl"),
+        **standalone("vacuum-under-load", "Measures read latency during a vacuum", SPEED, "wrk"),
+    },
+}
+CHECKS = {name: check for group in GROUPS.values() for name, check in group.items()}
