@@ -101,6 +101,17 @@ async fn versions_that_the_destination_has_already_are_adopted_and_follow_edits(
 }
 
 #[tokio::test]
+async fn an_edit_reaches_the_later_copy_of_a_version_that_was_sent_twice() {
+    let (cluster, copies) = Cluster::replicated().await;
+    cluster.as_root("PUT /bucket/a", "1").await;
+    cluster.replicate_all(&copies).await;
+    let duplicate = copies.copies.lock()[0].clone();
+    copies.copies.lock().push(duplicate);
+    cluster.as_root("PUT /bucket/a?tagging", &tagging("k", "x")).await;
+    assert_eq!(cluster.replicate_all(&copies).await, "a1 a1x");
+}
+
+#[tokio::test]
 async fn a_destination_that_cannot_be_read_gets_each_version_once_and_counts_as_unverified() {
     let (cluster, copies) = Cluster::replicated().await;
     copies.is_write_only.store(true, Ordering::Relaxed);

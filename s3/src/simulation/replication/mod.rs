@@ -3,5 +3,6 @@
 
 mod destination;
 mod oracle;
+mod races;
 mod run;
 mod seeds;

@@ -37,13 +37,13 @@ use crate::{
     },
 };
 
-const TARGET: &str = "offsite";
+pub(super) const TARGET: &str = "offsite";
 const STEPS: usize = 16;
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
     </ObjectLockConfiguration>";
 
 pub(super) struct Sites {
-    cluster: Simulation,
+    pub(super) cluster: Simulation,
     destination: Rc<Remote>,
     /// What the destination must keep.
     kept: Vec<(String, Object)>,
@@ -102,7 +102,7 @@ impl Sites {
         finish(configuration::put(self.store(), BUCKET, replication)).unwrap();
     }
 
-    fn store(&self) -> &Store {
+    pub(super) fn store(&self) -> &Store {
         &self.cluster.gateways[0].storage.store
     }
 
@@ -122,7 +122,7 @@ impl Sites {
         rows.map(|(key, row)| StoredVersion::decode(key, row).unwrap()).collect()
     }
 
-    fn queued(&self) -> Vec<Queued> {
+    pub(super) fn queued(&self) -> Vec<Queued> {
         finish(queue::page(self.store(), TARGET, None, PAGE_ENTRIES)).unwrap().entries
     }
 
