@@ -1,27 +1,22 @@
-//! Addresses of servers as people write them: `host:port`, or `host:port.clusterport` where the
-//! cluster port is not the public one plus 10000.
+//! Server addresses: `host:port`, or `host:port.clusterport` if the cluster port is not the public port plus 10000.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// What is added to a public port to get the cluster port.
+/// The default cluster port is the public port plus this offset.
 pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
 
-/// Where a master listens unless told otherwise.
 pub const DEFAULT_MASTER_PORT: u16 = 9333;
-/// Where S3 is answered unless somebody says otherwise.
 pub const DEFAULT_S3_PORT: u16 = 8333;
 
-/// A server's public address and where its cluster port is; in JSON as people write it.
+/// A server's host and its two ports. Serialized in its text form.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ServerAddress {
-    /// Name, IPv4 address or bracketed IPv6 address.
+    /// A host name, an IPv4 address or a bracketed IPv6 address.
     pub host: String,
-    /// The public port.
     pub port: u16,
-    /// The cluster port.
     pub cluster_port: u16,
 }
 
@@ -37,8 +32,7 @@ impl ServerAddress {
     }
 }
 
-/// The cluster port that goes with a public one; `None` past 65535. Port 0 stays 0: both are
-/// then picked by the system.
+/// `None` if it would exceed 65535. Port 0 maps to 0, so that the operating system picks both ports.
 pub fn default_cluster_port(port: u16) -> Option<u16> {
     if port == 0 { Some(0) } else { port.checked_add(CLUSTER_PORT_OFFSET) }
 }
@@ -48,19 +42,19 @@ pub fn bare(host: &str) -> &str {
     host.trim_matches(['[', ']'])
 }
 
-/// Whether a host is this machine, by a name or address that means nobody else.
+/// Whether `host` is `localhost` or a loopback address. Other names are not resolved.
 pub fn is_loopback(host: &str) -> bool {
     bare(host) == "localhost" || bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// A master's address as people write it: without a port, the usual one.
+/// Parses a master's address. The port defaults to [`DEFAULT_MASTER_PORT`], and an HTTP scheme is ignored.
 pub fn master_address(text: &str) -> Result<ServerAddress, ParseServerAddressError> {
     let text = text.trim().trim_start_matches("https://").trim_start_matches("http://");
     let text = text.trim_end_matches('/');
     if text.contains(char::is_whitespace) {
         return Err(ParseServerAddressError::Form(text.to_owned()));
     }
-    // A bare IPv6 address has colons of its own; with brackets around it its port is told apart.
+    // An IPv6 address contains colons, so look for the port only after the closing bracket.
     let has_port = text.rsplit_once(']').map_or(text, |(_, rest)| rest).contains(':');
     if has_port || text.is_empty() {
         return text.parse();
@@ -78,13 +72,11 @@ impl fmt::Display for ServerAddress {
     }
 }
 
-/// A text that is not a server's address.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseServerAddressError {
-    /// Not of the form.
     #[error("invalid address {0:?}: expected host:port, or host:port.clusterport")]
     Form(String),
-    /// The cluster port would be past 65535.
+    /// The default cluster port would exceed 65535.
     #[error(
         "invalid address {0:?}: the default cluster port (port + 10000) exceeds 65535; use \
          host:port.clusterport"
@@ -112,7 +104,7 @@ impl FromStr for ServerAddress {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let form = || ParseServerAddressError::Form(text.to_owned());
         let (host, ports) = text.rsplit_once(':').ok_or_else(form)?;
-        // An IPv6 address has colons of its own: brackets tell them from the port's.
+        // Without brackets, the colons of an IPv6 address are ambiguous with the port separator.
         let is_bracketed = host.starts_with('[') && host.ends_with(']');
         if host.is_empty() || host.contains('/') || (host.contains(':') && !is_bracketed) {
             return Err(form());
@@ -140,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cluster_port_is_found_or_given() {
+    fn the_cluster_port_is_derived_or_explicit() {
         let address: ServerAddress = "a:9333".parse().unwrap();
         assert_eq!((address.public(), address.cluster()), ("a:9333".into(), "a:19333".into()));
         let address: ServerAddress = "[::1]:60000.7".parse().unwrap();

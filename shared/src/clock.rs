@@ -1,8 +1,7 @@
 //! The only place that reads a clock.
 //!
-//! Wall time stamps writes and decides expiry. Boot time measures leases, timeouts and latencies:
-//! unlike `std::time::Instant` it goes on while the machine sleeps. Both are injected, so that a
-//! test can hold them still.
+//! Wall time is for timestamps and expiry. Boot time measures leases, timeouts and latencies: unlike
+//! `std::time::Instant`, it keeps running during suspend. Both are injected, so that tests can control them.
 
 use std::{
     sync::{
@@ -17,66 +16,61 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 /// A source of time, cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub enum Clock {
-    /// The machine's.
     #[default]
     System,
-    /// One that moves when told to.
+    /// For tests: it advances only on request.
     Manual(Arc<ManualClock>),
 }
 
-/// The clock of a test. Wall time is kept as what it is ahead of boot time, so that either changes
-/// by one store, and nobody who looks meanwhile sees a jump that was none.
+/// A test clock. Wall time is stored as an offset from boot time, so that every change is a single
+/// atomic update and a concurrent reader never sees a spurious jump.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     boot_ns: AtomicU64,
     wall_ahead_ns: AtomicU64,
 }
 
-/// Both clocks at one moment.
+/// Wall time and boot time, read together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reading {
-    /// Nanoseconds since 1970.
+    /// Unix time in nanoseconds.
     pub wall_ns: u64,
-    /// Boot time.
     pub boot: BootTime,
 }
 
-/// A point on the boot-time clock of this machine; meaningless on another one.
+/// An instant of `CLOCK_BOOTTIME`. It is not comparable across machines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct BootTime(Duration);
 
 impl Clock {
-    /// A clock that stands at `wall_ns` since 1970 until it is advanced.
+    /// A manual clock that starts at the Unix time `wall_ns`.
     pub fn manual(wall_ns: u64) -> Self {
         let clock = ManualClock::default();
         clock.wall_ahead_ns.store(wall_ns, Ordering::Relaxed);
         Self::Manual(Arc::new(clock))
     }
 
-    /// Moves a manual clock; does nothing to the machine's.
+    /// Advances both the wall time and the boot time. No effect on the system clock.
     pub fn advance(&self, by: Duration) {
         if let Self::Manual(clock) = self {
             clock.boot_ns.fetch_add(whole_ns(by), Ordering::Relaxed);
         }
     }
 
-    /// Sets the wall time of a manual clock ahead, as if no time had passed; does nothing to the
-    /// machine's.
+    /// Steps the wall time forward, leaving boot time unchanged. No effect on the system clock.
     pub fn jump_ahead(&self, by: Duration) {
         if let Self::Manual(clock) = self {
             clock.wall_ahead_ns.fetch_add(whole_ns(by), Ordering::Relaxed);
         }
     }
 
-    /// Sets the wall time of a manual clock back, as if no time had passed; does nothing to the
-    /// machine's.
+    /// Steps the wall time backward, leaving boot time unchanged. No effect on the system clock.
     pub fn jump_back(&self, by: Duration) {
         if let Self::Manual(clock) = self {
             clock.wall_ahead_ns.fetch_sub(whole_ns(by), Ordering::Relaxed);
         }
     }
 
-    /// Both clocks now.
     pub fn read(&self) -> Reading {
         match self {
             Self::System => Reading { wall_ns: self.wall_ns(), boot: self.boot() },
@@ -84,7 +78,7 @@ impl Clock {
         }
     }
 
-    /// Nanoseconds since 1970; 0 if the machine's clock stands before that.
+    /// Unix time in nanoseconds. A system clock set before 1970 reads as second 0.
     pub fn wall_ns(&self) -> u64 {
         match self {
             Self::System => nanoseconds(clock_gettime(ClockId::Realtime)),
@@ -92,12 +86,11 @@ impl Clock {
         }
     }
 
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub fn wall_secs(&self) -> u64 {
         self.wall_ns() / 1_000_000_000
     }
 
-    /// Now, on the boot-time clock.
     pub fn boot(&self) -> BootTime {
         BootTime(Duration::from_nanos(match self {
             Self::System => nanoseconds(clock_gettime(ClockId::Boottime)),
@@ -105,7 +98,7 @@ impl Clock {
         }))
     }
 
-    /// Time since `start`; zero if that lies ahead.
+    /// The time elapsed since `start`; zero if `start` is in the future.
     pub fn since(&self, start: BootTime) -> Duration {
         self.boot().since(start)
     }
@@ -120,12 +113,11 @@ impl ManualClock {
 }
 
 impl BootTime {
-    /// Time from `earlier` to this; zero if that lies ahead.
+    /// The time elapsed since `earlier`, saturating at zero.
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// This, `by` later.
     #[must_use]
     pub fn plus(self, by: Duration) -> Self {
         Self(self.0.saturating_add(by))
@@ -147,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manual_clock_moves_only_when_told() {
+    fn a_manual_clock_advances_only_on_request() {
         let clock = Clock::manual(5_000_000_000);
         let start = clock.boot();
         assert_eq!(clock.wall_secs(), 5);
@@ -167,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machines_clocks_run() {
+    fn the_system_clocks_return_plausible_times() {
         let clock = Clock::default();
         assert!(clock.wall_secs() > 1_700_000_000);
         assert!(clock.boot() > BootTime::default());

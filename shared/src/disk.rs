@@ -1,4 +1,4 @@
-//! Directories: making what was done in one survive a crash, and having one to oneself.
+//! Durable creation and exclusive locking of directories.
 
 mod pinned;
 
@@ -17,8 +17,7 @@ pub fn fsync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Makes the directory `path`, and those above it, unless it is there. What is made survives a
-/// crash.
+/// Like `mkdir -p`, but syncs the parent of each new directory, so that it survives a crash.
 pub fn create_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -29,21 +28,21 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
     }
     match fs::create_dir(path) {
         Ok(()) => fsync_dir(above),
-        // Another one made it meanwhile.
+        // Created concurrently by another thread or process.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Locks a directory for as long as the answer is open; `WouldBlock` if another process has it. The
-/// lock is on the directory itself: a file in it could be removed, and made and locked once more.
+/// Locks a directory until the returned file is closed. Fails with `WouldBlock` if it is already
+/// locked. A lock file would not be safe: it could be deleted, recreated and locked a second time.
 pub fn lock_dir(path: &Path) -> io::Result<File> {
     let dir = File::open(path)?;
     flock(&dir, FlockOperation::NonBlockingLockExclusive)?;
     Ok(dir)
 }
 
-/// The directory that `path` lies in.
+/// Like [`Path::parent`], but returns `.` for a bare file name.
 pub fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -56,13 +55,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bare_name_lies_in_the_current_directory() {
+    fn the_parent_of_a_bare_name_is_the_current_directory() {
         assert_eq!(parent(Path::new("file")), Path::new("."));
         assert_eq!(parent(Path::new("dir/file")), Path::new("dir"));
     }
 
     #[test]
-    fn a_directory_is_made_with_those_above_it_and_may_be_there() {
+    fn create_dir_creates_parents_and_is_idempotent() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         create_dir(&path).unwrap();
@@ -74,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_is_one_holders_at_a_time_and_needs_the_directory() {
+    fn a_lock_is_exclusive_and_requires_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let held = lock_dir(dir.path()).unwrap();
         assert_eq!(lock_dir(dir.path()).unwrap_err().kind(), io::ErrorKind::WouldBlock);

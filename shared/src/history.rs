@@ -1,5 +1,5 @@
-//! What graphs show: the last hour in steps of five seconds and the last day in steps of a minute, kept in
-//! memory, so that whoever looks sees at once what was.
+//! In-memory time series for the graphs: the last hour at five-second resolution and the last day
+//! at one-minute resolution, so that a page can show history as soon as it is opened.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -12,57 +12,45 @@ use crate::{
     traffic::{Requests, Traffic},
 };
 
-/// Between two looks.
+/// The sampling interval.
 const STEP: Duration = Duration::from_secs(5);
-/// Steps, in seconds, and how many are kept: an hour and a day.
+/// The interval in seconds and the number of samples retained, for each [`Span`].
 const SPANS: [(u64, usize); 2] = [(5, 720), (60, 1_440)];
 
-/// How long back.
+/// The time range of a graph.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Span {
-    /// In steps of five seconds.
+    /// At five-second resolution.
     Hour,
-    /// In steps of a minute.
+    /// At one-minute resolution.
     Day,
 }
 
-/// What is looked at.
+/// A snapshot of the counters and gauges from which samples are computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Look {
-    /// All requests so far.
+    /// Cumulative request counters.
     pub traffic: Traffic,
-    /// Bytes in use on the disks.
     pub used_bytes: u64,
-    /// Bytes free there.
     pub free_bytes: u64,
 }
 
-/// One step. Rates are for a second, times in milliseconds, and not a number where there was no request.
+/// One interval. Rates are per second. Latency percentiles are in milliseconds, and NaN if there was no request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
-    /// Its end, in seconds since 1970.
+    /// The end of the interval, in Unix time.
     pub at_secs: u64,
-    /// Reads a second.
     pub reads: f32,
-    /// Writes a second.
     pub writes: f32,
-    /// Requests a second that failed by a server's fault.
+    /// Server errors per second.
     pub errors: f32,
-    /// Bytes read a second.
     pub read_bytes: f32,
-    /// Bytes written a second.
     pub write_bytes: f32,
-    /// The median of reads.
     pub read_p50: f32,
-    /// The slowest of a hundred reads.
     pub read_p99: f32,
-    /// The median of writes.
     pub write_p50: f32,
-    /// The slowest of a hundred writes.
     pub write_p99: f32,
-    /// Bytes in use on the disks.
     pub used_bytes: f32,
-    /// Bytes free there.
     pub free_bytes: f32,
 }
 
@@ -84,17 +72,17 @@ const COLUMNS: [Column; 11] = [
 
 #[derive(Debug, Default)]
 struct Series {
-    /// The end of the last step, and all requests until then.
+    /// The end of the last interval, and the cumulative counters at that time.
     last: Option<(u64, Traffic)>,
     samples: VecDeque<Sample>,
 }
 
-/// What a server remembers.
+/// A server's time series, one for each [`Span`].
 #[derive(Debug, Default)]
 pub struct History([Mutex<Series>; SPANS.len()]);
 
 impl History {
-    /// Looks again and again until the process stops.
+    /// Samples `look` periodically until `tasks` stop.
     pub async fn keep(&self, clock: Clock, tasks: Tasks, mut look: impl FnMut() -> Look) {
         let mut steps = tokio::time::interval(STEP);
         loop {
@@ -105,20 +93,19 @@ impl History {
         }
     }
 
-    /// Takes note of what is so now.
     fn note(&self, now_secs: u64, look: &Look) {
         for (series, (step, most)) in self.0.iter().zip(SPANS) {
             series.lock().note(now_secs, look, step, most);
         }
     }
 
-    /// The last step of five seconds.
+    /// The latest five-second sample.
     pub fn now(&self) -> Sample {
         let none = Sample { read_p99: f32::NAN, write_p99: f32::NAN, ..Sample::default() };
         self.0[0].lock().samples.back().copied().unwrap_or(none)
     }
 
-    /// All steps of a span, for graphs.
+    /// All samples of a span, oldest first.
     pub fn of(&self, span: Span) -> Columns {
         Columns(self.0[span as usize].lock().samples.iter().copied().collect())
     }
@@ -127,7 +114,7 @@ impl History {
 impl Series {
     fn note(&mut self, now_secs: u64, look: &Look, step: u64, most: usize) {
         let (since, before) = *self.last.get_or_insert((now_secs, look.traffic));
-        // A timer may be a little early. A clock that was set back begins anew.
+        // Allow the timer to fire a second early. If the clock stepped backward, the series restarts.
         if now_secs + 1 < since + step && now_secs >= since {
             return;
         }
@@ -170,7 +157,7 @@ fn sample(at_secs: u64, secs: u64, new: &Traffic, look: &Look) -> Sample {
     }
 }
 
-/// Steps as graphs want them: a list for each column.
+/// Samples that serialize as one array per column, the layout that the graphs expect.
 #[derive(Debug)]
 pub struct Columns(Vec<Sample>);
 
@@ -213,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_begins_anew() {
+    fn a_backward_clock_step_restarts_the_series() {
         let history = History::default();
         [100, 105, 110, 20, 25].iter().for_each(|now| history.note(*now, &Look::default()));
         assert_eq!(history.of(Span::Hour).0.iter().map(|s| s.at_secs).collect::<Vec<_>>(), [25]);

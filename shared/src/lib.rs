@@ -1,11 +1,10 @@
-//! The words and wire types that masters, volume servers and clients share, and the few tools
-//! that all of them need.
+//! The identifiers, wire types and infrastructure that masters, volume servers and clients share.
 //!
-//! - [`id`]: needle keys, fids, volume ids, replica placement, ttl: pure values.
-//! - [`wire`]: what goes over HTTP as JSON, without logic.
-//! - [`net`]: listening, calling peers, background tasks, telemetry.
-//! - [`disk`]: directories, locked and made so that a crash does not undo it.
-//! - [`traffic`] and [`history`]: what servers count of their requests, and what graphs show of it.
+//! - [`id`]: needle keys, fids, volume ids, replica placement and TTL.
+//! - [`wire`]: the JSON bodies of HTTP requests and responses.
+//! - [`net`]: listeners, peer clients, background tasks and telemetry.
+//! - [`disk`]: durable creation and locking of directories.
+//! - [`traffic`] and [`history`]: request counters, and their time series for graphs.
 //! - [`capacity`]: how much of a disk each kind of work may use.
 //! - [`memory`]: the memory limit, and the share of each buffer pool.
 //! - [`clock`]: the only place that reads a clock.

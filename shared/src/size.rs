@@ -1,4 +1,4 @@
-//! Sizes as people write them, `30GB`, and read them, `1.5GB`. Units are powers of 1024.
+//! Parses and formats sizes such as `30GB` and `1.5GB`. Units are powers of 1024.
 
 use std::{fmt, str::FromStr};
 
@@ -9,7 +9,6 @@ pub struct ByteSize(pub u64);
 /// Unit letters by power of 1024.
 const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
-/// A text that is not a size.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid size {0:?}: expected a number and B, KB, MB, GB or TB, such as 30GB or 1.5Gi")]
 pub struct ParseByteSizeError(pub String);

@@ -1,5 +1,5 @@
-//! How many requests were answered, how fast, and with how many bytes: counted since the start by who answers
-//! them, and told to masters, which add them up.
+//! Request counters and latency histograms. Each server counts from its start and reports the
+//! totals to the masters, which aggregate them.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -8,34 +8,33 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// Classes of how long a request took. Each doubling has two: 64 µs, 96 µs, 128 µs, … to 3 s and longer.
+/// Latency buckets, two per power of two: 64 µs, 96 µs, 128 µs, … up to 3 s and above.
 const CLASSES: usize = 32;
 const SHORTEST_LOG2: u32 = 6;
 
 /// Requests of one kind since a server's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Requests {
-    /// All that were answered.
+    /// Completed requests, including failed ones.
     pub count: u64,
-    /// Those that failed by the server's fault.
+    /// Requests that failed with a server error.
     pub errors: u64,
-    /// Bytes of files.
+    /// Payload bytes.
     pub bytes: u64,
-    /// How many took how long.
+    /// The latency histogram.
     pub by_time: [u64; CLASSES],
 }
 
 /// All requests for files since a server's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Traffic {
-    /// Those that changed nothing.
     pub reads: Requests,
     /// Uploads and deletes.
     pub writes: Requests,
 }
 
 impl Requests {
-    /// What came since `earlier`, which counts as the start if it was another run's.
+    /// The increase since `earlier`. A lower count means that the server restarted, so all of it is new.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         if earlier.count > self.count {
@@ -44,7 +43,6 @@ impl Requests {
         self.combine(earlier, u64::saturating_sub)
     }
 
-    /// Both together.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         self.combine(other, u64::saturating_add)
@@ -59,7 +57,7 @@ impl Requests {
         }
     }
 
-    /// How long a request took at most of a `percent` of them; `None` of none.
+    /// A latency percentile, rounded up to its bucket's upper bound; `None` without requests.
     pub fn time_of(&self, percent: u64) -> Option<Duration> {
         let all: u64 = self.by_time.iter().sum();
         let rank = (all * percent).div_ceil(100).max(1);
@@ -73,13 +71,12 @@ impl Requests {
 }
 
 impl Traffic {
-    /// What came since `earlier`.
+    /// The increase since `earlier`: see [`Requests::since`].
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self { reads: self.reads.since(&earlier.reads), writes: self.writes.since(&earlier.writes) }
     }
 
-    /// Both together.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self { reads: self.reads.and(&other.reads), writes: self.writes.and(&other.writes) }
@@ -94,7 +91,7 @@ fn class_of(time: Duration) -> usize {
     usize::try_from(class).unwrap_or(CLASSES).min(CLASSES - 1)
 }
 
-/// The end of a class.
+/// The upper bound of a bucket.
 fn longest(class: usize) -> Duration {
     let base = 1_u64 << (SHORTEST_LOG2 as usize + class / 2);
     Duration::from_micros(if class.is_multiple_of(2) { base + base / 2 } else { 2 * base })
@@ -115,7 +112,6 @@ impl Counter {
     }
 }
 
-/// Counts the requests of a server.
 #[derive(Debug, Default)]
 pub struct TrafficCounter {
     reads: Counter,
@@ -123,8 +119,7 @@ pub struct TrafficCounter {
 }
 
 impl TrafficCounter {
-    /// Counts one: whether it only read, whether it failed by the server's fault, the bytes of its file and
-    /// how long it took.
+    /// Records one request. `is_error` means a server error, and `bytes` is the payload size.
     pub fn note(&self, is_read: bool, is_error: bool, bytes: u64, time: Duration) {
         let counter = if is_read { &self.reads } else { &self.writes };
         counter.by_time[class_of(time)].fetch_add(1, Relaxed);
@@ -134,7 +129,7 @@ impl TrafficCounter {
         }
     }
 
-    /// All since the start.
+    /// The totals since the server started.
     pub fn total(&self) -> Traffic {
         Traffic { reads: self.reads.total(), writes: self.writes.total() }
     }
@@ -165,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_was_started_again_counts_from_nothing() {
+    fn a_restarted_server_counts_from_zero() {
         let counted = |count| {
             let counter = TrafficCounter::default();
             (0..count).for_each(|_| counter.note(false, true, 10, Duration::from_secs(9)));

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 
 /// A collection's name: empty for the default one, else up to 128 bytes of text without slashes.
 ///
-/// It becomes part of file names, which is why nothing else gets in. Cheap to clone.
+/// The restrictions keep it safe to use in file names. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Collection(Arc<str>);
 
@@ -46,7 +46,6 @@ impl fmt::Debug for Collection {
     }
 }
 
-/// A text that is not a collection's name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid collection name {0:?}: expected at most 128 bytes of text without slashes")]
 pub struct ParseCollectionError(pub String);
@@ -69,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_path_becomes_a_collection() {
+    fn a_collection_name_cannot_be_a_path() {
         for good in ["pics_2-a", "my.bucket", "a b", "..", "ü"] {
             assert!(
                 good.parse::<Collection>().is_ok(),

@@ -4,13 +4,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// 32 random bits in a fid that keep it from being guessed from its neighbours.
+/// 32 random bits that prevent guessing a fid from adjacent ones.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Cookie(pub u32);
 
 impl Cookie {
-    /// A fresh cookie from the thread's cryptographic generator, seeded by the system.
+    /// Drawn from the thread's cryptographically secure generator.
     pub fn random() -> Self {
         Self(rand::random())
     }

@@ -1,8 +1,7 @@
-//! The file id: volume, needle key and cookie in one word, as `3,01637037d6`.
+//! The file id: volume, needle key and cookie in one string, such as `3,01637037d6`.
 //!
-//! After the comma come the key and the cookie as big-endian hex; leading zero bytes of the key
-//! are left out, the cookie always has 8 digits. A suffix `_n` adds `n` to the key, which is how
-//! the `count` fids of one assign are named.
+//! The key and the cookie follow the comma in big-endian hex. Leading zero bytes of the key are omitted, and the cookie
+//! always has 8 digits. A suffix `_n` adds `n` to the key, to address the `count` fids of one assignment.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
@@ -10,18 +9,16 @@ use std::{fmt, str::FromStr};
 
 use super::{Cookie, NeedleKey, ParseVolumeIdError, VolumeId};
 
-/// Hex digits of a cookie.
 const COOKIE_DIGITS: usize = 8;
-/// Hex digits of a key and a cookie at most.
+/// A 64-bit key and a 32-bit cookie, in hex.
 const MAX_DIGITS: usize = 24;
 
-/// Where a needle is and the cookie that proves that the caller was told so.
+/// A needle's address, and the cookie that proves that the caller did not guess it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Fid {
     pub volume: VolumeId,
     /// The needle's key within the volume.
     pub key: NeedleKey,
-    /// The cookie stored with the needle.
     pub cookie: Cookie,
 }
 
@@ -72,28 +69,23 @@ impl fmt::Display for Fid {
     }
 }
 
-/// Why a text is not a fid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseFidError {
-    /// There is no comma.
     #[error("the fid has no comma: expected VOLUME,KEYCOOKIE, for example 3,01637037d6")]
     NoComma,
-    /// The part before the comma.
     #[error(transparent)]
     Volume(#[from] ParseVolumeIdError),
     /// The part after the comma has the wrong length.
     #[error("the key and cookie of a fid must be 9 to 24 hex digits, found {0}")]
     Length(usize),
-    /// A character that is no hex digit.
     #[error("{0:?} in the fid's key and cookie is not a hex digit")]
     Digit(char),
-    /// What follows the underscore.
+    /// The `_n` suffix is not a decimal number.
     #[error("invalid fid suffix _{0}: expected a decimal number to add to the needle key")]
     Delta(String),
-    /// Key + n does not fit.
+    /// The key plus the `_n` suffix overflows.
     #[error("the needle key plus the fid's _N suffix exceeds 64 bits")]
     KeyOverflow,
-    /// Key 0.
     #[error("the needle key of a fid must not be 0")]
     KeyZero,
 }
@@ -163,13 +155,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_is_read_back(volume in 1_u32.., key in 1_u64.., cookie: u32) {
+        fn display_and_parse_round_trip(volume in 1_u32.., key in 1_u64.., cookie: u32) {
             let fid = fid(volume, key, cookie);
             prop_assert_eq!(fid.to_string().parse(), Ok(fid));
         }
 
         #[test]
-        fn no_text_panics(text in ".{0,40}") {
+        fn parsing_never_panics(text in ".{0,40}") {
             let _ = text.parse::<Fid>();
         }
     }

@@ -1,6 +1,6 @@
-//! Values that are texts in JSON, as people write them.
+//! Serialization of values as JSON strings.
 
-/// Reads and writes a type by its `Display` and `FromStr`.
+/// Implements `Serialize` and `Deserialize` through `Display` and `FromStr`.
 #[macro_export]
 macro_rules! json_text {
     ($name:ty) => {

@@ -1,11 +1,11 @@
-//! A record's place in a volume's log.
+//! A record's position in a volume's log.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How many records the volume had before this one since its birth: the same on every copy, whatever
-/// a compaction took out of the file.
+/// The number of earlier records since the volume was created. It is the same on every replica, and
+/// compaction does not change it.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
-    /// The place `count` records further on.
     #[must_use]
     pub const fn after(self, count: u64) -> Self {
         Self(self.0.saturating_add(count))

@@ -1,7 +1,6 @@
-//! Identifiers and the small values that travel with them.
+//! Identifiers, and small value types such as TTL and replica placement.
 //!
-//! All are pure: parse, print, compare. Text from outside goes through `FromStr`, whose error
-//! says what was wrong with it.
+//! They do no I/O. External input is parsed with `FromStr`, whose error describes the expected format.
 
 mod collection;
 mod cookie;

@@ -1,11 +1,11 @@
-//! Random names of clusters, servers and the like, printed as hex digits.
+//! Random identifiers of clusters, servers and the like, formatted as hex.
 
-/// A text that is not as many hex digits.
+/// The invalid input, and the expected number of hex digits.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid ID {0:?}: expected {1} hex digits")]
 pub struct ParseRandomIdError(pub String, pub usize);
 
-/// A type whose values are drawn at random and never meet by chance.
+/// Defines an identifier type whose values are random, so that they are unique without coordination.
 #[macro_export]
 macro_rules! random_id {
     ($(#[$doc:meta])* $name:ident($number:ty)) => {
@@ -57,12 +57,12 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// Which cluster a data directory belongs to; made when the first master starts.
+    /// Identifies the cluster that a data directory belongs to. Generated when the first master starts.
     ClusterId(u128)
 }
 
 random_id! {
-    /// Which server a data directory belongs to, whatever its address is today.
+    /// Identifies the server that a data directory belongs to, independently of its address.
     ServerId(u128)
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_read_back_as_printed() {
+    fn an_id_round_trips_through_text() {
         let id = ServerId::random();
         assert_eq!(id.to_string().parse(), Ok(id));
         assert!("12".parse::<ServerId>().is_err());

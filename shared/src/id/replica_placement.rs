@@ -1,14 +1,14 @@
-//! How many copies a volume has, and how far apart they are kept.
+//! How many replicas a volume has, and across which failure domains.
 
 use std::{fmt, str::FromStr};
 
-/// `xyz`: x copies in other data centers, y in other racks of the same data center, z on other
-/// servers of the same rack. Kept in one byte of the superblock as x·100 + y·10 + z.
+/// `xyz`: x replicas in other data centers, y in other racks of the same data center, z on other
+/// servers of the same rack. Stored in one byte of the superblock as x·100 + y·10 + z.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct ReplicaPlacement(u8);
 
 impl ReplicaPlacement {
-    /// From the superblock's byte; every byte is three digits.
+    /// Decodes the superblock's byte. Every value is valid.
     pub const fn from_byte(byte: u8) -> Self {
         Self(byte)
     }
@@ -17,22 +17,22 @@ impl ReplicaPlacement {
         self.0
     }
 
-    /// Copies in other data centers.
+    /// Replicas in other data centers.
     pub const fn other_data_centers(self) -> u8 {
         self.0 / 100
     }
 
-    /// Copies in other racks of the data center.
+    /// Replicas in other racks of the same data center.
     pub const fn other_racks(self) -> u8 {
         self.0 / 10 % 10
     }
 
-    /// Copies on other servers of the rack.
+    /// Replicas on other servers of the same rack.
     pub const fn same_rack(self) -> u8 {
         self.0 % 10
     }
 
-    /// Copies in all, the first included.
+    /// The total number of replicas, including the first.
     pub const fn copies(self) -> usize {
         (self.other_data_centers() + self.other_racks() + self.same_rack() + 1) as usize
     }
@@ -50,7 +50,6 @@ impl fmt::Debug for ReplicaPlacement {
     }
 }
 
-/// A text that is not a replica placement.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "invalid replica placement {0:?}: expected up to three digits, at most 255, for example 001"
@@ -79,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_count_copies_by_distance() {
+    fn digits_count_replicas_by_failure_domain() {
         let placement: ReplicaPlacement = "112".parse().unwrap();
         assert_eq!(placement.other_data_centers(), 1);
         assert_eq!(placement.other_racks(), 1);

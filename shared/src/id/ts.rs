@@ -1,10 +1,9 @@
-//! The time stamp of a write.
+//! The timestamp of a write.
 
 use serde::{Deserialize, Serialize};
 
-/// When a write was ordered, in nanoseconds since 1970; within a volume stamps rise. Stored as a
-/// record's `append_at_ns`. Ttls run from it; which version of a needle is the newest is told by the
-/// log, never by it.
+/// When a write was sequenced, in Unix nanoseconds; increasing within a volume. Stored as a record's
+/// `append_at_ns`. TTLs count from it, but only the log order determines a needle's latest version.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
@@ -12,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Ts(pub u64);
 
 impl Ts {
-    /// The stamp of a write at `now_ns` behind one that has `last`.
+    /// The timestamp for a write at `now_ns`. It exceeds `last` even if the clock stepped backward.
     #[must_use]
     pub const fn next(now_ns: u64, last: Self) -> Self {
         let above = last.0.saturating_add(1);

@@ -1,8 +1,8 @@
-//! Time to live: how long after its writing a needle is gone.
+//! Time to live: how long after it was written a needle expires.
 
 use std::{fmt, str::FromStr, time::Duration};
 
-/// A count of units, kept in two bytes of a superblock or needle. A count of 0 is no ttl.
+/// A count and a unit, stored in two bytes of a superblock or needle. A count of 0 means no TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Ttl {
     count: u8,
@@ -13,7 +13,6 @@ pub struct Ttl {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Debug)]
 #[repr(u8)]
 pub enum TtlUnit {
-    /// No ttl at all.
     #[default]
     None = 0,
     Minute = 1,
@@ -56,12 +55,11 @@ impl Ttl {
         [self.count, self.unit as u8]
     }
 
-    /// Whether nothing ever expires.
+    /// Whether needles never expire.
     pub const fn is_none(self) -> bool {
         self.count == 0
     }
 
-    /// The number of units.
     pub const fn count(self) -> u8 {
         self.count
     }
@@ -70,14 +68,14 @@ impl Ttl {
         self.unit
     }
 
-    /// How long it is; `None` when nothing expires.
+    /// `None` if there is no TTL.
     pub fn duration(self) -> Option<Duration> {
         let (_, minutes, _) = UNITS.into_iter().find(|(unit, ..)| *unit == self.unit)?;
         Some(Duration::from_secs(u64::from(self.count) * minutes * 60))
     }
 
-    /// How long after its last write a whole volume of such needles is over: the ttl, and a tenth
-    /// of it more, at most ten minutes. `None` when nothing expires.
+    /// How long after its last write a whole volume expires: the TTL plus a grace period of 10 %,
+    /// at most ten minutes. `None` if there is no TTL.
     pub fn volume_lifetime(self) -> Option<Duration> {
         let ttl = self.duration()?;
         Some(ttl + (ttl / 10).min(MAX_VOLUME_GRACE))
@@ -99,7 +97,6 @@ impl fmt::Debug for Ttl {
     }
 }
 
-/// A text that is not a ttl.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "invalid TTL {0:?}: expected a number up to 255 followed by m, h, d, w, M or y, for example 3d"
@@ -132,8 +129,7 @@ impl FromStr for Ttl {
 }
 
 impl Ttl {
-    /// The largest unit that divides exactly and leaves a count of one byte; without one a little longer
-    /// than asked.
+    /// Uses the largest unit that divides exactly and whose count fits in a byte. If there is none, rounds up.
     fn from_minutes(minutes: u64) -> Option<Self> {
         if minutes == 0 {
             return Some(Self::NONE);

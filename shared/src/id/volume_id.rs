@@ -1,16 +1,16 @@
-//! The number of a volume.
+//! The identifier of a volume.
 
 use std::{fmt, num::NonZeroU32, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// A volume's number, 1 to 2³² − 1. Numbers are given out once and never used again.
+/// An integer from 1 to 2³² − 1. Ids are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VolumeId(NonZeroU32);
 
 impl VolumeId {
-    /// `None` for 0, which is no volume.
+    /// `None` for 0.
     pub const fn new(id: u32) -> Option<Self> {
         match NonZeroU32::new(id) {
             Some(id) => Some(Self(id)),
@@ -29,7 +29,6 @@ impl fmt::Display for VolumeId {
     }
 }
 
-/// A text that is not a volume id.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid volume ID {0:?}: expected an integer from 1 to 4294967295")]
 pub struct ParseVolumeIdError(pub String);
@@ -39,7 +38,7 @@ impl FromStr for VolumeId {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || ParseVolumeIdError(text.to_owned());
-        // `u32::from_str` takes a leading plus sign.
+        // `u32::from_str` would accept a leading plus sign.
         if !text.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(error());
         }

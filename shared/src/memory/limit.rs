@@ -56,12 +56,10 @@ impl MemoryLimit {
         if in_force == self { Ok(()) } else { Err(in_force) }
     }
 
-    /// The limit in bytes.
     pub fn bytes(self) -> u64 {
         self.bytes
     }
 
-    /// Where it comes from.
     pub fn source(self) -> LimitSource {
         self.source
     }

@@ -15,15 +15,15 @@ const MIB: u64 = 1 << 20;
 pub enum Pool {
     /// The kernel's buffers of connections, which a cgroup counts.
     Sockets,
-    /// Data that was read from volumes, until clients have taken it.
+    /// Data read from volumes and not yet sent to clients.
     Responses,
     /// Uploads of up to a megabyte, and the first megabyte of larger ones.
     SmallUploads,
     /// Larger uploads that are held in memory instead of a spool file.
     LargeUploads,
-    /// Data on its way into spool files.
+    /// Data waiting to be written to spool files.
     Spools,
-    /// Resized images, until clients have taken them.
+    /// Resized images that are not yet sent to clients.
     Images,
     /// Parsed chunk manifests and computed block checksums.
     ReadCaches,
@@ -52,7 +52,7 @@ impl Pool {
         (limit_bytes / PARTS * parts).min(useful_bytes)
     }
 
-    /// Its parts of the limit, and the size beyond which the page cache makes better use of the memory.
+    /// The pool's number of parts, and a cap beyond which the page cache makes better use of the memory.
     fn share(self) -> (u64, u64) {
         match self {
             Self::Sockets => (8, u64::MAX),

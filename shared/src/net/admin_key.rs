@@ -23,7 +23,7 @@ impl AdminKey {
         Self(key)
     }
 
-    /// What is signed for a request with this body, at this Unix time.
+    /// The string to sign for a request with this body, at this Unix time.
     pub fn string_to_sign(at_secs: u64, body: &[u8]) -> String {
         format!("{at_secs}\n{}", STANDARD.encode(digest(&SHA256, body)))
     }

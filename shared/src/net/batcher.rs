@@ -3,9 +3,9 @@
 //! Invariants: a call is in at most one batch, and that batch begins after the call did, so a batched read
 //! is as linearizable as a single one. A queued call is executed even if its caller leaves.
 //!
-//! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one. Callers
-//! that were just answered tend to call again, so the next batch waits for as many as were seen last, for
-//! at most about as long as the last batch took.
+//! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one.
+//! Callers whose batch has just returned tend to call again, so the next batch waits for the same
+//! number of calls, but no longer than the previous batch took.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ pub struct Limits {
     pub batch_weight: usize,
     /// Batches in flight. Above 1, they may be executed out of order.
     pub in_flight: usize,
-    /// The longest that calls are held back for others to join them.
+    /// The maximum delay while waiting for more calls to join a batch.
     pub patience: Duration,
 }
 
@@ -173,7 +173,7 @@ impl<Q, A> State<Q, A> {
     }
 }
 
-/// The task that executes the queue. `None` once it has found the queue empty and resigned.
+/// The task that drains the queue. `None` once it has found the queue empty and exited normally.
 struct Driver<Q, A>(Option<Arc<Shared<Q, A>>>);
 
 impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
@@ -206,7 +206,7 @@ impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
     }
 }
 
-/// After a panic, or the end of its runtime, nobody may be left waiting.
+/// After a panic or a runtime shutdown, fails the queued calls so that no caller hangs.
 impl<Q, A> Drop for Driver<Q, A> {
     fn drop(&mut self) {
         if let Some(shared) = self.0.take() {
@@ -229,7 +229,7 @@ mod tests {
     const SERIAL: Limits =
         Limits { queued: 100, batch_weight: 10, in_flight: 1, patience: Duration::ZERO };
 
-    /// A batch that has begun, and what lets it end.
+    /// The requests of a started batch, and the sender that completes it.
     type Begun = (Vec<u32>, oneshot::Sender<()>);
 
     /// Doubles numbers. A batch panics if its sender is dropped.

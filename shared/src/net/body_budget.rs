@@ -24,7 +24,7 @@ const SLOW: Duration = Duration::from_secs(1);
 const UNIT_BYTES: u64 = 1 << 10;
 /// Evicting a body with fewer units would free too little.
 const MIN_EVICTED_UNITS: u32 = 8;
-/// The lag that a received unit makes up for: a sender of 64 KiB/s is never slow.
+/// The lag that each received unit cancels, so that a sender at 64 KiB/s is never slow.
 const EARNED_PER_UNIT: Duration = Duration::from_millis(16);
 
 /// The bytes that bodies of one kind share.
@@ -32,7 +32,7 @@ const EARNED_PER_UNIT: Duration = Duration::from_millis(16);
 pub struct BodyBudget {
     metered: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
-    /// The senders that are being waited for, by the time since which they lag.
+    /// The senders that the server is waiting for, the most lagging first.
     awaited: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
     max_wait: Duration,
 }
@@ -90,7 +90,7 @@ impl BodyBudget {
         Err(too_many_uploads())
     }
 
-    /// Aborts the slowest body that is being waited for, if it is slow. For whoever needs what bodies hold.
+    /// Aborts the most lagging upload if it counts as slow, to free the resources that it holds.
     pub fn evict_slowest(&self) {
         let mut awaited = self.awaited.lock();
         if let Some(slowest) = awaited.first_entry().filter(|it| it.key().0.elapsed() >= SLOW) {
@@ -142,7 +142,7 @@ pub struct Account<'a> {
     budget: &'a BodyBudget,
     charge: Charge,
     received_units: u32,
-    /// How long the sender was waited for, less what its bytes have made up for.
+    /// The time spent waiting for the sender, less the credit for the bytes received.
     lag: Duration,
 }
 
@@ -171,7 +171,7 @@ impl Account<'_> {
         received
     }
 
-    /// Notes that `bytes` have arrived in all, which makes up for lag.
+    /// Records that `bytes` have arrived in total, which reduces the lag.
     pub fn note_received(&mut self, bytes: u64) {
         let new = units(bytes).saturating_sub(self.received_units);
         self.received_units += new;
@@ -198,13 +198,13 @@ impl Account<'_> {
         }
     }
 
-    /// The charge alone, for whoever keeps the bytes.
+    /// Detaches the charge, so that it can be held for as long as the body stays in memory.
     pub fn into_charge(self) -> Charge {
         self.charge
     }
 }
 
-/// Removes a sender from those that are being waited for.
+/// Removes a sender from the eviction candidates on drop.
 struct Awaited<'a>(&'a BodyBudget, (Instant, u64));
 
 impl Drop for Awaited<'_> {

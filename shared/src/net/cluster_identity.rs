@@ -1,11 +1,9 @@
-//! What makes a process a member of its cluster: a certificate of its own, and the rules by which it
-//! knows the others.
+//! A process's certificate and TLS configuration for mutual authentication within its cluster.
 //!
-//! Every member derives the same authority from the cluster secret and signs itself a certificate
-//! for a key that lives as long as the process. Both sides of a connection ask for one, so whoever
-//! has none of this cluster does not come as far as HTTP. All certificates are for one constant
-//! name: a member proves that it knows the secret, not which address it has. No clock is asked, so
-//! that servers whose clocks differ, by years even, still know each other.
+//! Every member derives the same CA from the cluster secret, and issues itself a certificate for an
+//! ephemeral key. Both sides of a connection require one, so a non-member is rejected before any
+//! HTTP is exchanged. All certificates have the same name: they prove knowledge of the secret, not
+//! an address. Validation uses a fixed time, so clock skew cannot break it.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -26,18 +24,18 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::cluster_secret::ClusterSecret;
 
-/// The name that all certificates are for. Nobody looks it up.
+/// The subject alternative name of every member certificate. It is never resolved.
 const MEMBER_NAME: &str = "member.dulse.internal";
-/// An Ed25519 key as PKCS#8 (RFC 8410) is this and the seed.
+/// The PKCS#8 encoding (RFC 8410) of an Ed25519 key is this prefix followed by the seed.
 const PKCS8_BEFORE_SEED: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
-/// The time that is assumed whenever a certificate is looked at; all are valid then.
+/// The fixed time for certificate validation. It is within every member certificate's validity period.
 const ASSUMED_TIME: UnixTime = UnixTime::since_unix_epoch(Duration::from_secs(1 << 30));
 const FIRST_YEAR: i32 = 1970;
 const LAST_YEAR: i32 = 9999;
 
-/// A member of a cluster, as others of it see it. Cheap to clone; all clones are the same member.
+/// The TLS credentials of a cluster member. Cheap to clone; clones share the certificate.
 #[derive(Clone)]
 pub struct ClusterIdentity {
     calling: Arc<ClientConfig>,
@@ -46,7 +44,6 @@ pub struct ClusterIdentity {
     fingerprint: Arc<str>,
 }
 
-/// An identity that cannot be made.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot derive a certificate from the cluster secret: {0}")]
 pub struct IdentityError(String);
@@ -56,12 +53,12 @@ fn failed(error: impl fmt::Display) -> IdentityError {
 }
 
 impl ClusterIdentity {
-    /// Makes a certificate of the cluster that has this secret.
+    /// Issues a member certificate from the CA that `secret` derives.
     pub fn new(secret: &ClusterSecret) -> Result<Self, IdentityError> {
         Self::accepting(secret, &[])
     }
 
-    /// The same, but it also accepts members with one of the `others`, while the secret is being changed.
+    /// Like [`Self::new`], but also trusts members with one of the `others`, for secret rotation.
     pub fn accepting(
         secret: &ClusterSecret,
         others: &[ClusterSecret],
@@ -83,17 +80,15 @@ impl ClusterIdentity {
         &self.fingerprint
     }
 
-    /// How it calls others.
     pub(super) fn connector(&self) -> TlsConnector {
         self.calling.clone().into()
     }
 
-    /// How it answers others.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.answering.clone().into()
     }
 
-    /// Whom a caller expects to reach, wherever that is.
+    /// The server name to verify, whatever address is called.
     pub(super) fn expected_name(&self) -> ServerName<'static> {
         self.name.clone()
     }
@@ -107,14 +102,14 @@ impl fmt::Debug for ClusterIdentity {
 
 #[cfg(test)]
 impl ClusterIdentity {
-    /// One that takes the servers of one cluster for its own, and shows them another's certificate.
+    /// A client that trusts one cluster's CA, but presents a certificate of another.
     pub(super) fn of_another_cluster(trusted: &ClusterSecret, own: &ClusterSecret) -> Self {
         let authorities = Minted::new(trusted).unwrap().authorities;
         let config = Minted { authorities, ..Minted::new(own).unwrap() }.calling().unwrap();
         Self { calling: Arc::new(config), ..Self::new(own).unwrap() }
     }
 
-    /// One that takes the servers of a cluster for its own, and shows them nothing.
+    /// A client that trusts a cluster's CA, but presents no certificate.
     pub(super) fn without_certificate(trusted: &ClusterSecret) -> Self {
         let roots = Minted::new(trusted).unwrap().roots().unwrap();
         let builder = ClientConfig::builder_with_details(provider(), Arc::new(NoClock));
@@ -153,7 +148,7 @@ impl Minted {
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(self.roots()?)
             .with_client_auth_cert(self.chain(), self.key())?;
-        // Connections are kept. A new one proves anew that both know the secret.
+        // Connections are pooled, so resumption would save little. Each new one authenticates in full.
         config.resumption = Resumption::disabled();
         Ok(config)
     }
@@ -187,8 +182,8 @@ impl Minted {
     }
 }
 
-/// The authority is named after the secret, so that one of another cluster is unknown rather than
-/// seemingly forged.
+/// The CA's name includes the fingerprint, so that another cluster's certificate fails with an
+/// unknown issuer rather than a bad signature.
 fn authority_params(fingerprint: &str) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = named(&format!("dulse cluster {fingerprint}"));
@@ -222,7 +217,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(default_provider())
 }
 
-/// Says the same whenever it is asked: a secret does not expire.
+/// Always returns [`ASSUMED_TIME`], because a cluster secret does not expire.
 #[derive(Debug)]
 struct NoClock;
 

@@ -1,9 +1,7 @@
-//! The cluster secret: 32 random bytes that every server of a cluster is given in a file, and what
-//! is derived from them.
+//! The cluster secret, 32 random bytes that all servers of a cluster share, and the values derived from it.
 //!
-//! The text in the file says what it is, and ends in a check, so that a file that was cut off or
-//! mistyped is told from one of another cluster. Nothing derived leads back to the secret, and the
-//! secret itself never leaves the process. Reading and writing files is left to the program.
+//! Its text form has a prefix and a checksum, to distinguish a truncated or mistyped file from another cluster's
+//! secret. Derivation is one-way, and the secret is never sent over the network. File I/O is left to the caller.
 
 use std::{fmt, str::FromStr};
 
@@ -12,17 +10,15 @@ use ring::{
     rand::{SecureRandom, SystemRandom},
 };
 
-/// The random part.
 const SECRET_BYTES: usize = 32;
-/// What SHA-256 gives.
+/// The output size of SHA-256.
 const HASH_BYTES: usize = 32;
-/// A mistyped secret passes once in four billion times.
+/// A typo goes undetected with a probability of 2⁻³².
 const CHECK_BYTES: usize = 4;
-/// Two clusters of one person share it once in millions of millions of times.
+/// Two secrets have the same fingerprint with a probability of 2⁻⁴⁸.
 const FINGERPRINT_BYTES: usize = 6;
-/// What the text begins with. The number is that of the form and of all that is derived.
+/// The number versions both the text format and the key derivation.
 const PREFIX: &str = "dulse-cluster-secret-1-";
-/// Where to get one.
 const REMEDY: &str = "copy the file from another server in the cluster, or run `dulse cluster \
                       new-secret` for a new cluster";
 
@@ -31,24 +27,24 @@ const CHECK_LABEL: &[u8] = b"check of the text";
 const AUTHORITY_LABEL: &[u8] = b"certificate authority: Ed25519 seed";
 const FINGERPRINT_LABEL: &[u8] = b"fingerprint";
 
-/// What the servers of one cluster, and nobody else, know.
+/// The shared secret by which the servers of a cluster authenticate each other.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSecret([u8; SECRET_BYTES]);
 
 impl ClusterSecret {
-    /// A new one, from the system's generator.
+    /// Uses the operating system's random number generator.
     pub fn generate() -> Result<Self, GenerateSecretError> {
         let mut bytes = [0; SECRET_BYTES];
         SystemRandom::new().fill(&mut bytes).map_err(|_| GenerateSecretError)?;
         Ok(Self(bytes))
     }
 
-    /// The text that goes into a file: one line.
+    /// The contents of a secret file: one line.
     pub fn to_text(&self) -> String {
         format!("{PREFIX}{}-{}\n", hex(&self.0), hex(&self.check()))
     }
 
-    /// Differs if the secret does, for people to compare; does not reveal the secret.
+    /// A short hash that lets operators compare secrets without revealing them.
     pub fn fingerprint(&self) -> String {
         let hash = self.derive(FINGERPRINT_LABEL);
         hash.iter().take(FINGERPRINT_BYTES).map(|byte| format!("{byte:02x}")).collect()
@@ -59,7 +55,7 @@ impl ClusterSecret {
         std::array::from_fn(|at| hash[at])
     }
 
-    /// The private key of the authority that signs the certificates of this cluster.
+    /// The Ed25519 seed of the cluster's CA.
     pub(super) fn authority_seed(&self) -> [u8; HASH_BYTES] {
         self.derive(AUTHORITY_LABEL)
     }
@@ -77,21 +73,18 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// The system's generator gives nothing.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot generate a cluster secret: the system random number generator failed")]
 pub struct GenerateSecretError;
 
-/// A text that is no cluster secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseSecretError {
-    /// There is nothing.
     #[error("the cluster secret is empty: {REMEDY}")]
     Empty,
-    /// It is something else.
+    /// The prefix is missing or has an unknown version.
     #[error("invalid cluster secret (expected the prefix {PREFIX}): {REMEDY}")]
     Other,
-    /// It was one.
+    /// The text is truncated or malformed, or its checksum does not match.
     #[error("the cluster secret is truncated or corrupt: {REMEDY}")]
     Damaged,
 }
@@ -146,14 +139,14 @@ fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
 mod tests {
     use super::*;
 
-    /// What is expected of it was computed by another program. Whoever changes it locks servers of
-    /// one cluster out from each other, release from release.
+    /// The test vectors for this secret come from an independent implementation. If they change,
+    /// servers of different releases can no longer authenticate each other.
     fn fixed() -> ClusterSecret {
         ClusterSecret(std::array::from_fn(|n| u8::try_from(n).unwrap()))
     }
 
     #[test]
-    fn the_text_and_what_is_derived_stay_what_they_are() {
+    fn the_text_format_and_derived_values_are_stable() {
         assert_eq!(
             fixed().to_text(),
             "dulse-cluster-secret-1-\
@@ -167,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_read_as_it_was_written_and_no_two_are_the_same() {
+    fn generated_secrets_round_trip_and_are_unique() {
         let (one, other) = (ClusterSecret::generate().unwrap(), ClusterSecret::generate().unwrap());
         assert_eq!(one.to_text().parse(), Ok(one.clone()));
         assert_eq!(one.to_text().replace('\n', "\r\n\r\n").parse(), Ok(one.clone()));
@@ -177,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_was_cut_off_anywhere_or_changed_is_told() {
+    fn truncation_and_corruption_are_detected() {
         let text = fixed().to_text();
         let text = text.trim();
         for length in 1..text.len() {
@@ -192,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_is_refused_in_one_line_with_the_remedy() {
+    fn an_invalid_secret_gets_a_one_line_error_with_the_remedy() {
         let parse = |text: &str| text.parse::<ClusterSecret>().unwrap_err();
         assert_eq!(parse(" \n"), ParseSecretError::Empty);
         assert_eq!(parse("-----BEGIN CERTIFICATE-----"), ParseSecretError::Other);

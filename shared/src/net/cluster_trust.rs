@@ -1,26 +1,25 @@
-//! What a failed handshake between two servers says about their secrets, in words for the logs of
-//! both. Pure.
+//! Classifies connection errors that indicate mismatched cluster secrets, for the logs of both sides. Pure.
 //!
-//! With TLS 1.3 a caller is done before the other side has looked at its certificate, so it may hear
-//! of a refusal only when it reads. Both places come here.
+//! In TLS 1.3 the client finishes its handshake before the server verifies its certificate, so a rejection
+//! may surface only on the first read. Handshake errors and read errors are therefore both classified here.
 
 use std::{error::Error, io};
 
 use rustls::AlertDescription;
 
-/// Why two servers do not belong together, as the one that calls sees it.
+/// Why two servers cannot authenticate each other, from the client's point of view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Distrust {
-    /// The other has a secret too.
+    /// The peer has a different secret.
     #[error("uses a different cluster secret: use the same --cluster-secret-file on both sides")]
     OtherSecret,
-    /// The other has none, and this one does.
+    /// This process has a secret, and the peer has none.
     #[error(
         "does not use TLS because it was started without a cluster secret: restart it with the \
          same --cluster-secret-file"
     )]
     PeerHasNoSecret,
-    /// This one has none, and the other does.
+    /// The peer has a secret, and this process has none.
     #[error(
         "does not accept plain HTTP: pass the cluster's --cluster-secret-file, or use a public \
          port (9333 by default on a master)"
@@ -29,7 +28,7 @@ pub enum Distrust {
 }
 
 impl Distrust {
-    /// What an error on a connection with TLS means; `None` if it is about something else.
+    /// Classifies an error on a TLS connection; `None` if it is unrelated to secrets.
     pub(super) fn of_secure(error: &(dyn Error + 'static)) -> Option<Self> {
         match find_tls(error)? {
             rustls::Error::InvalidCertificate(_) => Some(Self::OtherSecret),
@@ -41,14 +40,14 @@ impl Distrust {
         }
     }
 
-    /// The same on a connection without TLS.
+    /// Classifies an error on a plaintext connection, where a TLS alert fails to parse as HTTP.
     pub(super) fn of_plain(error: &(dyn Error + 'static)) -> Option<Self> {
         let http = causes(error).find_map(|cause| cause.downcast_ref::<hyper::Error>())?;
         http.is_parse().then_some(Self::NoSecretHere)
     }
 }
 
-/// Whether a handshake failed because the one that calls has another secret, or none.
+/// Whether a handshake failed because the client has a different secret, or none.
 pub(super) fn is_about_secrets(error: &io::Error) -> bool {
     match find_tls(error) {
         Some(rustls::Error::AlertReceived(alert)) => is_about_certificates(*alert),
@@ -77,13 +76,13 @@ fn is_about_certificates(alert: AlertDescription) -> bool {
 
 pub(super) fn find_tls<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     causes(error).find_map(|cause| match cause.downcast_ref::<io::Error>() {
-        // An I/O error names what it was made from as no cause of its own.
+        // `io::Error::source` skips the wrapped error itself.
         Some(error) => error.get_ref()?.downcast_ref(),
         None => cause.downcast_ref(),
     })
 }
 
-/// An error, what caused it, and so on.
+/// An error followed by its chain of sources.
 pub(super) fn causes<'a>(
     error: &'a (dyn Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

@@ -7,16 +7,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use chrono::{DateTime, NaiveDateTime};
 use http::{HeaderMap, HeaderName, header};
 
-/// What a client may compare its copy with.
+/// The ETag and modification time that preconditions are evaluated against.
 #[derive(Clone, Copy, Debug)]
 pub struct Validators<'a> {
     /// The ETag with its quotes.
     pub etag: &'a str,
-    /// Seconds since 1970.
+    /// In Unix time.
     pub last_modified_secs: Option<u64>,
 }
 
-/// The preconditions of a request. Dates are in seconds since 1970.
+/// The preconditions of a request. Dates are in Unix time.
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
     /// `*`, or a comma-separated list of ETags.
@@ -38,7 +38,7 @@ impl Conditions {
     }
 }
 
-/// What the preconditions of a read decide.
+/// The result of evaluating the preconditions of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Proceed,
@@ -67,8 +67,7 @@ impl Validators<'_> {
         }
     }
 
-    /// Whether a `Range` header counts: without `If-Range` always, else only if the client's part
-    /// belongs to this version.
+    /// Whether to honor the `Range` header: `If-Range` must be absent or match this version.
     pub fn range_counts(&self, request: &HeaderMap) -> bool {
         let Some(value) = request.get(header::IF_RANGE) else {
             return true;
@@ -96,8 +95,8 @@ fn date(request: &HeaderMap, name: &HeaderName) -> Option<u64> {
     parse_http_date(request.get(name)?.to_str().ok()?)
 }
 
-/// Seconds since 1970, and 0 for any earlier date. Accepts HTTP's three formats and what clients make of them:
-/// one-digit days, `UTC`, and numeric zones.
+/// Returns Unix time, and 0 for dates before 1970. Accepts the three HTTP formats and the variants
+/// that clients send: one-digit days, `UTC`, and numeric zones.
 pub fn parse_http_date(text: &str) -> Option<u64> {
     const FORMATS: [&str; 4] =
         ["%d %b %Y %T UTC", "%d-%b-%y %T GMT", "%d-%b-%Y %T GMT", "%b %d %T %Y"];
@@ -108,10 +107,10 @@ pub fn parse_http_date(text: &str) -> Option<u64> {
     Some(u64::try_from(time.and_utc().timestamp()).unwrap_or(0))
 }
 
-/// Seconds since 1970 from which a date has a year of five digits, which HTTP cannot say.
+/// The start of the year 10000. HTTP dates have four-digit years.
 const END_OF_DATES_SECS: u64 = 253_402_300_800;
 
-/// A date as HTTP writes it; `None` past the year 9999.
+/// Formats a Unix time as an HTTP date; `None` after the year 9999.
 pub fn http_date(secs: u64) -> Option<String> {
     let time: SystemTime = UNIX_EPOCH.checked_add(Duration::from_secs(secs))?;
     (secs < END_OF_DATES_SECS).then(|| httpdate::fmt_http_date(time))
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_past_the_year_9999_has_no_text() {
+    fn a_date_after_the_year_9999_is_not_formatted() {
         assert_eq!(http_date(END_OF_DATES_SECS), None);
         assert!(http_date(END_OF_DATES_SECS - 1).unwrap().contains("9999"));
         assert_eq!(http_date(u64::MAX), None);

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use super::peer::{LEVEL_HEADER, PeerClient, PeerError};
 use crate::wire::{Code, FeatureLevel, ServerLevels};
 
-/// A server answers from memory.
+/// Short, because the response is served from memory.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The highest level that the sender of a request supports. [`PeerClient`] states it in every request.
@@ -16,7 +16,7 @@ pub fn caller_level(headers: &HeaderMap) -> FeatureLevel {
     stated.map_or(FeatureLevel::INITIAL, FeatureLevel)
 }
 
-/// Asks the server with this cluster port for its levels. A build without the route is at the first.
+/// Fetches a server's levels from its cluster port. A build without the route is at level 1.
 pub async fn fetch_levels(peers: &PeerClient, address: &str) -> Result<ServerLevels, PeerError> {
     match peers.fetch(address, ServerLevels::ROUTE, TIMEOUT).await {
         Err(PeerError::Refused { code: Some(Code::NoRoute), .. }) => Ok(ServerLevels::default()),

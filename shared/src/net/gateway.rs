@@ -1,4 +1,4 @@
-//! The line between S3 gateways, which may touch S3's needles, and clients of the public fid API.
+//! Separates S3 gateways, which may access S3's needles, from clients of the public fid API.
 //!
 //! Gateways send the fid API's requests to cluster ports. A server of feature level 1 has no such route and
 //! no protection either, so it is called on its public port.
@@ -23,7 +23,7 @@ use crate::{
 
 /// Cluster ports serve the fid API to gateways under this path.
 const GATEWAY_PREFIX: &str = "/gateway";
-/// Addresses that a [`GatewayClient`] remembers. Beyond this it starts over.
+/// The most addresses that a [`GatewayClient`] caches. When the cache is full, it is cleared.
 const MAX_REMEMBERED: usize = 16 << 10;
 
 /// Set in the needle keys of plain files in the collection `s3`, and never in those of a gateway. A volume
@@ -33,7 +33,7 @@ pub const PLAIN_KEY_BIT: u64 = 1 << 62;
 /// Who sent a request. The port that received it decides this, never its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
-    /// Anybody, on a public port.
+    /// Any client of a public port.
     Public,
     /// An S3 gateway, in this process or on a cluster port.
     Gateway,
@@ -93,14 +93,12 @@ pub trait SpoolSpace: Send {
 pub struct WholeNeedle {
     /// Its name-value pairs, as a JSON object.
     pub pairs: Bytes,
-    /// Its data.
     pub data: Bytes,
 }
 
 /// The two ports of a master or volume server, each as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerPorts {
-    /// The public port.
     pub public: String,
     /// The cluster port. Lookups at masters of feature level 1 do not return it.
     pub cluster: Option<String>,
@@ -170,7 +168,7 @@ impl GatewayClient {
         request.headers_mut().remove(header::HOST);
         let response = self.cluster.forward(address, request).await?;
         let status = response.status();
-        // A server that was rolled back answers 404 for the route, which must not pass for a missing needle.
+        // A downgraded server returns 404 for the route, which must not be mistaken for a missing needle.
         if status.is_client_error() && !response.headers().contains_key(LEVEL_HEADER) {
             return Err(not_delivered(
                 address,

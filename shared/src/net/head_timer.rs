@@ -1,7 +1,7 @@
 //! The timer for a connection's request heads.
 //!
-//! hyper starts a timeout for every request, and nearly all are cancelled. So a connection has one alarm,
-//! which is moved only when it rings too early.
+//! hyper starts a timeout for every request, and nearly all are cancelled. So a connection has one
+//! timer, which is reset only when it fires too early.
 
 use std::{
     pin::Pin,

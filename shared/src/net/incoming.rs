@@ -1,8 +1,7 @@
-//! Bodies on their way in: how slow a sender may be, and what becomes of the body of a refused
-//! request.
+//! Incoming request bodies: the minimum transfer rate, and draining the body of a rejected request.
 //!
-//! Only time spent waiting for the sender counts against it, never time in which the server did
-//! not read. What may be sent, and how much of it, is decided by whoever reads.
+//! Only time spent waiting for the client counts against it, not time in which the server was not
+//! reading. Content and size limits are enforced by the caller.
 
 use std::{
     pin::{Pin, pin},
@@ -24,49 +23,47 @@ use crate::{
 /// The minimum average rate: several uploads that share a 2G link still reach it. What a slow upload holds
 /// is bounded by a budget, which evicts it when others need the space.
 const MIN_BYTES_A_SECOND: u32 = 1 << 10;
-/// How far it may fall behind that: a pause in a pipe or in a mobile network. What is held for
-/// the upload meanwhile is kept from others.
+/// How far an upload may fall behind that rate, to tolerate a stalled pipe or mobile network. It is
+/// bounded because a stalled upload holds resources.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// What a body may have beside the needle: the other parts of a form and their headers.
+/// The allowance for a multipart body's other parts and headers, in addition to the needle.
 const FORM_BYTES: u64 = 1 << 20;
-/// How long the body of a refused request is read, so that its sender gets to reading the answer.
+/// How long to drain the body of a rejected request, so that the client gets to read the response.
 const DISCARD: Duration = Duration::from_secs(10);
 
 /// The chunks of a request's body.
 #[derive(Debug)]
 pub struct Incoming {
     body: Body,
-    /// The sender asked whether to send at all, and was not told yet that it may.
+    /// The client sent `Expect`, and has not received `100 Continue` yet.
     is_held_back: bool,
 }
 
 impl Incoming {
-    /// The body of a request with these headers.
     pub fn new(headers: &HeaderMap, body: Body) -> Self {
         Self { body, is_held_back: headers.contains_key(header::EXPECT) }
     }
 
-    /// How long the whole is, if the sender said so; before the first chunk is taken.
+    /// The declared length of the body, if any. Valid only before the first chunk is read.
     pub fn announced_len(&self) -> Option<u64> {
         self.body.size_hint().exact()
     }
 
-    /// Reads on and throws away, for a while: a sender that is still sending does not see an
-    /// answer, and takes the end of the connection for a failure. One that asked whether to send
-    /// at all does see it.
+    /// Drains the body for a limited time. A client that is still sending does not read the response, and
+    /// would report a connection error instead. A client that awaits `100 Continue` needs no draining.
     pub async fn discard(&mut self) {
         if self.is_being_sent() {
             read_on(self).await;
         }
     }
 
-    /// Whether its sender may be sending, and would not see an answer.
+    /// Whether the client may still be sending, and so would miss an early response.
     pub fn is_being_sent(&self) -> bool {
         !self.is_held_back && !self.body.is_end_stream()
     }
 }
 
-/// Reads what is left of a body and throws it away, for a while.
+/// Reads and discards the rest of a body, for a limited time.
 pub async fn read_on(body: impl Stream<Item = Result<Bytes, axum::Error>> + Unpin) {
     read_on_for(DISCARD, body).await;
 }
@@ -77,11 +74,11 @@ async fn read_on_for(
 ) {
     let rest = async {
         while let Some(Ok(_)) = body.next().await {
-            // A sender that is always ahead must not keep the limit from being looked at.
+            // Yield, or a client that always has data ready would starve the timeout.
             tokio::task::coop::consume_budget().await;
         }
     };
-    // The answer goes out either way.
+    // The response is sent even if draining times out.
     let _ = tokio::time::timeout(limit, rest).await;
 }
 
@@ -94,7 +91,7 @@ impl Stream for Incoming {
             let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)) else {
                 return Poll::Ready(None);
             };
-            // Trailers say nothing that anybody here asks for.
+            // Trailers are ignored.
             if let Some(chunk) = frame.map(|frame| frame.into_data().ok()).transpose() {
                 return Poll::Ready(Some(chunk));
             }
@@ -102,7 +99,7 @@ impl Stream for Incoming {
     }
 }
 
-/// How much longer one sender is waited for. Bytes earn time, up to a limit.
+/// Enforces the minimum rate on one upload. Waiting consumes time credit, and received bytes refill it up to a cap.
 #[derive(Debug)]
 pub struct Pace {
     left: Duration,
@@ -116,15 +113,15 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// A sender that may fall so far behind.
+    /// `patience` is both the initial credit and the cap.
     pub fn with_patience(patience: Duration) -> Self {
         Self { left: patience, patience }
     }
 
-    /// Waits for what the sender has to bring; an error once it is too slow.
+    /// Awaits `next`, and fails with [`Code::TooSlow`] when the credit runs out.
     pub async fn wait<T>(&mut self, next: impl Future<Output = T>) -> Result<T, Problem> {
         let mut next = pin!(next);
-        // Mostly it is here already: then no clock is asked.
+        // Fast path: the data is usually ready, so avoid reading the clock.
         if let Poll::Ready(here) = poll!(next.as_mut()) {
             return Ok(here);
         }
@@ -134,13 +131,13 @@ impl Pace {
         waited.map_err(|_| too_slow(self.patience))
     }
 
-    /// So many bytes came.
+    /// Adds the credit for received bytes.
     pub fn earn(&mut self, bytes: usize) {
         let earned = Duration::from_secs_f64(bytes as f64 / f64::from(MIN_BYTES_A_SECOND));
         self.left = self.left.saturating_add(earned).min(self.patience);
     }
 
-    /// The next chunk of a body, or its end.
+    /// The next chunk, or `None` at the end of the body.
     pub async fn next_chunk(
         &mut self,
         body: &mut (impl Stream<Item = Result<Bytes, axum::Error>> + Unpin),
@@ -152,12 +149,12 @@ impl Pace {
     }
 }
 
-/// The longest body that may hold a needle.
+/// The size limit of a request body, including multipart overhead.
 pub fn max_body_bytes(max_needle_bytes: u64) -> u64 {
     max_needle_bytes.saturating_add(FORM_BYTES)
 }
 
-/// The answer to a body that no needle can hold, not even what is in a form.
+/// The error for an upload that exceeds the needle size limit.
 pub fn too_large(max_needle_bytes: u64) -> Problem {
     let text = format!(
         "the upload exceeds the fixed needle size limit of {}; nothing was stored: split the file \
@@ -167,7 +164,7 @@ pub fn too_large(max_needle_bytes: u64) -> Problem {
     Problem::new(Code::TooLarge, text)
 }
 
-/// The answer to a body that broke off.
+/// The error for an incomplete body.
 pub fn broke_off(cause: &dyn std::fmt::Display) -> Problem {
     let text = format!("incomplete request body: {cause}; nothing was stored: retry the upload");
     Problem::new(Code::BadRequest, text)
@@ -212,16 +209,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_trickle_is_given_up_and_a_slow_line_is_not() {
+    async fn only_an_upload_below_the_minimum_rate_times_out() {
         let (after, problem) = receive(trickle(1000, 1, SHORT / 6)).await.unwrap_err();
         assert_eq!(problem.code, Code::TooSlow);
         assert!(after >= SHORT && after < 5 * SHORT, "{after:?}");
         let (_, problem) = receive(trickle(1, 1, 2 * SHORT)).await.unwrap_err();
         assert_eq!(problem.code, Code::TooSlow);
-        // Above the lowest speed, for three times as long as a trickle is waited for.
+        // Above the minimum rate, for three times the allowed lag.
         let took = receive(trickle(18, 32 << 10, SHORT / 6)).await.unwrap();
         assert!(took >= 3 * SHORT, "{took:?}");
-        // What came fast earns no more than the patience that everybody has.
+        // A fast start earns no credit beyond the cap.
         let fast = trickle(1, 20 << 20, Duration::ZERO).chain(trickle(1000, 1, SHORT / 6));
         let body = Incoming::new(&HeaderMap::new(), Body::from_stream(fast));
         let (after, _) = receive(body).await.unwrap_err();
@@ -229,12 +226,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_mobile_link_of_4_kib_a_second_is_waited_for() {
+    async fn an_upload_at_4_kib_per_second_does_not_time_out() {
         receive(trickle(12, 410, Duration::from_millis(100))).await.unwrap();
     }
 
     #[tokio::test]
-    async fn time_in_which_nobody_reads_does_not_count() {
+    async fn time_in_which_the_server_is_not_reading_does_not_count() {
         let mut body = trickle(3, 1, Duration::from_millis(1));
         let mut pace = Pace::with_patience(SHORT);
         while pace.next_chunk(&mut body).await.unwrap().is_some() {
@@ -243,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_body_is_read_on_unless_its_sender_waits_for_leave() {
+    async fn a_rejected_body_is_drained_unless_the_client_awaits_100_continue() {
         let long = || trickle(5, 1, Duration::from_millis(1));
         let mut body = long();
         body.discard().await;
@@ -256,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_rest_of_a_body_is_not_read_for_ever() {
+    async fn draining_an_endless_body_times_out() {
         let endless = Incoming::new(
             &HeaderMap::new(),
             Body::from_stream(stream::repeat("x").map(Ok::<_, std::io::Error>)),

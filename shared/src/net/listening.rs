@@ -1,4 +1,4 @@
-//! Where a server listens and what it shows there: the same for masters and volume servers.
+//! The listener and authentication settings that masters and volume servers have in common.
 
 use super::{
     cluster_identity::ClusterIdentity,
@@ -6,23 +6,22 @@ use super::{
     token::{TokenKey, TokenKeys},
 };
 
-/// How a server is reached, and by whom; unless told otherwise by anybody on this machine.
+/// A server's addresses and credentials. The default is loopback without authentication.
 #[derive(Clone, Debug)]
 pub struct Listening {
-    /// The address that its ports listen on.
     pub bind: String,
-    /// The name or address that others are told.
+    /// The host name or address that is advertised to other servers and clients.
     pub advertise: String,
-    /// What it shows on cluster ports; without one its own is on loopback and unprotected.
+    /// For mutual TLS on the cluster port. Without it, that port is unauthenticated and binds to loopback.
     pub identity: Option<ClusterIdentity>,
-    /// What clients have to show for a needle.
+    /// The keys of the JWTs that authorize access to needles.
     pub tokens: TokenKeys,
-    /// How it speaks TLS with clients, if it does.
+    /// TLS on the public port, if enabled.
     pub tls: Option<PublicTls>,
 }
 
 impl Listening {
-    /// What clients need here, without giving a key away. It has to be the same on every server.
+    /// A summary of the JWT and TLS settings that reveals no key. It must be equal on all servers.
     pub fn access(&self) -> String {
         let mark = |key: &Option<TokenKey>| key.as_ref().map(TokenKey::fingerprint);
         format!(
@@ -33,7 +32,7 @@ impl Listening {
         )
     }
 
-    /// The same for a server that may run with `--s3-only`.
+    /// [`Self::access`], including the `--s3-only` setting.
     pub fn access_with(&self, s3_only: bool) -> String {
         self.access() + if s3_only { " s3-only" } else { "" }
     }

@@ -1,5 +1,4 @@
-//! Metrics in Prometheus' text format: one registry a process, and the request histograms that
-//! every listener keeps.
+//! Metrics in the Prometheus text format: the registries of a process, and each listener's request histograms.
 
 use std::{
     collections::BTreeMap,
@@ -36,8 +35,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// For one of several roles of a kind: its series have this label. They are shown with all others of the
-    /// process until the last clone is dropped.
+    /// A registry whose series all have this label, for one of several instances of a role. It is
+    /// exported with the others until its last clone is dropped.
     pub fn labelled(&self, label: &'static str, value: &str) -> Self {
         let labels = [(label.into(), value.to_owned().into())].into_iter();
         let registry = Arc::new(Mutex::new(Registry::with_prefix_and_labels("dulse", labels)));
@@ -47,17 +46,16 @@ impl Metrics {
         Self { registry, all: self.all.clone() }
     }
 
-    /// Stops showing what was registered here, although clones remain.
+    /// Stops exporting this registry, even if clones remain.
     pub fn withdraw(&self) {
         self.all.lock().retain(|registry| registry.as_ptr() != Arc::as_ptr(&self.registry));
     }
 
-    /// Adds metrics to the registry.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
         add(&mut self.registry.lock());
     }
 
-    /// Adds a metric and gives it back.
+    /// Registers a metric and returns it.
     pub fn add<M: Metric + Clone>(&self, name: &str, help: &str, metric: M) -> M {
         self.register(|registry| registry.register(name, help, metric.clone()));
         metric
@@ -78,7 +76,6 @@ impl Metrics {
         }
     }
 
-    /// The answer to `GET /metrics`.
     pub fn response(&self) -> Response {
         let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
         ([(header::CONTENT_TYPE, kind)], self.encode()).into_response()
@@ -117,9 +114,9 @@ pub fn encode_family<N: EncodeGaugeValue>(
 
 type RequestLabels = [(&'static str, String); 3];
 
-/// Time from a request's head to its response's head, by listener, verb and status.
+/// Latency from request headers to response headers, by listener, method and status.
 ///
-/// The histograms of the usual statuses are looked up once, so that a request costs no lookup.
+/// The histograms of common statuses are cached, so that most requests need no label lookup.
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
     listener: &'static str,
@@ -149,7 +146,6 @@ impl RequestMetrics {
         Self { listener, family, usual: Arc::new(usual) }
     }
 
-    /// Counts one request.
     pub fn observe(&self, verb: &Method, status: StatusCode, seconds: f64) {
         let verb_index = USUAL_VERBS.iter().position(|usual| usual == verb);
         let status_index = USUAL_STATUSES.iter().position(|usual| *usual == status.as_u16());
@@ -163,7 +159,7 @@ impl RequestMetrics {
 }
 
 fn labels(listener: &'static str, verb: &Method, status: u16) -> RequestLabels {
-    // A verb is the caller's text: only known ones become labels, so that their number is bounded.
+    // The client chooses the method, so unknown ones share a label to bound cardinality.
     let known = [Method::DELETE, Method::OPTIONS].iter().chain(&USUAL_VERBS).any(|k| k == verb);
     let verb = if known { verb.as_str() } else { "other" };
     [("listener", listener.to_owned()), ("verb", verb.to_owned()), ("code", status.to_string())]

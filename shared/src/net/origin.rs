@@ -1,5 +1,5 @@
-//! Requests that a browser sends on behalf of a page: any page can have it ask any server that it
-//! reaches, those of its own machine included.
+//! CSRF and DNS rebinding protection. Any web page can make a browser send requests to any server
+//! that the browser can reach, including those on localhost.
 
 use axum::{extract::Request, middleware::Next, response::Response};
 use http::{HeaderMap, HeaderName, header};
@@ -8,11 +8,11 @@ use super::address::is_loopback;
 use crate::wire::{Code, Problem};
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Scripting tools whose default `User-Agent` begins as a browser's does. Only known ones pass: mail readers
-/// and link previews also begin so, and fetch what strangers send them.
+/// Scripting tools whose default `User-Agent` starts like a browser's. This is an allowlist,
+/// because mail clients and link previewers look the same and fetch untrusted URLs.
 const SCRIPTING_TOOLS: [&str; 4] = ["PowerShell/", "WinHttp", "Indy Library", "Google-Apps-Script"];
 
-/// Refuses what a web page, or a link in a mail, may have asked for: no page of ours does.
+/// Rejects requests that a web page or an email link may have triggered. The admin pages do not use these routes.
 pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Problem> {
     if !is_of_page(request.headers()) {
         return Ok(next.run(request).await);
@@ -23,7 +23,7 @@ pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Prob
     Err(Problem::new(Code::Forbidden, text))
 }
 
-/// Refuses what a page of another server may have asked for.
+/// Rejects cross-origin requests.
 pub async fn refuse_other_pages(request: Request, next: Next) -> Result<Response, Problem> {
     if is_of_other_page(request.headers()) {
         let text = "cross-origin uploads from web pages are forbidden; nothing was stored";
@@ -36,13 +36,13 @@ fn is_of_other_page(headers: &HeaderMap) -> bool {
     let Some(origin) = text(headers, &header::ORIGIN) else { return false };
     let is_same = origin.split_once("://").map(|(_scheme, host)| host)
         == text(headers, &header::HOST)
-        // Behind a proxy they differ.
+        // Behind a proxy, `Origin` and `Host` can differ for a same-origin request.
         || text(headers, &FETCH_SITE) == Some("same-origin");
     !is_same
 }
 
 fn is_of_page(headers: &HeaderMap) -> bool {
-    // Browsers tell the site to a few servers only, and may keep the page to themselves.
+    // Browsers send `Sec-Fetch-Site` only to secure origins and may omit `Referer`, hence the `User-Agent` check.
     [&FETCH_SITE, &header::ORIGIN, &header::REFERER].iter().any(|name| headers.contains_key(*name))
         || text(headers, &header::USER_AGENT).is_some_and(is_browser)
 }
@@ -54,8 +54,7 @@ fn is_browser(user_agent: &str) -> bool {
         && !SCRIPTING_TOOLS.iter().any(|tool| user_agent.contains(tool))
 }
 
-/// Refuses what a page may have asked for: by its origin, or by a name of its own that it had point at
-/// this machine.
+/// Rejects requests that have an `Origin`, or a `Host` other than loopback, which indicates DNS rebinding.
 pub(super) async fn refuse_browsers(request: Request, next: Next) -> Result<Response, Problem> {
     let headers = request.headers();
     let host = text(headers, &header::HOST).unwrap_or_default();
@@ -84,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_pages_of_this_server_are_its_own() {
+    fn cross_origin_requests_are_detected() {
         for (origin, site, expected) in [
             (None, None, false),
             (Some("http://store:9333"), None, false),
@@ -103,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_page_asks_for_is_known_by_its_headers() {
+    fn browser_requests_are_detected_by_their_headers() {
         for (name, value, expected) in [
             ("accept", "*/*", false),
             ("user-agent", "curl/8.5.0", false),
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_few_names() {
+    fn only_loopback_hosts_count_as_local() {
         for name in ["127.0.0.1:19333", "127.0.0.3", "[::1]:19333", "localhost:1"] {
             assert!(is_this_machine(name), "{name}");
         }

@@ -26,7 +26,7 @@ static STREAMS: AtomicU64 = AtomicU64::new(0);
 /// Only for a connection of [`super::server`].
 pub(super) struct PacedBody {
     body: Body,
-    /// Whether it is among [`STREAMS`]. A body of one piece never is.
+    /// Whether it is counted in [`STREAMS`]. A single-frame body never is.
     is_counted: bool,
     /// Ends when the previous piece is dropped.
     previous: Option<oneshot::Receiver<()>>,

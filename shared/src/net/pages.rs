@@ -1,6 +1,6 @@
-//! What the pages of all servers share: how they look, the script that keeps them live, how they are sent.
+//! What the web pages of all servers share: static assets, template helpers and response headers.
 //!
-//! Pages load nothing from other hosts, and read well without the script.
+//! Pages load nothing from other hosts, and remain readable without JavaScript.
 
 use std::fmt::Display;
 
@@ -21,7 +21,7 @@ const POLICY: HeaderValue = HeaderValue::from_static("default-src 'self'; frame-
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// Path, type and contents.
+/// Path, content type and contents.
 const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/style.css", CSS, include_str!("../../pages/style.css")),
     ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
@@ -59,12 +59,12 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/xml.js", SCRIPT, include_str!("../../pages/console/xml.js")),
 ];
 
-/// What is the same around each page.
+/// The layout that surrounds every page, and the formatting helpers for templates.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
     /// The address of a master; empty on its own pages.
     pub cluster: String,
-    /// Where somebody is, one of [`Frame::tabs`].
+    /// The active tab, one of [`Frame::tabs`].
     pub tab: &'static str,
 }
 
@@ -94,33 +94,29 @@ impl Frame {
         }
     }
 
-    /// Whether this is the part that somebody is in.
     pub fn is_at(&self, tab: &str) -> bool {
         self.tab == tab
     }
 
-    /// A number of bytes.
     pub fn size(&self, bytes: &u64) -> ByteSize {
         ByteSize(*bytes)
     }
 
-    /// How often in a second.
+    /// Formats a per-second rate, with one decimal below 10.
     pub fn rate(&self, value: &f32) -> String {
         let digits = usize::from(*value > 0.0 && *value < 10.0);
         format!("{value:.digits$}")
     }
 
-    /// A short time.
     pub fn millis(&self, value: &f32) -> String {
         format!("{value:.1} ms")
     }
 
-    /// A length of time.
     pub fn time(&self, secs: &u64) -> String {
         in_words(*secs)
     }
 
-    /// How long ago a moment was, in seconds since 1970.
+    /// The age of the Unix time `secs`, where 0 means never.
     pub fn ago(&self, now_secs: &u64, secs: &u64) -> String {
         match secs {
             0 => "never".to_owned(),
@@ -129,21 +125,21 @@ impl Frame {
     }
 }
 
-/// A file that pages load.
+/// The response for a static asset, if `path` is one.
 pub fn asset(path: &str) -> Option<Response> {
     let (_, kind, contents) = ASSETS.iter().find(|(known, ..)| *known == path)?;
-    // A new version of the program comes with new ones.
+    // Cache briefly, because an upgrade changes the assets but not their URLs.
     let headers = [(header::CONTENT_TYPE, *kind), (header::CACHE_CONTROL, "max-age=60")];
     Some((headers, *contents).into_response())
 }
 
-/// What graphs show, of the last hour unless the query asks for the day.
+/// The graph data as JSON: the last hour, or the last day with `span=day`.
 pub fn graphs(history: &History, uri: &Uri) -> Response {
     let span = if uri.query() == Some("span=day") { Span::Day } else { Span::Hour };
     Json(history.of(span)).into_response()
 }
 
-/// A rendered page.
+/// The response for a rendered template, with a content security policy and caching disabled.
 pub fn page(html: Result<String, impl Display>) -> Result<Response, Problem> {
     let html = html.map_err(|error| {
         Problem::new(Code::Internal, format!("cannot render the status page: {error}"))
@@ -156,7 +152,7 @@ pub fn page(html: Result<String, impl Display>) -> Result<Response, Problem> {
     Ok((headers, html).into_response())
 }
 
-/// A length of time, for people.
+/// Formats a duration in a single unit, such as `5 min`.
 pub fn in_words(secs: u64) -> String {
     match secs {
         0..120 => format!("{secs} s"),

@@ -1,8 +1,7 @@
-//! Calling another server of the cluster: JSON in, JSON out, always with a time limit.
+//! The HTTP client for calls to other servers, mostly with JSON bodies and a timeout.
 //!
-//! With a cluster identity every call is mutual TLS. That two servers do not belong to one cluster
-//! is told apart from one that is not there. Public ports are called with TLS if their authorities are
-//! known.
+//! With a cluster identity, every call uses mutual TLS, and a secret mismatch is reported separately from an
+//! unreachable peer. Calls to public ports use TLS if CA certificates are configured.
 
 mod connector;
 mod expect_continue;
@@ -35,13 +34,13 @@ use crate::{
 /// The request header with the highest feature level that the caller supports.
 pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
 
-/// An unused connection is closed by then, before the other side does it.
+/// Shorter than the server's idle timeout, so that the client closes a pooled connection first.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The first bytes of a long answer come by then.
+/// The timeout for the response headers of a streaming download.
 const HEAD_LIMIT: Duration = Duration::from_secs(60);
 
-/// An answer larger than this is no answer of ours.
+/// Bounds the memory for a buffered response. No valid response is larger.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// What a connection buffers in each direction: 128 KiB under a small memory limit, and at most 320 KiB.
@@ -49,104 +48,98 @@ fn buffer_bytes() -> usize {
     (Pool::Responses.bytes() as usize / 128).max(128 << 10)
 }
 
-/// A client for the ports of other servers. Cheap to clone; connections are kept and shared.
+/// An HTTP client for other servers. Cheap to clone; clones share the connection pool.
 #[derive(Clone, Debug)]
 pub struct PeerClient {
     http: Client<Connector, Body>,
     scheme: &'static str,
 }
 
-/// Why a call did not give an answer.
+/// Why a call to a peer failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PeerError {
-    /// No connection, or it broke, or the limit passed. Whether the peer acted is unknown.
+    /// A connection failure or a timeout. The request may have taken effect, unless [`CallError::is_connect`].
     #[error("cannot reach {url}: {source}")]
     Unreachable {
         /// `host:port` of the peer.
         url: String,
-        /// Why.
         #[source]
         source: CallError,
     },
-    /// The peer is of another cluster, as far as secrets tell. It did nothing.
+    /// The cluster secrets do not match. The request had no effect.
     #[error("{address} {distrust}")]
     Distrust {
         /// `host:port` of the peer.
         address: String,
-        /// How they differ.
         distrust: Distrust,
     },
-    /// The peer answered with an error.
+    /// The peer returned an error status.
     #[error("{url} returned {status}: {message}")]
     Refused {
-        /// What was called.
+        /// The request URL.
         url: String,
-        /// The HTTP status.
         status: u16,
-        /// The peer's stable word, if it sent one.
+        /// The error code, if the response has one.
         code: Option<Code>,
-        /// The peer's sentence.
+        /// The peer's error message.
         message: String,
     },
-    /// The answer is not what this route answers.
+    /// The response is malformed or too large.
     #[error(
         "invalid response from {url} ({reason}): check that the address belongs to a dulse server"
     )]
     Unreadable {
         /// `host:port` of the peer.
         url: String,
-        /// What is wrong with it.
         reason: String,
     },
 }
 
-/// Why no answer came.
+/// Why no response was received.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
-    /// The call cannot be put into words of HTTP.
+    /// The HTTP request could not be built.
     #[error("{0}")]
     Request(String),
-    /// Nobody is there, or not as a server of ours.
+    /// The connection or the TLS handshake failed.
     #[error("{0}")]
     Connect(String),
-    /// Nobody listens at the address: whoever was there is not any more.
+    /// The connection was refused: no process listens on the port.
     #[error("{0}")]
     NobodyListens(String),
-    /// The connection ended before the answer did.
+    /// The connection closed before the response was complete.
     #[error("connection lost: {0}")]
     Broken(String),
-    /// The limit of the call passed.
+    /// The call timed out.
     #[error("request timed out after {0:?}")]
     Slow(Duration),
 }
 
 impl CallError {
-    /// Whether the limit of the call passed.
     pub fn is_timeout(&self) -> bool {
         matches!(self, Self::Slow(_))
     }
 
-    /// Whether the peer certainly has not heard of the call, because there was no connection.
+    /// Whether the request was certainly never sent.
     pub fn is_connect(&self) -> bool {
         matches!(self, Self::Request(_) | Self::Connect(_) | Self::NobodyListens(_))
     }
 }
 
 impl PeerError {
-    /// Whether nobody listens at the address: whoever was there is not any more.
+    /// Whether the connection was refused, which shows that the peer is down and not merely slow.
     pub fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Unreachable { source: CallError::NobodyListens(_), .. })
     }
 }
 
 impl PeerClient {
-    /// A client that shows `identity` to the peers it calls, and calls nobody who does not show it
-    /// one of the same cluster; without one, plain HTTP.
+    /// A client for cluster ports. It uses mutual TLS with `identity`, and plain HTTP without one.
     pub fn new(identity: Option<&ClusterIdentity>) -> Self {
         Self::with(Connector::to_members(identity), identity.is_some())
     }
 
-    /// A client for public ports, with TLS if these authorities sign their certificates.
+    /// A client for public ports. It uses TLS if CA certificates are given.
     pub fn for_public_ports(authorities: Option<&Authorities>) -> Self {
         Self::with(Connector::to_public(authorities), authorities.is_some())
     }
@@ -160,7 +153,7 @@ impl PeerClient {
         Self { http, scheme: if is_secure { "https" } else { "http" } }
     }
 
-    /// The URL by which it calls a server; `path` is empty or begins with a slash.
+    /// The URL with this client's scheme. `path` must be empty or start with a slash.
     pub fn url(&self, address: &str, path: impl fmt::Display) -> String {
         format!("{}://{address}{path}", self.scheme)
     }
@@ -183,25 +176,24 @@ impl PeerClient {
         body: &Q,
         limit: Duration,
     ) -> Result<A, PeerError> {
-        // It is made of texts, numbers and lists: it always serializes.
+        // Wire types contain only strings, numbers and lists, so serialization cannot fail.
         let body = serde_json::to_vec(body).unwrap_or_default();
         let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
         self.call(address, request.body(body.into()), limit).await
     }
 
-    /// `POST {path}` to the peer with a body that is sent as it comes. Ends with the body, or when the
-    /// peer has answered or is gone.
+    /// `POST {path}` with a streaming body and no timeout. Returns when the peer responds or the connection fails.
     pub async fn stream(&self, address: &str, path: &str, body: Body) -> Result<(), PeerError> {
         self.send(address, Request::post(path).body(body), Duration::MAX).await.map(drop)
     }
 
-    /// The answer to `GET {path}` as it comes.
+    /// `GET {path}` with a streaming response. Only the response headers have a timeout.
     pub async fn download(&self, address: &str, path: &str) -> Result<Body, PeerError> {
         let request = Request::get(path).body(Body::empty());
         self.send(address, request, HEAD_LIMIT).await.map(Response::into_body)
     }
 
-    /// The JSON that the peer answers to a request, all of it within `limit`.
+    /// Sends a request and parses the JSON response. `limit` covers the whole exchange.
     pub async fn call<A: DeserializeOwned>(
         &self,
         address: &str,
@@ -215,7 +207,7 @@ impl PeerClient {
         within(limit, address, answer).await
     }
 
-    /// The answer of the peer to a request, whose head comes within `limit`.
+    /// Sends a request and streams the response. `limit` applies only until the response headers arrive.
     pub async fn send(
         &self,
         address: &str,
@@ -226,7 +218,7 @@ impl PeerClient {
         answer.map(|answer| answer.map(Body::new))
     }
 
-    /// The peer's response, if it is no error. Boxed, so that callers do not compile it again.
+    /// Fails unless the status is 2xx. Boxed, so that the future is not compiled again in each caller.
     fn accepted<'a>(
         &'a self,
         address: &'a str,
@@ -251,14 +243,14 @@ impl PeerClient {
         let (code, message) = match serde_json::from_slice::<ProblemBody>(&body) {
             Ok(problem) => (Some(problem.code), problem.error),
             Err(_) if body.is_empty() => (None, "the response has no error message".to_owned()),
-            // It could not be read as a request of ours.
+            // Not a dulse error body, so report the raw text.
             Err(_) => (None, bounded_sentence(&String::from_utf8_lossy(&body))),
         };
         let url = self.url(address, path);
         Err(PeerError::Refused { url, status: status.as_u16(), code, message })
     }
 
-    /// The answer of the peer to a request of somebody else, whatever it is.
+    /// Sends a request without a timeout, and returns the response whatever its status.
     pub async fn forward(
         &self,
         address: &str,
@@ -326,7 +318,7 @@ fn unreadable(address: &str, error: &dyn Error) -> PeerError {
     PeerError::Unreadable { url: address.to_owned(), reason: error.to_string() }
 }
 
-/// The cause of all others: what lies around it says less in more words.
+/// The root cause. The errors that wrap it add length but no information.
 fn innermost(error: &(dyn Error + 'static)) -> String {
     causes(error).last().map_or_else(String::new, ToString::to_string)
 }

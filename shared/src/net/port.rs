@@ -1,8 +1,7 @@
-//! A port that a server listens on: the public one, and the one on which the servers of a cluster speak
-//! to each other.
+//! A server's listening ports: the public port for clients, and the cluster port for other servers.
 //!
-//! With a cluster secret the latter listens where the public port does and speaks mutual TLS only;
-//! without one nothing protects it, so it is there for this machine alone.
+//! With a cluster secret, the cluster port binds to the same address as the public port and
+//! requires mutual TLS. Without one it is unauthenticated, so it binds to loopback only.
 
 use std::{io, net::SocketAddr};
 
@@ -24,42 +23,36 @@ use crate::{
     wire::{Code, Problem},
 };
 
-/// Where a cluster port without a secret listens.
 const LOOPBACK: &str = "127.0.0.1";
 
-/// A port that cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Somebody else has it.
+    /// The address is already in use.
     #[error(
         "port {port} is already in use: choose another with {flag}, or stop the process listening \
          on {address}"
     )]
     Taken {
-        /// The port.
         port: u16,
-        /// The whole address.
+        /// The requested `host:port`.
         address: String,
-        /// The flag that chooses another.
+        /// The command-line flag that sets the port.
         flag: &'static str,
     },
-    /// Anything else.
     #[error("cannot listen on {address} ({flag}): {source}")]
     Other {
-        /// The whole address.
+        /// The requested `host:port`.
         address: String,
-        /// The flag that chooses another.
+        /// The command-line flag that sets the port.
         flag: &'static str,
-        /// Why.
         #[source]
         source: io::Error,
     },
 }
 
-/// A port that listens and is not served yet.
+/// A bound listener that is not accepting connections yet.
 pub struct Port {
     listener: TcpListener,
-    /// Where it listens.
     pub address: SocketAddr,
     secure: Option<SecureTransport>,
 }
@@ -79,7 +72,7 @@ impl Port {
         Ok(Self { listener, address, secure: None })
     }
 
-    /// The same for clients, which speak TLS if the server has a certificate for them.
+    /// Opens the public port, with TLS if a certificate is configured.
     pub async fn open_for_clients(
         at: &Listening,
         port: u16,
@@ -91,7 +84,7 @@ impl Port {
         Ok(Self { secure, ..port })
     }
 
-    /// The same for the servers of a cluster.
+    /// Opens the cluster port: with mutual TLS if there is a cluster identity, otherwise on loopback.
     pub async fn open_for_cluster(
         at: &Listening,
         port: u16,
@@ -104,7 +97,7 @@ impl Port {
         Ok(Self { secure, ..port })
     }
 
-    /// `host:port` by which others reach a cluster port, if they reach this server as `advertised`.
+    /// The `host:port` to advertise for a cluster port. Without TLS it is the loopback address.
     pub fn reached_at(&self, advertised: &str) -> String {
         match self.secure {
             Some(_) => format!("{advertised}:{}", self.address.port()),
@@ -112,12 +105,12 @@ impl Port {
         }
     }
 
-    /// Answers what comes until `tasks` stop, then lets requests under way finish.
+    /// Serves requests until `tasks` stop, then lets in-flight requests finish.
     pub fn serve(self, answer: impl Answer, metrics: RequestMetrics, clock: Clock, tasks: &Tasks) {
         spawn_server(self.listener, self.secure, Box::new(answer), metrics, clock, tasks);
     }
 
-    /// The same for the servers of a cluster.
+    /// Like [`Self::serve`], for a cluster port. Without TLS, it also rejects requests from web pages.
     pub fn serve_cluster(
         self,
         routes: Router,

@@ -1,5 +1,4 @@
-//! TLS on the ports for clients: the certificate that a server shows, and the authorities it trusts when it
-//! calls such a port.
+//! TLS on public ports: the server's certificate, and the CAs that it trusts when it calls such a port.
 
 use std::{
     error::Error,
@@ -23,13 +22,12 @@ use x509_cert::der::Decode;
 use super::{address::bare, cluster_identity::provider, cluster_trust::find_tls};
 use crate::text_file;
 
-/// How a server speaks TLS on its public port, and to those of others. Cheap to clone; clones share the
-/// certificate.
+/// The server and client TLS configuration for public ports. Cheap to clone; clones share the certificate.
 #[derive(Clone, Debug)]
 pub struct PublicTls {
     certificate: Arc<Certificate>,
     answering: Arc<ServerConfig>,
-    /// Who signed the certificates of the others.
+    /// The CAs that issue the certificates of all servers.
     pub authorities: Authorities,
 }
 
@@ -45,12 +43,12 @@ fn unusable(path: &Path, reason: &dyn fmt::Display) -> CertificateError {
     CertificateError { path: path.to_owned(), reason: reason.to_string() }
 }
 
-/// What a server shows clients, and the files that it came from.
+/// The certificate in use, and the files to reload it from.
 #[derive(Debug)]
 struct Certificate {
     chain_file: PathBuf,
     key_file: PathBuf,
-    /// By which others call the server.
+    /// The host name that the certificate must be valid for.
     name: String,
     current: RwLock<Arc<CertifiedKey>>,
     expires_at_secs: RwLock<Option<u64>>,
@@ -63,8 +61,8 @@ impl ResolvesServerCert for Certificate {
 }
 
 impl PublicTls {
-    /// Reads a certificate with those that lead to its authority, and its key, both as PEM. It has to be one
-    /// that others accept of a server with this name.
+    /// Loads a PEM certificate chain and its private key. The chain must verify against
+    /// `authorities` for `name`, so that a misconfiguration fails here and not in other servers.
     pub fn read(
         (chain_file, key_file): (PathBuf, PathBuf),
         name: String,
@@ -82,8 +80,7 @@ impl PublicTls {
         Ok(Self { certificate, answering: Arc::new(answering), authorities })
     }
 
-    /// Reads both again: connections that are made from now on get the new certificate. One that cannot
-    /// be used changes nothing.
+    /// Reloads the certificate and key for new connections. On an error, the current ones stay in use.
     pub fn read_again(&self) -> Result<(), CertificateError> {
         let Certificate { chain_file, key_file, name, current, expires_at_secs } =
             &*self.certificate;
@@ -132,7 +129,7 @@ fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateEr
     Ok(chain)
 }
 
-/// Who may sign the certificates of public ports.
+/// The CAs that are trusted to issue the certificates of public ports.
 #[derive(Clone, Debug)]
 pub struct Authorities {
     verifier: Arc<WebPkiServerVerifier>,
@@ -140,7 +137,7 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    /// Reads their certificates, as PEM.
+    /// Loads a PEM bundle of CA certificates.
     pub fn read(path: &Path) -> Result<Self, CertificateError> {
         let mut roots = RootCertStore::empty();
         if roots.add_parsable_certificates(read_chain(path)?).0 == 0 {
@@ -183,16 +180,16 @@ impl Authorities {
     }
 }
 
-/// What a certificate is refused for, mostly.
+/// Covers the usual causes of a verification failure.
 const RULES: &str = "the certificate must be unexpired, valid for the server's host name, signed by a CA in \
                      --tls-ca-file, and not a CA itself (CA:FALSE)";
 
-/// The name that the certificate of `host` has to be for.
+/// The server name to verify for `host`.
 pub(super) fn name_of(host: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(bare(host).to_owned()).map_err(io::Error::other)
 }
 
-/// Why a public port is not trusted, in words for whoever called it.
+/// The error message for a failed TLS handshake with a public port.
 pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
     match find_tls(error) {
         Some(rustls::Error::InvalidCertificate(reason)) => {

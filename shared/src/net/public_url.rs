@@ -4,7 +4,7 @@
 
 use http::{HeaderMap, header, uri::Authority};
 
-/// What stands for the host of the request.
+/// Replaced by the host of the request.
 pub const HOST_PLACEHOLDER: &str = "{host}";
 /// The longest DNS name.
 const MAX_HOST_BYTES: usize = 253;

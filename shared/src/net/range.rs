@@ -1,28 +1,27 @@
 //! Which bytes a `Range` header asks for, by RFC 9110 section 14. Pure.
 //!
-//! What cannot be read is ignored, and so are ranges that together are more than the whole: both
-//! are answered with the whole, which every client must be able to take.
+//! A malformed header is ignored, and so are ranges whose total length exceeds the content. The
+//! response is then the full content, which every client must accept.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 use std::ops::Range;
 
-/// Ranges of one request at most; more are answered with the whole. Each costs a part header, and
-/// real clients ask for a handful.
+/// A request with more ranges gets the full content. Each range costs a part header, and real clients ask for few.
 const MAX_RANGES: usize = 64;
 
 /// What to send.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Selection {
-    /// Everything (200).
+    /// The full content (200).
     Whole,
-    /// These parts, in the order asked for, at least one, none of them empty (206).
+    /// One or more non-empty ranges, in request order (206).
     Parts(Vec<Range<u64>>),
-    /// Nothing of what was asked for exists (416).
+    /// No requested range overlaps the content (416).
     Unsatisfiable,
 }
 
-/// What `header` selects of `len` bytes.
+/// Evaluates `header` against content of `len` bytes.
 pub fn select(header: &str, len: u64) -> Selection {
     let Some((unit, ranges)) = header.split_once('=') else {
         return Selection::Whole;
@@ -52,14 +51,14 @@ pub fn select(header: &str, len: u64) -> Selection {
     }
 }
 
-/// The `Content-Range` of a part of `len` bytes.
+/// The `Content-Range` header for `part`, where `len` is the full length.
 pub fn content_range(part: &Range<u64>, len: u64) -> String {
     format!("bytes {}-{}/{len}", part.start, part.end.saturating_sub(1))
 }
 
-/// One range as it was written.
+/// One parsed range, before it is clamped to the content.
 enum Spec {
-    /// `first-` or `first-last`, both included.
+    /// `first-` or `first-last`, inclusive.
     From { first: u64, last: Option<u64> },
     /// `-count`: the last bytes.
     Suffix(u64),
@@ -79,7 +78,7 @@ fn parse(spec: &str) -> Option<Spec> {
     Some(Spec::From { first, last })
 }
 
-/// A number beyond 64 bits lies beyond every file.
+/// Saturates on overflow: such an offset is past the end of any file anyway.
 fn number(digits: &str) -> Option<u64> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -107,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_cut_to_what_exists() {
+    fn a_range_is_clamped_to_the_content() {
         for (header, range) in [
             ("bytes=0-0", 0..1),
             ("bytes=2-5", 2..6),
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_outside_is_unsatisfiable() {
+    fn a_range_outside_the_content_is_unsatisfiable() {
         for header in ["bytes=10-", "bytes=10-12", "bytes=-0", "bytes=20-30,40-50"] {
             assert_eq!(select(header, 10), Selection::Unsatisfiable, "{header}");
         }
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_or_is_more_than_the_whole_is_ignored() {
+    fn malformed_or_excessive_ranges_are_ignored() {
         let many = format!("bytes={}", "0-0,".repeat(65));
         for header in [
             "",
@@ -160,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn fuzz_parts_lie_within_and_are_no_more_than_the_whole(
+        fn fuzz_parts_are_in_bounds_and_total_at_most_the_length(
             header in "bytes=[0-9,-]{0,20}", len in 0_u64..100,
         ) {
             if let Selection::Parts(parts) = select(&header, len) {

@@ -1,9 +1,7 @@
-//! The accepting side of TLS. On a cluster port it is mutual: whoever does not prove to be of this cluster
-//! gets nothing to read and no handler to talk to.
+//! The server side of TLS. On a cluster port it is mutual, so a non-member never reaches a handler.
 //!
-//! A handshake happens on the thread of its connection, within a time limit, and so many at a time
-//! as memory allows; a connection that says nothing waits outside. Who was refused because of its
-//! secret is named in the log.
+//! Each handshake runs on its connection's thread, with a timeout. Concurrent handshakes are limited to bound memory,
+//! and a connection takes a slot only after its first byte arrives. Secret mismatches are logged as warnings.
 
 use std::{io, net::IpAddr, time::Duration};
 
@@ -20,26 +18,26 @@ use super::{
     socket_memory::BudgetedStream, write_limit::WriteLimited,
 };
 
-/// From the connection to the end of the handshake, which takes milliseconds between servers.
+/// The timeout from accept to the end of the handshake, which normally takes milliseconds between servers.
 const MEMBER_HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// A client on a mobile link may need several retransmissions, with pauses of 1, 2, 4 and 8 seconds.
 const CLIENT_HANDSHAKE_LIMIT: Duration = Duration::from_secs(20);
-/// Handshakes at a time. Each holds at most some 64 KiB of what the other has sent.
+/// The limit on concurrent handshakes. Each buffers up to about 64 KiB of peer data.
 const MAX_HANDSHAKES: usize = 4096;
-/// How a connection with TLS begins, and what a client is told that begins otherwise.
+/// The first byte of a TLS connection. On a public port, any other gets [`PLAIN_HTTP`] in response.
 const TLS_HANDSHAKE: [u8; 1] = [0x16];
 const PLAIN_HTTP: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port \
       requires TLS: use https://, or pass --tls-ca-file to dulse\n";
-/// Who was refused has this long to read why.
+/// How long a rejected peer has to read the error before the connection is closed.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
-/// What is read meanwhile and thrown away: a request of a peer that believes it got through.
+/// The most that is drained meanwhile. A TLS 1.3 client may send a request before it sees the rejection.
 const MAX_DISCARDED_BYTES: u64 = 256 << 10;
 
-/// TLS with members of one cluster, or with clients.
+/// The TLS acceptor of a cluster port or a public port.
 pub(super) struct SecureTransport {
     acceptor: TlsAcceptor,
-    /// Of the cluster's secret.
+    /// The cluster secret's fingerprint; `None` on a public port.
     fingerprint: Option<String>,
     turns: Semaphore,
 }
@@ -68,7 +66,7 @@ impl SecureTransport {
         stream.peek(&mut first).await.map_err(|error| (error, None))?;
         if self.fingerprint.is_none() && first != TLS_HANDSHAKE {
             let mut stream = WriteLimited::tcp(stream, write_limit);
-            // Whoever does not hear it sees the connection end.
+            // Best effort: the connection is closed either way.
             let _ = stream.write_all(PLAIN_HTTP).await;
             return Err((
                 io::Error::other("the client sent plain text to a TLS port"),
@@ -93,8 +91,7 @@ impl SecureTransport {
         );
     }
 
-    /// Gets to where requests can be read; `None` if there will be none. A write that waits longer
-    /// than `write_limit` fails.
+    /// Performs the handshake; `None` if it fails or times out. Writes fail after blocking for `write_limit`.
     pub(super) async fn open(
         &self,
         stream: TcpStream,
@@ -111,7 +108,7 @@ impl SecureTransport {
             Ok(Err((error, stream))) => {
                 self.log_refusal(address, &error);
                 if let Some(stream) = stream {
-                    // However it ends, the connection is over.
+                    // The connection is dropped whatever the outcome.
                     let _ = timeout(CLOSE_LIMIT, close(stream)).await;
                 }
             }
@@ -123,8 +120,7 @@ impl SecureTransport {
     }
 }
 
-/// Says no more, and reads on for a while: closing a connection on which something is still unread
-/// may take from the other side what was said to it.
+/// A lingering close: closing a socket with unread data sends a reset, which can discard the error at the peer.
 async fn close(mut stream: WriteLimited<BudgetedStream>) -> io::Result<()> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(MAX_DISCARDED_BYTES), &mut tokio::io::sink()).await?;

@@ -1,8 +1,7 @@
-//! Connections of a port: accept within a limit, serve, stop in an orderly way.
+//! The HTTP server of a port: connection limit, request dispatch and graceful shutdown.
 //!
-//! Every response leaves through `finish`, the one place that gives a request its id, renders
-//! errors, counts, and logs what failed on our side. Handlers return [`Problem`]s and know
-//! nothing of this.
+//! Every response passes through `finish`, which adds the request id, renders errors and logs
+//! server errors. Handlers only return [`Problem`]s.
 
 use std::{
     convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc,
@@ -38,21 +37,20 @@ use crate::{
     wire::{Code, Problem, ProblemBody},
 };
 
-/// Connections of one listener at a time; more wait to be accepted.
+/// The limit on concurrent connections per listener. Further ones wait in the listen backlog.
 const MAX_CONNECTIONS: u64 = 20_000;
 /// The connections of one listener may take a quarter of the process' file descriptors, so that some are
 /// left for the other ports and for files.
 const DESCRIPTORS_DIVISOR: u64 = 4;
-/// The head of a request, in bytes: more is answered 431.
+/// Larger request headers are rejected with 431.
 const MAX_HEAD_BYTES: usize = 32 << 10;
-/// The size to which a connection's read buffer grows while reads fill it. While as much of a response waits
-/// to be sent, no more of it is taken.
+/// The cap on a connection's read buffer, and on the response data that it buffers for writing.
 const MAX_BUFFER_BYTES: usize = 128 << 10;
-/// A connection that sends no whole request head for this long is closed, idle ones included.
+/// The timeout for receiving complete request headers. It also closes idle connections.
 const HEAD_LIMIT: Duration = Duration::from_secs(75);
-/// A connection whose peer takes nothing of an answer for this long is closed, unless it has earned more time.
+/// The write timeout. [`WriteLimited`] extends it for a peer that has been reading.
 const WRITE_LIMIT: Duration = Duration::from_secs(60);
-/// After a failed accept (out of file descriptors, mostly) the listener rests this long.
+/// The backoff after a failed accept, which usually means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -88,13 +86,13 @@ pub struct RequestInfo {
     pub peer: Option<SocketAddr>,
 }
 
-/// What answers the requests of a listener: a router, or where its cost counts a single handler.
+/// The request handler of a listener: a router, or a single handler where routing overhead matters.
 pub trait Answer: Send + Sync + 'static {
-    /// Whether the names of headers begin with capitals: some clients know them by these letters only.
+    /// Whether to send header names in title case. Some clients match them case-sensitively.
     const HAS_TITLES: bool = true;
     /// The most headers in a request, if not hyper's 100. Setting it costs an allocation per request.
     const MAX_HEADERS: Option<usize> = None;
-    /// The longest request head.
+    /// The size limit for the request line and headers.
     const MAX_HEAD_BYTES: usize = MAX_HEAD_BYTES;
     /// Whether requests carry a [`RequestInfo`], which costs allocations too.
     const NEEDS_REQUEST_INFO: bool = false;
@@ -157,7 +155,7 @@ struct Shared {
     write_limit: Duration,
 }
 
-/// Answers what comes to `listener` until `tasks` stop, then lets requests under way finish.
+/// Serves `listener` until `tasks` stop, then lets in-flight requests finish.
 pub(super) fn spawn_server(
     listener: TcpListener,
     secure: Option<SecureTransport>,
@@ -197,8 +195,8 @@ fn max_connections() -> usize {
     usize::try_from(most).unwrap_or(usize::MAX)
 }
 
-/// Takes the permit first: a connection beyond the limit waits in the kernel's queue. The stream
-/// belongs to no runtime yet: another thread may serve it.
+/// Acquires the permit first, so that excess connections wait in the listen backlog. The returned
+/// stream is not registered with a runtime, because another thread may serve it.
 async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
@@ -222,11 +220,11 @@ async fn serve_connection(
         }
     };
     let peer = shared.settings.needs_request_info.then(|| stream.peer_addr().ok()).flatten();
-    // A token of its own: looking at the one that all share takes a lock that all take.
+    // A child token, because polling the shared one would contend on its lock.
     let stopping = tasks.stopping();
     match &shared.secure {
         None => talk(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &stopping).await,
-        // In a box: connections without TLS would be as large.
+        // Boxed, so that the TLS state does not enlarge the futures of plaintext connections.
         Some(secure) => {
             Box::pin(async {
                 let opening = secure.open(stream, shared.write_limit);
@@ -240,7 +238,7 @@ async fn serve_connection(
     drop(permit);
 }
 
-/// Answers requests until the other side hangs up or the process stops.
+/// Serves requests until the peer disconnects or the server stops.
 async fn talk(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     peer: Option<SocketAddr>,
@@ -263,7 +261,7 @@ async fn talk(
         .max_header_size(shared.settings.max_head_bytes)
         .max_buf_size(MAX_BUFFER_BYTES.max(shared.settings.max_head_bytes))
         .serve_connection(TokioIo::new(stream), service);
-    // In a box: each place that it is moved through would be as large once more, for every client.
+    // Boxed, because each move would add another copy of it to this future, for every connection.
     let mut connection = Box::pin(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -304,7 +302,7 @@ async fn answer(
 /// Renders a [`Problem`] and adds the headers that every response has.
 fn finish(mut response: Response, id: RequestId, verb: &Method) -> Response {
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
-        // Whoever is starting or stopping says so once by itself, not with each request.
+        // Startup and shutdown are logged once elsewhere, not for each rejected request.
         if response.status().is_server_error() && problem.code != Code::NotReady {
             tracing::warn!(request_id = %id, %verb, code = ?problem.code, "{}", problem.message);
         }
@@ -315,7 +313,7 @@ fn finish(mut response: Response, id: RequestId, verb: &Method) -> Response {
         };
         // The body has only strings: it always serializes.
         *response.body_mut() = Body::from(serde_json::to_vec(&body).unwrap_or_default());
-        // The router has measured the empty body that came before.
+        // The router set `Content-Length` for the empty placeholder body.
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
     let headers = response.headers_mut();
@@ -328,7 +326,7 @@ fn finish(mut response: Response, id: RequestId, verb: &Method) -> Response {
     response
 }
 
-/// What a client is told to wait before it repeats a request that was refused for now, in seconds.
+/// The `Retry-After` of 503 responses, in seconds.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for Problem {
@@ -356,11 +354,11 @@ mod tests {
     use super::*;
     use crate::net::metrics::Metrics;
 
-    /// In these tests; a connection has to end within [`DEADLINE`] when it is over.
+    /// Shortened for tests. A connection must close within [`DEADLINE`] after it expires.
     const WRITE_LIMIT: Duration = Duration::from_millis(300);
     const DEADLINE: Duration = Duration::from_secs(20);
 
-    /// A connection to `router`, and the only permit, which is free once the server let go of it.
+    /// A connection to `router`, and a semaphore whose only permit is released when the server closes it.
     async fn connect(router: Router) -> (TcpStream, Arc<Semaphore>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -392,7 +390,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_takes_long_is_waited_for() {
+    async fn a_slow_handler_does_not_trigger_the_write_timeout() {
         let slow = || async {
             tokio::time::sleep(WRITE_LIMIT * 3).await;
             "at last"

@@ -17,9 +17,9 @@ use rustls::{
 pub enum Verification {
     /// Nothing: the connection is only encrypted.
     None,
-    /// That it is trusted, or leads to one that is.
+    /// That it is trusted, or chains to a trusted one.
     Chain,
-    /// That too, and that it is for the server's name.
+    /// The chain, and that it matches the server's host name.
     ChainAndName,
 }
 
@@ -33,7 +33,7 @@ pub struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Certificates that cannot be parsed are no roots.
+    /// Certificates that cannot be parsed are not used as roots.
     pub fn new(verification: Verification, trusted: Vec<CertificateDer<'static>>) -> Self {
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
         let mut roots = RootCertStore::empty();

@@ -1,5 +1,5 @@
-//! A table on a page: filtered, sorted and cut into pages by the server, so that thousands of rows are shown as
-//! quickly as ten, with a script or without.
+//! The tables of the web pages. The server filters, sorts and paginates them, so that large ones
+//! load quickly and work without JavaScript.
 
 use std::cmp::Ordering;
 
@@ -8,42 +8,40 @@ use http::Uri;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-/// Rows that are shown at a time.
+/// The page size.
 const ROWS: usize = 100;
 
-/// A column that rows are sorted by.
+/// A sortable column.
 #[derive(Debug)]
 pub struct Column<R: 'static> {
-    /// Its title, and its name in links.
+    /// The heading, which is also its value for the `sort` parameter.
     pub title: &'static str,
-    /// Whether it has numbers: the largest come first.
+    /// Numeric columns sort in descending order first.
     pub is_number: bool,
-    /// Which of two rows comes first.
+    /// Compares two rows in ascending order.
     pub compare: fn(&R, &R) -> Ordering,
 }
 
-/// What is asked for.
+/// The query parameters of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Asked {
-    /// Words that a row has to have.
+    /// The filter: a row must contain all of these words.
     q: String,
-    /// The title of a column, with a minus before it for the other way round.
+    /// A column title. A leading minus reverses the order.
     sort: String,
-    /// From 1.
+    /// Starts at 1.
     page: usize,
 }
 
-/// The head of a column.
+/// A column header, for the template.
 #[derive(Debug)]
 pub struct Head {
-    /// What it says.
     pub title: &'static str,
-    /// Whether it is over numbers.
     pub is_number: bool,
-    /// Sorts by it, or the other way round.
+    /// Sorts by this column, or reverses the order if it is already the sort column.
     pub link: String,
-    /// How rows are sorted by it, if they are: `ascending` or `descending`.
+    /// `ascending` or `descending`, if this is the sort column.
     pub sorted: Option<&'static str>,
 }
 
@@ -52,16 +50,16 @@ pub struct Head {
 pub struct Table<R: 'static> {
     columns: &'static [Column<R>],
     asked: Asked,
-    /// Rows in all.
+    /// The number of rows before filtering.
     pub all: usize,
-    /// Those that were asked for.
+    /// The number of rows that match the filter.
     pub found: usize,
-    /// Those that are shown.
+    /// The rows of the current page.
     pub shown: Vec<R>,
 }
 
 impl<R> Table<R> {
-    /// Of `rows` those that the query of `uri` asks for; `text` is what a filter looks at.
+    /// Applies the query of `uri` to `rows`. The filter searches the string that `text` returns for a row.
     pub fn new(
         mut rows: Vec<R>,
         columns: &'static [Column<R>],
@@ -90,12 +88,11 @@ impl<R> Table<R> {
         &self.asked.q
     }
 
-    /// The order, as links say it.
+    /// The `sort` query parameter.
     pub fn sort(&self) -> &str {
         &self.asked.sort
     }
 
-    /// The heads of all columns.
     pub fn heads(&self) -> Vec<Head> {
         let order = order(self.columns, &self.asked.sort);
         let head = |column: &Column<R>| {
@@ -115,19 +112,18 @@ impl<R> Table<R> {
         self.columns.iter().map(head).collect()
     }
 
-    /// Which page of how many, if there are several.
+    /// The current page number and the page count, if there are several pages.
     pub fn place(&self) -> Option<(usize, usize)> {
         let pages = self.found.div_ceil(ROWS);
         (pages > 1).then_some((self.asked.page, pages))
     }
 
-    /// A link to the page before.
+    /// The link to the previous page.
     pub fn before(&self) -> Option<String> {
         let page = self.place()?.0 - 1;
         (page > 0).then(|| self.link(&self.asked.sort, page))
     }
 
-    /// A link to the next page.
     pub fn after(&self) -> Option<String> {
         let (page, pages) = self.place()?;
         (page < pages).then(|| self.link(&self.asked.sort, page + 1))
@@ -139,13 +135,13 @@ impl<R> Table<R> {
     }
 }
 
-/// The column that is meant, and whether the other way round.
+/// The column that `sort` names, and whether its order is reversed.
 fn order<'a, R>(columns: &'a [Column<R>], sort: &str) -> Option<(&'a Column<R>, bool)> {
     let column = columns.iter().find(|column| column.title == sort.trim_start_matches('-'))?;
     Some((column, sort.starts_with('-')))
 }
 
-/// Whether a text has all words, whatever their case.
+/// Whether `text` contains all `words`, ignoring case.
 pub fn has_words(text: &str, words: &str) -> bool {
     let text = text.to_lowercase();
     words.to_lowercase().split_whitespace().all(|word| text.contains(word))
@@ -170,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_through_all_rows_and_turn_the_order_round() {
+    fn links_page_through_all_rows_and_reverse_the_order() {
         let mut shown = table("sort=Number");
         assert_eq!((shown.shown[0], shown.place()), (250, Some((1, 3))));
         let mut seen = shown.shown.clone();

@@ -1,7 +1,7 @@
-//! The log: on stderr, filtered by `RUST_LOG`, as text or as JSON.
+//! Logging to stderr, as text or JSON, filtered by `RUST_LOG`.
 //!
-//! A warning or an error that says the same as one a moment ago is left out: one line a minute tells
-//! as much as a thousand. Of ever new ones only so many a minute are written.
+//! Warnings and errors are rate-limited: each distinct message is logged at most once a minute, and
+//! the number of distinct messages per minute is capped.
 
 use std::{
     collections::HashMap,
@@ -19,16 +19,16 @@ use tracing_subscriber::{
 
 use crate::clock::{BootTime, Clock};
 
-/// What is logged unless `RUST_LOG` says otherwise: our own words, and others' when they matter.
+/// The filter without `RUST_LOG`. Noisy dependencies are restricted to warnings or errors.
 ///
-/// openraft warns of what it then handles, such as a vote that came too late.
+/// openraft warns about conditions that it handles itself, such as a late vote.
 const DEFAULT_FILTER: &str = "info,openraft=error,hyper=warn,async_nats=warn";
-/// The same is said again after this long.
+/// How long duplicates of a message are suppressed.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Different warnings and errors within that time: more than a cluster has servers.
+/// Distinct warnings and errors per interval: enough for one about each server of a large cluster.
 const MAX_REMEMBERED: usize = 1_024;
 
-/// Starts logging, for people or as one JSON object a line; later calls change nothing.
+/// Starts logging, as text or as JSON lines. Later calls have no effect.
 pub fn init(is_json: bool) {
     let wanted = std::env::var("RUST_LOG").ok().and_then(|text| text.parse::<Targets>().ok());
     let filter = wanted.or_else(|| DEFAULT_FILTER.parse().ok()).unwrap_or_default();
@@ -41,7 +41,7 @@ pub fn init(is_json: bool) {
     drop(started.try_init());
 }
 
-/// When each warning or error was written last, by its hash.
+/// When each warning or error was last logged, by its hash.
 #[derive(Debug, Default)]
 struct OnceAMinute(Mutex<HashMap<u64, BootTime>>);
 
@@ -52,7 +52,7 @@ impl<S: Subscriber> Layer<S> for OnceAMinute {
         }
         let mut said = DefaultHasher::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
-            // It differs each time.
+            // The request id would make every message distinct.
             if field.name() != "request_id" {
                 format!("{value:?}").hash(&mut said);
             }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_said_once_a_minute() {
+    fn a_duplicate_message_is_logged_once_a_minute() {
         let lines = OnceAMinute::default();
         let said = (0..=125).filter(|secs| lines.is_due(1, at(*secs)));
         assert_eq!(said.collect::<Vec<u64>>(), [0, 60, 120]);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn ever_new_lines_take_no_more_memory_and_are_forgotten_after_a_minute() {
+    fn distinct_messages_are_capped_and_expire_after_a_minute() {
         let lines = OnceAMinute::default();
         let most = MAX_REMEMBERED as u64;
         assert_eq!((0..5 * most).filter(|n| lines.is_due(*n, at(0))).count(), MAX_REMEMBERED);

@@ -1,7 +1,7 @@
-//! Tokens by which a master lets a client write or read one needle: JSON Web Tokens with the claims that
-//! SeaweedFS gives them.
+//! The JSON Web Tokens by which a master authorizes a client to write or read a needle. The claims
+//! are compatible with SeaweedFS.
 //!
-//! Only HS256 is known, whatever a token says of itself, and every token has an end.
+//! Tokens are always verified as HS256, whatever their `alg` header says, and must have an expiry.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::{
     wire::{Code, Problem},
 };
 
-/// A client that is given a fid writes to it at once.
+/// Short, because a client uploads immediately after a fid is assigned.
 const WRITE_VALIDITY: Duration = Duration::from_secs(10);
 const READ_VALIDITY: Duration = Duration::from_secs(60);
 const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
-/// What masters sign tokens with and volume servers check them with. Without a key everybody may.
+/// The keys with which masters sign tokens and volume servers verify them. Without a key, no token is required.
 #[derive(Clone, Debug, Default)]
 pub struct TokenKeys {
     /// For uploads and deletes.
@@ -36,16 +36,15 @@ pub struct TokenKey {
     validity: Duration,
 }
 
-/// What a token is for.
+/// What a token authorizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Claim {
-    /// The needle.
     pub fid: Fid,
-    /// Whether the needle may be a list of chunks. Its file is read and deleted with chunks that whoever
-    /// has the token could not read and delete.
+    /// Whether the needle may be a chunk manifest. This is a separate permission, because reading or deleting
+    /// a manifest also reads or deletes its chunks, which the token does not otherwise cover.
     #[serde(rename = "cm", default, skip_serializing_if = "std::ops::Not::not")]
     pub may_list: bool,
-    /// How many keys behind that of the needle it is for too: those that were assigned at once.
+    /// How many subsequent needle keys the token also covers, for an assignment of several fids.
     #[serde(default)]
     pub more: u64,
 }
@@ -66,7 +65,6 @@ impl From<Fid> for Claim {
 }
 
 impl TokenKeys {
-    /// Of the secrets that are given.
     pub fn new(write: Option<&str>, read: Option<&str>) -> Self {
         let key = |secret: Option<&str>, validity| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, secret?.as_bytes());
@@ -77,12 +75,12 @@ impl TokenKeys {
 }
 
 impl TokenKey {
-    /// By which two keys are compared.
+    /// Allows keys to be compared without revealing them.
     pub(super) fn fingerprint(&self) -> String {
         BASE64.encode(&hmac::sign(&self.key, b"fingerprint").as_ref()[..6])
     }
 
-    /// A token for a needle, from now on for a while.
+    /// Issues a token that expires after this key's validity period.
     pub fn sign(&self, claim: impl Into<Claim>, now_secs: u64) -> String {
         let claims =
             Claims { claim: claim.into(), exp: now_secs + self.validity.as_secs(), nbf: 0 };
@@ -92,7 +90,7 @@ impl TokenKey {
         format!("{signed}.{}", BASE64.encode(hmac::sign(&self.key, signed.as_bytes())))
     }
 
-    /// The same as a header.
+    /// [`Self::sign`], as an `Authorization` header.
     pub fn header(
         &self,
         claim: impl Into<Claim>,
@@ -101,7 +99,7 @@ impl TokenKey {
         bearer(&self.sign(claim, now_secs))
     }
 
-    /// Lets whoever shows a token for it pass: `jwt` of the query, or the request's headers have it.
+    /// Requires a valid token that covers `wanted`, in the `jwt` query parameter or else in the headers.
     pub fn check(
         &self,
         jwt: Option<&str>,
@@ -144,7 +142,7 @@ impl Claims {
     }
 }
 
-/// The header that shows a token; none for an empty one.
+/// The `Authorization` header for a token; `None` if the token is empty.
 pub fn bearer(token: &str) -> Option<(HeaderName, HeaderValue)> {
     let value = HeaderValue::try_from(format!("Bearer {token}"));
     Some((header::AUTHORIZATION, value.ok().filter(|_| !token.is_empty())?))
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_its_needle_until_it_ends_and_nothing_else() {
+    fn a_token_authorizes_only_its_needle_until_it_expires() {
         let key = TokenKeys::new(Some("secret"), None).write.unwrap();
         let fid: Fid = "3,01637037d6".parse().unwrap();
         let passes =

@@ -1,12 +1,10 @@
-//! A connection that is closed when its peer takes nothing of what is written to it.
+//! A write timeout for connections whose peer has stopped reading.
 //!
-//! A client that stops reading would otherwise keep its place among the connections, and the file
-//! and the memory behind its answer, for as long as it likes. Only a write that waits counts:
-//! a connection on which nothing is to be written, because it is idle or its answer is not known
-//! yet, may stay. How long a request may take to come in is not decided here.
+//! Such a client would otherwise hold a connection slot, and the file and memory of its response, indefinitely. Only a
+//! blocked write counts, so idle connections and slow handlers are unaffected. Read timeouts are separate.
 //!
-//! A writer sees a steady reader's progress only in bursts, because kernel buffers and proxies lie between them.
-//! So the kernel keeps little unsent data, and bytes that the peer has taken earn it the time to consume them.
+//! Kernel buffers and proxies make a steady reader's progress visible only in bursts. So the kernel's unsent data is
+//! kept small, and the bytes written extend the timeout by the time that a slow reader needs to consume them.
 
 use std::{
     future::Future,
@@ -27,25 +25,25 @@ use super::socket_memory::BudgetedStream;
 /// Makes a slow reader's progress visible: the kernel wakes a writer once half of this is sent. By default it
 /// waits for a third of its buffer, 1.3 MB.
 const MAX_UNSENT_BYTES: u32 = 256 << 10;
-/// The limit for a peer that has earned all the time it can, which covers the longer wait. Frequent
+/// The limit for a peer with the maximum time credit, which covers the longer wait. Frequent
 /// wakeups cost a fast download a third of its CPU time.
 const FAST_PEER_UNSENT_BYTES: u32 = 3 << 20;
-/// Writing this much earns the peer the time of one limit: 8.5 KiB/s for a limit of a minute.
+/// The bytes that earn one timeout period of credit: 8.5 KiB/s for a timeout of a minute.
 const BYTES_PER_LIMIT: f64 = (512 << 10) as f64;
-/// No write waits for more than this many limits.
+/// The cap on the credit, in timeout periods.
 const MAX_EARNED_LIMITS: u32 = 5;
 
-/// A connection whose writes fail with [`io::ErrorKind::TimedOut`] when one has waited for `limit`, and for
-/// the time that the peer has earned.
+/// A connection whose writes fail with [`io::ErrorKind::TimedOut`] after blocking for `limit` or
+/// for the peer's credit, whichever is longer.
 #[derive(Debug)]
 pub(super) struct WriteLimited<I> {
     io: I,
     limit: Duration,
     /// How long a slow reader may still need for the bytes written so far.
     earned: Duration,
-    /// Since when a write waits, and its timeout.
+    /// When the pending write began to block, and its timeout.
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
-    /// Called once, when the peer has earned the most.
+    /// Called once, when the credit reaches its cap.
     on_fast_peer: Option<fn(&mut I)>,
 }
 
@@ -63,7 +61,7 @@ impl<I> WriteLimited<I> {
         Self { io, limit, earned: Duration::ZERO, waiting: None, on_fast_peer: None }
     }
 
-    /// Passes on what became of a write, unless it has waited for too long.
+    /// Passes a write's result through, or fails a write that has been blocked for too long.
     fn limited(
         &mut self,
         context: &mut Context<'_>,
@@ -144,7 +142,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_millis(400);
 
     #[tokio::test]
-    async fn a_write_fails_once_the_peer_has_taken_nothing_for_the_limit() {
+    async fn a_write_times_out_if_the_peer_reads_nothing() {
         let (ours, peer) = duplex(64);
         let mut ours = WriteLimited::new(ours, LIMIT);
         let written = tokio::time::timeout(LIMIT * 50, ours.write_all(&[7; 65])).await;
@@ -154,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_that_takes_a_little_at_a_time_gets_everything() {
+    async fn a_slow_reader_receives_everything() {
         let (ours, mut peer) = duplex(1);
         let reading = async {
             let mut taken = Vec::new();
@@ -164,7 +162,7 @@ mod tests {
             }
             taken
         };
-        // All of it takes longer than the limit, no single byte does.
+        // The whole write exceeds the timeout, but no single byte does.
         let mut ours = WriteLimited::new(ours, LIMIT);
         let (written, taken) = tokio::join!(ours.write_all(&[7; 12]), reading);
         written.unwrap();

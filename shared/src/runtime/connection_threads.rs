@@ -1,10 +1,8 @@
-//! The threads that serve connections: each has a runtime of its own, and a connection stays on
-//! the thread it was given to.
+//! The threads that serve connections. Each has its own runtime, and a connection stays on one thread.
 //!
-//! A request then never moves between processors while it is answered, no thread looks for work
-//! that another one has, and what is woken on a thread by that thread costs no system call. A
-//! connection goes to the thread with the fewest; those that come and go even out. What may wait
-//! for a disk runs on a blocking pool instead, but for the writes of a client that is alone.
+//! This avoids work stealing and cross-thread wakeups, which cost a system call. A new connection
+//! goes to the thread with the fewest. Disk I/O runs on a blocking pool, except for the writes of a
+//! thread's only busy connection: see [`is_alone`].
 
 use std::{
     cell::Cell,
@@ -19,19 +17,19 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Threads that may wait for a disk on behalf of all connection threads; more work waits for one.
+/// The blocking threads for disk I/O, divided among the connection threads. Further work is queued.
 const MAX_BLOCKING_THREADS: usize = 512;
-/// And on behalf of each, however many there are.
+/// The minimum per connection thread, even if the total then exceeds the maximum.
 const MIN_BLOCKING_THREADS: usize = 8;
-/// How long a thread that is told to end waits for what still blocks on its behalf.
+/// How long a stopping thread waits for its blocking tasks.
 const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
 
-/// So many requests in a row make a connection the only busy one of its thread.
+/// After this many consecutive requests, a connection counts as its thread's only busy one.
 const ALONE_AFTER: u32 = 16;
 
 thread_local! {
-    /// The connection whose request came last to this thread, and how many came in a row. None on
-    /// other threads.
+    /// The connection of this thread's latest request, and its count of consecutive requests.
+    /// `None` on threads that are not connection threads.
     static LAST: Cell<Option<(u64, u32)>> = const { Cell::new(None) };
     /// Each task of this thread that other threads wait for has a clone.
     static SHARED_WORK: Arc<()> = Arc::default();
@@ -42,7 +40,6 @@ pub(crate) fn begin_shared_work() -> Arc<()> {
     SHARED_WORK.with(Arc::clone)
 }
 
-/// Notes that a request of `connection` came.
 pub(crate) fn note_request(connection: u64) {
     LAST.set(LAST.get().map(|last| match last {
         (known, count) if known == connection => (known, count.saturating_add(1)),
@@ -50,14 +47,13 @@ pub(crate) fn note_request(connection: u64) {
     }));
 }
 
-/// Whether one connection alone keeps the calling thread busy: what waits here for a disk then keeps
-/// nobody else waiting.
+/// Whether the calling thread has only one busy connection, so that blocking on disk I/O delays no other client.
 pub fn is_alone() -> bool {
     LAST.get().is_some_and(|(_, count)| count >= ALONE_AFTER)
         && SHARED_WORK.with(Arc::strong_count) == 1
 }
 
-/// The threads. They end with [`ConnectionThreads::end`], or when the last clone is dropped.
+/// The thread pool. It stops on [`ConnectionThreads::end`], or when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ConnectionThreads {
     all: Arc<All>,
@@ -73,7 +69,7 @@ struct All {
 #[derive(Debug)]
 struct ConnectionThread {
     runtime: Handle,
-    /// Each connection that it serves now has a clone.
+    /// Each open connection holds a clone, so the reference count is the thread's load.
     connections: Arc<()>,
 }
 
@@ -87,7 +83,7 @@ impl ConnectionThreads {
     /// Starts `count` threads, at least one.
     pub fn start(count: usize) -> io::Result<Self> {
         let ending = CancellationToken::new();
-        // Dropped on the way out if a thread cannot be started, which ends those that were.
+        // If a thread fails to start, dropping this stops those already started.
         let mut all =
             All { threads: Vec::new(), running: Mutex::default(), ending: ending.clone() };
         let count = count.max(1);
@@ -106,7 +102,7 @@ impl ConnectionThreads {
         Ok(Self { all: Arc::new(all) })
     }
 
-    /// Ends the threads and waits for them; connections that are left are cut off.
+    /// Stops and joins the threads. Remaining connections are aborted.
     pub fn end(&self) {
         self.all.ending.cancel();
         let running = std::mem::take(&mut *self.all.running.lock());
@@ -119,7 +115,7 @@ impl ConnectionThreads {
         }
     }
 
-    /// Serves a connection on the thread that has the fewest.
+    /// Serves a connection on the thread with the fewest connections.
     pub(crate) fn spawn(
         &self,
         tracker: &TaskTracker,
@@ -152,7 +148,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connections_are_spread_evenly_and_a_panic_gives_its_place_back() {
+    async fn connections_are_spread_evenly_and_a_panic_releases_its_slot() {
         let threads = ConnectionThreads::start(3).unwrap();
         let (tracker, seen) = (TaskTracker::new(), Arc::new(Mutex::new(Vec::new())));
         threads.spawn(&tracker, async { panic!("a careless handler") });

@@ -1,5 +1,5 @@
-//! Background tasks: each has a name, all are waited for when the process stops, and one that
-//! must not die takes the process down in an orderly way.
+//! Tracks background tasks, so that shutdown can wait for them. A panic in an essential task shuts
+//! the process down gracefully.
 //!
 //! Futures are boxed before they are spawned, so that the runtime's task code is compiled once, and not for
 //! every caller.
@@ -26,38 +26,35 @@ pub struct Tasks {
     stopping: CancellationToken,
     tracker: TaskTracker,
     failure: Arc<OnceLock<String>>,
-    /// The threads that serve connections; without them the background does.
+    /// The threads that serve connections. If `None`, the background runtime does.
     connections: Option<ConnectionThreads>,
-    /// Where all runs that does not belong to a single request; if none, where it is spawned.
+    /// The runtime for work that is not tied to one request. If `None`, the caller's runtime.
     background: Option<Handle>,
 }
 
 impl Tasks {
-    /// An empty set, whose connections are served where they are accepted.
+    /// An empty set that runs everything on the caller's runtime.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty set, whose connections are served by `connections`, and what is not for a single
-    /// request by the runtime `background`.
+    /// An empty set that serves connections on `connections`, and runs background tasks on `background`.
     pub fn placed(connections: ConnectionThreads, background: Handle) -> Self {
         Self { connections: Some(connections), background: Some(background), ..Self::default() }
     }
 
-    /// The same set, to be stopped and waited for with it; but all that is spawned through what
-    /// this returns runs on `runtime`, connections included.
+    /// A handle to the same set that runs background tasks and connections on `runtime`.
     pub fn on(&self, runtime: Handle) -> Self {
         Self { connections: None, background: Some(runtime), ..self.clone() }
     }
 
-    /// A new, empty set on the same threads. It stops, fails and is waited for by itself.
+    /// A new, empty set on the same threads, with its own shutdown and failure state.
     pub fn independent(&self) -> Self {
         let (connections, background) = (self.connections.clone(), self.background.clone());
         Self { connections, background, ..Self::default() }
     }
 
-    /// Runs `task`. A panic in it is logged, then stops the process through [`Tasks::fail`]:
-    /// every task here is one that the process cannot do without.
+    /// Spawns an essential task. If it panics, [`Tasks::fail`] stops the process.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_essential(name, task.boxed());
     }
@@ -73,8 +70,7 @@ impl Tasks {
         });
     }
 
-    /// Runs `task`, which began with a request and goes on without it; its panic concerns nobody
-    /// else.
+    /// Spawns a task that outlives the request that started it. A panic affects only that task.
     pub fn spawn_in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_on(task.boxed(), &self.background());
     }
@@ -84,8 +80,8 @@ impl Tasks {
         let _ = self.tracker.spawn_on(task, runtime);
     }
 
-    /// Does `work` where the background is, away from the threads of who waits for it. It ends when
-    /// nobody waits any more, and its panic is the waiter's.
+    /// Runs `work` on the background runtime, off the caller's thread. Dropping the future aborts
+    /// the work, and a panic propagates to the caller.
     pub async fn done_in_background<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -93,7 +89,7 @@ impl Tasks {
         match AbortOnDropHandle::new(self.tracker.spawn_on(work, &self.background())).await {
             Ok(done) => done,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime is being shut down, and with it whoever waits.
+            // The runtime is shutting down, so the caller is about to be dropped too.
             Err(_) => std::future::pending().await,
         }
     }
@@ -102,12 +98,12 @@ impl Tasks {
         self.background.clone().unwrap_or_else(Handle::current)
     }
 
-    /// Runs `task`, whose panic concerns nobody else, where it is spawned: a single request.
+    /// Spawns a task for a single request on the current runtime. A panic affects only that task.
     pub fn spawn_contained(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_on(task.boxed(), &Handle::current());
     }
 
-    /// Serves a connection, whose panic concerns nobody else.
+    /// Spawns a connection's task. A panic affects only that connection.
     pub(crate) fn spawn_connection(&self, connection: impl Future<Output = ()> + Send + 'static) {
         match &self.connections {
             Some(threads) => threads.spawn(&self.tracker, connection),
@@ -115,7 +111,7 @@ impl Tasks {
         }
     }
 
-    /// Asks everything to stop because the process cannot go on; the first reason is kept.
+    /// Signals shutdown after a fatal error. Only the first reason is retained.
     pub fn fail(&self, reason: String) {
         tracing::error!("{reason}");
         // A later reason is a consequence of the first.
@@ -123,12 +119,12 @@ impl Tasks {
         self.stopping.cancel();
     }
 
-    /// Why the process had to stop, if it did not stop because it was asked to.
+    /// The fatal error, if [`Tasks::fail`] was called.
     pub fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// Asks everything to stop.
+    /// Signals shutdown to all tasks.
     pub fn stop(&self) {
         self.stopping.cancel();
     }
@@ -156,7 +152,7 @@ impl Tasks {
         self.stopping.is_cancelled()
     }
 
-    /// Waits for all tasks to end; `false` if some did not within `limit`.
+    /// Waits for all tasks to finish. Returns `false` if `limit` expires first.
     pub async fn drain(&self, limit: Duration) -> bool {
         self.tracker.close();
         tokio::time::timeout(limit, self.tracker.wait()).await.is_ok()

@@ -1,22 +1,22 @@
-//! The answer of `/dir/assign`.
+//! The response of `/dir/assign`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Fid, NeedleKey};
 
-/// A fid to write to and where.
+/// An assigned fid, and the server to upload it to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AssignResponse {
     /// The first fid; `fid_1` … `fid_{count−1}` follow.
     pub fid: Fid,
     /// `host:port` of a volume server that holds the volume.
     pub url: String,
-    /// The same for clients outside.
+    /// The server's address for external clients.
     #[serde(rename = "publicUrl")]
     pub public_url: String,
     /// How many fids were assigned, at least 1.
     pub count: u64,
-    /// What volume servers want to be shown for them, if anything; it is in the `Authorization` header too.
+    /// The write token, if volume servers require one. It is also returned in the `Authorization` header.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth: String,
 }

@@ -1,4 +1,4 @@
-//! What backup and restore ask of masters and volume servers, on their cluster ports.
+//! The requests that backup and restore send to the cluster ports of masters and volume servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

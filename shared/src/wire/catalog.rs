@@ -1,4 +1,4 @@
-//! Rows that say which object is where, as the masters keep them: how they are read and changed.
+//! Reads and writes of the catalog, the key-value store that holds S3 metadata.
 
 use std::sync::Arc;
 
@@ -7,72 +7,69 @@ use serde::{Deserialize, Serialize};
 /// A row as it was read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// Grows with each change of the row; 0 is that of a row that is not there.
+    /// Changes with every write of the row. In a condition, 0 means that the row is absent.
     pub revision: u64,
-    /// What it says.
     pub value: Arc<str>,
 }
 
-/// A change of rows that is made whole or not at all.
+/// An atomic, conditional write of several rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Commit {
-    /// Rows that it rests on, and the revision that each has to have still.
+    /// Preconditions: the revision that each of these rows must still have.
     pub expect: Vec<(String, u64)>,
-    /// Where there has to be no row: from the first key up to the second, which is not meant.
+    /// Preconditions: key ranges that must be empty. The end of a range is exclusive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expect_none: Vec<(String, String)>,
-    /// Rows and what they say from now on; one that says nothing goes.
+    /// The new value of each row. `None` deletes it.
     pub rows: Vec<(String, Option<Arc<str>>)>,
 }
 
-/// Rows from one key on.
+/// A range scan in key order.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Scan {
-    /// The first key that is meant.
+    /// The first key, inclusive.
     pub from: String,
-    /// The first key behind them.
+    /// The end key, exclusive.
     pub to: String,
-    /// As many as are wanted at most.
+    /// The maximum number of items to return.
     pub limit: usize,
-    /// How keys are put together, if they are.
+    /// Groups keys into common prefixes, if set.
     pub fold: Option<Fold>,
-    /// Whether only the first line is wanted of what each row says.
+    /// Whether to return only the first line of each value.
     #[serde(default)]
     pub only_heads: bool,
 }
 
-/// Keys that are the same up to a delimiter are shown as one. Behind a character 0 none is looked for.
+/// Rolls keys up into common prefixes, like the delimiter of an S3 listing. The search for it stops at a NUL.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fold {
-    /// It is looked for behind so many bytes.
+    /// The byte offset in the key at which the search for the delimiter starts.
     pub behind: usize,
-    /// The delimiter.
     pub delimiter: String,
 }
 
-/// What a scan found.
+/// One page of a scan's results.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Page {
-    /// In the order of keys.
+    /// In key order.
     pub items: Vec<Item>,
-    /// Where to go on; none when there is nothing more.
+    /// The key at which to continue; `None` on the last page.
     pub next: Option<String>,
-    /// The master's clock, in milliseconds since 1970.
+    /// The master's clock, in Unix milliseconds.
     #[serde(default)]
     pub now_ms: u64,
 }
 
-/// A row, or all that begin with the same.
+/// A row, or a common prefix that stands for several rows.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Item {
-    /// The key and the row.
     Row(Arc<str>, Row),
-    /// What they begin with, the delimiter included.
+    /// Includes the delimiter.
     Prefix(String),
 }
 
 impl Fold {
-    /// What a key is shown as, if not as itself.
+    /// The common prefix that `key` rolls up into, if any.
     pub fn prefix_of<'a>(&self, key: &'a str) -> Option<&'a str> {
         let name = key.get(self.behind..)?.split('\0').next()?;
         let found = name.find(&self.delimiter)?;
@@ -80,11 +77,11 @@ impl Fold {
     }
 }
 
-/// The first text behind all that begin with `prefix`; none if there is no such text.
+/// The exclusive upper bound of the strings that start with `prefix`; `None` if there is none.
 pub fn behind_all(prefix: &str) -> Option<String> {
     let mut text = prefix.to_owned();
     while let Some(last) = text.pop() {
-        // Behind the last character before the surrogates comes the first one after them.
+        // Skip the surrogates, which are not valid characters.
         let next = match last {
             '\u{d7ff}' => Some('\u{e000}'),
             _ => char::from_u32(u32::from(last) + 1),
@@ -105,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_behind_a_prefix_is_the_first_text_that_is(
+        fn behind_all_is_the_least_upper_bound_of_a_prefix(
             prefix in "[\u{0}a\u{d7ff}\u{10ffff}]{1,4}",
             other in "[\u{0}\u{1}ab\u{d7ff}\u{e000}\u{10ffff}]{0,6}",
         ) {

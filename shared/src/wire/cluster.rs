@@ -1,25 +1,25 @@
-//! What the masters agree on about a volume.
+//! A volume's configuration in the replicated cluster state.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::Coding;
 use crate::id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId};
 
-/// The number of a volume's configuration; each change raises it by one.
+/// The version of a volume's configuration. Each change increments it.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
-/// A number that differs with every start of a server and grows with its clock.
+/// Identifies one run of a server. It changes on every start, and increases with the server's clock.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Incarnation(pub u64);
 
-/// The kind of disk a volume is kept on, lower case; `hdd` unless told otherwise.
+/// A disk type, in lower case. The default is `hdd`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct DiskType(pub String);
@@ -30,27 +30,23 @@ impl Default for DiskType {
     }
 }
 
-/// The only authority on who holds a volume and whether it takes writes.
+/// The source of truth for a volume's members, and for whether it accepts writes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct VolumeConfig {
-    /// The volume.
     pub id: VolumeId,
-    /// Its collection.
     pub collection: Collection,
     /// Its replication: how many replicas, and how far apart.
     pub placement: ReplicaPlacement,
-    /// The ttl its needles take unless they bring their own.
+    /// The TTL of needles that do not specify their own.
     pub ttl: Ttl,
-    /// The kind of disk.
     pub disk: DiskType,
-    /// Whether assign passes it over; reads, overwrites and deletes work.
+    /// Whether it is excluded from new assignments. Reads, overwrites and deletes still work.
     pub closed: bool,
-    /// The number of this configuration, from 1.
+    /// Starts at 1.
     pub epoch: Epoch,
-    /// The servers with its replicas; never empty. While it takes writes, the first is the primary.
+    /// The servers with its replicas; never empty. While it is writable, the first is the primary.
     #[serde(deserialize_with = "exact")]
     pub members: Vec<Member>,
-    /// Whether it takes writes.
     pub state: VolumeState,
     /// The last epoch that was opened, for writes or read-only.
     pub last_writable: Option<LastWritable>,
@@ -59,8 +55,8 @@ pub struct VolumeConfig {
     pub coding: Option<Box<Coding>>,
 }
 
-/// A list without room for more: one that is read has room for four, and a master keeps a
-/// configuration for each volume.
+/// Drops spare capacity. A deserialized `Vec` allocates at least four elements, and a master holds
+/// a configuration for every volume.
 fn exact<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     Vec::deserialize(from).map(|list: Vec<T>| list.into_boxed_slice().into_vec())
 }
@@ -83,34 +79,33 @@ impl VolumeConfig {
         generations.any(|generation| generation.holders.contains(&server))
     }
 
-    /// Whether the server alone holds it and takes its writes.
+    /// Whether the volume is writable and `server` is its only member.
     pub fn is_written_alone(&self, server: ServerId) -> bool {
         let is_alone = matches!(self.members.as_slice(), [member] if member.server == server);
         self.state == VolumeState::Writable && is_alone
     }
 
-    /// The same, and the server was started again since its epoch began.
+    /// Like [`Self::is_written_alone`], but the server has restarted since the epoch began, so it needs a new one.
     pub fn is_to_be_renewed(&self, server: ServerId, run: Incarnation) -> bool {
         self.is_written_alone(server) && self.members.iter().any(|member| member.run != run)
     }
 
-    /// Whether servers have to agree on its log: it has several replicas, or its only one is being moved.
+    /// Whether it needs the replication protocol: it has several replicas, or its only one is being moved.
     pub fn is_shared(&self) -> bool {
         self.placement.copies() > 1 || self.members.len() > 1 || self.state != VolumeState::Writable
     }
 
-    /// Whether the server is a member.
     pub fn has_member(&self, server: ServerId) -> bool {
         self.members.iter().any(|member| member.server == server)
     }
 
-    /// Who may have served clients last: the members, and those of the last writable epoch.
+    /// The servers that may have served it last: the members, and those of the last writable epoch.
     pub fn holders(&self) -> impl Iterator<Item = Member> + '_ {
         let last = self.last_writable.iter().flat_map(|last| &last.members);
         self.members.iter().chain(last).copied()
     }
 
-    /// Whether it concerns the server: as a member, or as the target of a repair.
+    /// Whether the server is a member or the target of a repair.
     pub fn names(&self, server: ServerId) -> bool {
         self.has_member(server) || self.state == VolumeState::Repairing { target: server }
     }
@@ -119,27 +114,24 @@ impl VolumeConfig {
 /// A server that holds a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// The server, whatever its address.
     pub server: ServerId,
     /// The run of the server that the epoch includes. After a restart, it needs a new epoch.
     #[serde(default)]
     pub run: Incarnation,
 }
 
-/// Whether a volume takes writes, as the masters agreed.
+/// Whether a volume accepts writes, according to the cluster state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum VolumeState {
-    /// Clients may write to it.
     Writable,
-    /// It is only read.
+    /// No writes are accepted.
     ReadOnly {
-        /// Why.
         reason: ReadOnlyReason,
     },
-    /// It is only read, while a lagging or new replica catches up.
+    /// Read-only while a lagging or new replica catches up.
     Repairing {
-        /// That server.
+        /// The server of that replica.
         target: ServerId,
     },
 }
@@ -148,18 +140,16 @@ pub enum VolumeState {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadOnlyReason {
-    /// Fewer copies exist than its placement asks for.
+    /// The volume is under-replicated.
     MissingCopies,
-    /// All copies are there; what was being written when a member was restarted is resolved.
+    /// All replicas are present, and a failover is resolving the writes that were in flight.
     Resolving,
 }
 
 /// The last epoch of a volume that was writable.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct LastWritable {
-    /// Its number.
     pub epoch: Epoch,
-    /// Its members.
     #[serde(deserialize_with = "exact")]
     pub members: Vec<Member>,
 }

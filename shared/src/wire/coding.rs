@@ -29,7 +29,6 @@ pub struct ErasureCode {
     parity: u8,
 }
 
-/// A text that is no supported code.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "invalid erasure code {0:?}: expected K+M with 2 to 16 data shards and 1 to 4 parity shards, \
@@ -146,7 +145,7 @@ pub enum CodingStage {
 }
 
 impl CodingStage {
-    /// To go on after "the volume is ".
+    /// A phrase that completes "the volume is …".
     pub const fn words(self) -> &'static str {
         match self {
             Self::Encoding => "being encoded",

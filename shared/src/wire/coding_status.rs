@@ -1,4 +1,4 @@
-//! What operators ask and are told about erasure coding.
+//! The admin requests and status responses for erasure coding.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ pub enum ChangeCoding {
 }
 
 impl ChangeCoding {
-    /// `POST` on the leader's cluster port, answered by the [`CodingStatus`]. A `null` body changes nothing.
+    /// `POST` on the leader's cluster port. Returns the [`CodingStatus`]. A `null` body changes nothing.
     pub const ROUTE: &str = "/admin/coding";
 }
 
@@ -43,7 +43,7 @@ pub struct CodingStatus {
 }
 
 impl CodingStatus {
-    /// That of a cluster without volumes.
+    /// The status of a cluster without volumes.
     pub fn new(policy: ErasurePolicy) -> Self {
         Self {
             policy,
@@ -64,7 +64,7 @@ pub struct CodedVolume {
     pub id: VolumeId,
     pub collection: Collection,
     pub stage: CodingStage,
-    /// That of the newest generation.
+    /// The code of the newest generation.
     pub code: ErasureCode,
     /// The shards of the newest committed generation. Empty during the first encoding.
     pub shards: Vec<ShardStatus>,
@@ -102,7 +102,7 @@ pub enum ShardState {
     Unreachable,
 }
 
-/// How far a job is.
+/// The progress of a coding job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodingProgress {
     #[serde(flatten)]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{DiskType, Epoch, Generation, GenerationId, Incarnation, Neighbour};
 use crate::id::{ClusterId, ServerId, VolumeId};
 
-/// Asks for a [`CodingReport`]. Masters poll, so that they delete nothing on the word of an old heartbeat.
+/// Requests a [`CodingReport`]. Masters poll, so that they never delete anything based on a stale heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodingPoll {
     pub cluster: ClusterId,
@@ -126,7 +126,6 @@ pub struct CodingJob {
     pub state: CodingJobState,
 }
 
-/// How far a job is.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum CodingJobState {

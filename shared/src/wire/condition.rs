@@ -1,36 +1,36 @@
-//! Whether a volume takes writes, as its server says, and why not: one word and one sentence for
+//! Whether a volume accepts writes according to its server, with a code and a message for
 //! heartbeats, errors, pages and metrics.
 
 use serde::{Deserialize, Serialize};
 
-/// The condition of a volume on its server. Of several that hold the last one counts.
+/// The condition of a volume on its server. If several apply, the last one listed takes precedence.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// It takes everything.
+    /// It accepts all writes.
     #[default]
     Writable,
-    /// Its disk is short of room: nothing new is assigned to it.
+    /// Its disk is low on space, so it gets no new assignments.
     LowSpace,
-    /// Needles in it do not verify. Uploads and deletes mend that, so they are taken.
+    /// Some needles fail verification. Uploads and deletes are still accepted, because they repair that.
     Corrupt,
-    /// What is left of the disk is kept for deletes.
+    /// The remaining disk space is reserved for deletes.
     NoRoom,
     /// The size limit is reached.
     Full,
-    /// The masters have not counted in this run of the server yet.
+    /// The server has restarted, and no epoch includes this run yet.
     Starting,
-    /// Another member does not store what it was sent: the masters have to begin a new epoch.
+    /// Another member is not acknowledging writes, so the masters must start a new epoch.
     Stuck,
     /// The masters made it read-only.
     Sealed,
-    /// Its records have an older format than the one that is written.
+    /// It uses an older record format, which is read-only.
     OldFormat,
-    /// Its file does not hold all that it should.
+    /// Its file is missing data.
     Damaged,
-    /// The time of all its needles is over.
+    /// The TTL of all its needles has expired.
     Expired,
     /// A write, a sync or the disk under it failed.
     Failed,
@@ -39,7 +39,6 @@ pub enum Condition {
 }
 
 impl Condition {
-    /// All of them.
     pub const ALL: [Self; 13] = [
         Self::Writable,
         Self::LowSpace,
@@ -61,22 +60,20 @@ impl Condition {
         self == Self::Writable
     }
 
-    /// Whether it takes uploads.
     pub fn takes_uploads(self) -> bool {
         self < Self::NoRoom
     }
 
-    /// Whether it takes uploads that came on their way before it was full: nobody sends long ones twice.
+    /// Whether it accepts uploads already in progress. A full volume does, so that large ones need not be resent.
     pub fn takes_begun_uploads(self) -> bool {
         self.takes_uploads() || self == Self::Full
     }
 
-    /// Whether it takes deletes.
     pub fn takes_deletes(self) -> bool {
         self < Self::Starting
     }
 
-    /// The word for programs.
+    /// The code in JSON and metrics.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Writable => "writable",
@@ -95,7 +92,7 @@ impl Condition {
         }
     }
 
-    /// What it is and what to do, to go on after "volume 3 ".
+    /// The cause and the remedy, as a phrase that completes "volume 3 …".
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Writable => "accepts uploads and deletes",
@@ -144,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_takes_uploads_takes_deletes_and_the_order_is_that_of_the_list() {
+    fn conditions_are_ordered_and_accepting_uploads_implies_accepting_deletes() {
         assert!(Condition::ALL.is_sorted_by(|a, b| a < b));
         for condition in Condition::ALL {
             assert!(condition.takes_deletes() || !condition.takes_uploads());

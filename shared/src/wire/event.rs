@@ -1,45 +1,42 @@
-//! What happened in a cluster, as a master saw it.
+//! Cluster events, as recorded by one master.
 
 use serde::{Deserialize, Serialize};
 
-/// The answer of `/cluster/events`.
+/// The response of `/cluster/events`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EventList {
-    /// Oldest first; as far back as the master remembers, or since what was asked for.
+    /// Oldest first: all that the master retains, or those after `since`.
     pub events: Vec<ClusterEvent>,
 }
 
-/// One thing that happened.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterEvent {
-    /// When the master saw it, in milliseconds since 1970; no two of a master have the same.
+    /// When the master recorded it, in Unix milliseconds. Unique within one master.
     pub at_ms: u64,
-    /// What it is.
     pub kind: EventKind,
-    /// `host:port` of the server that it is about.
+    /// `host:port` of the affected server.
     pub server: String,
-    /// The same for people: a sentence.
+    /// A human-readable message.
     pub text: String,
 }
 
-/// What kind of thing happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
-    /// A volume server was heard for the first time since this master started.
+    /// A volume server sent its first heartbeat since this master started.
     Joined,
-    /// One is not there any more: it stopped, died, or fell silent.
+    /// A volume server stopped, crashed or became unreachable.
     Left,
-    /// One that had left is back.
+    /// A volume server that had left is reachable again.
     Returned,
-    /// One was started again before anybody missed it.
+    /// A volume server restarted before its absence was detected.
     Restarted,
-    /// Another master leads.
+    /// A different master became the leader.
     LeaderChanged,
 }
 
 impl EventKind {
-    /// Two words at most, for people.
+    /// A short label for display.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Joined => "joined",

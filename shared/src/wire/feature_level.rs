@@ -64,7 +64,6 @@ impl fmt::Display for FeatureLevel {
 /// A message with the sender's active feature level beside its fields. Older builds ignore the level.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WithLevel<T> {
-    /// The message.
     #[serde(flatten)]
     pub message: T,
     /// The level in force at the sender.

@@ -4,7 +4,7 @@
 
 use super::Warning;
 
-/// The worst that a finding makes of the cluster's health.
+/// The worst effect that a finding can have on the cluster's health.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Severity {

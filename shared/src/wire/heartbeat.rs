@@ -1,4 +1,4 @@
-//! What a volume server tells every master twice a second, and the answer.
+//! The heartbeat that a volume server sends to every master twice a second, and its response.
 
 use std::time::Duration;
 
@@ -12,66 +12,59 @@ use crate::{
 
 /// `POST /heartbeat` on a master's cluster port.
 ///
-/// Reports are numbered. A full one (`since` = 0) lists every volume; the others what changed
-/// since the report `since`, which the master acknowledged.
+/// Reports are numbered. A full report (`since` = 0) lists every volume. An incremental one lists
+/// the changes since the report `since`, which the master has acknowledged.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// The server.
     pub server: ServerId,
-    /// This run of it.
     pub incarnation: Incarnation,
-    /// The cluster its directories belong to; none on the first start.
+    /// The cluster that its directories belong to; `None` on the first start.
     pub cluster: Option<ClusterId>,
-    /// The program's version.
     pub version: String,
     /// `host:port` of its public listener, for the cluster.
     pub url: String,
-    /// The same for clients outside.
+    /// Its address for external clients.
     pub public_url: String,
     /// `host:port` of its cluster listener.
     pub cluster_url: String,
-    /// Its data center.
     pub data_center: String,
-    /// Its rack.
     pub rack: String,
-    /// The number of this report, from 1.
+    /// The sequence number of this report, starting at 1.
     pub seq: u64,
-    /// The report this one builds on; 0 when it is full.
+    /// The base of an incremental report; 0 for a full one.
     pub since: u64,
-    /// What clients need there; a server of the version before does not say.
+    /// A summary of its client access settings, which must match the master's. Older servers omit it.
     #[serde(default)]
     pub access: String,
-    /// The data directories.
     pub dirs: Vec<DirReport>,
-    /// Volumes that changed (in a full report: all).
+    /// The volumes that changed, or all in a full report.
     pub volumes: Vec<VolumeReport>,
-    /// Volumes that are there no more.
+    /// The volumes that were removed since the base report.
     pub gone: Vec<VolumeId>,
-    /// Volume files of no cluster, to be admitted; always all of them.
+    /// Volume files that belong to no cluster and await admission. Never incremental.
     pub foreign: Vec<ForeignVolume>,
-    /// Volumes that have files there and cannot be served; always all of them, up to a limit.
+    /// Volumes whose files exist but cannot be served, up to [`MAX_UNSERVED`]. Never incremental.
     #[serde(default)]
     pub unserved: Vec<UnservedVolume>,
-    /// What it noticed of its clock and its disks, before anything fails.
+    /// Early warnings about its clock and disks.
     #[serde(default)]
     pub warnings: Vec<Warning>,
-    /// The highest needle key on its disks that the master follows, so that assign stays above it.
+    /// Its highest needle key below [`HeartbeatAnswer::keys_below`], so that the master assigns only higher ones.
     pub max_key: u64,
-    /// The server is about to stop: nothing new is to be sent there.
+    /// The server is shutting down and must get no new assignments.
     pub stopping: bool,
-    /// All requests for files so far.
+    /// Cumulative request counters.
     #[serde(default)]
     pub traffic: Traffic,
 }
 
-/// A data directory and the room it has.
+/// A data directory and its capacity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DirReport {
     /// Its path on the server.
     pub dir: String,
-    /// The kind of disk.
     pub disk: DiskType,
-    /// Volumes it may hold: as told, or as many as have some room.
+    /// The volume limit: configured, or derived from the disk's size.
     pub max_volumes: u32,
     /// Volumes it holds, foreign ones included.
     pub volumes: u32,
@@ -79,12 +72,12 @@ pub struct DirReport {
     pub total_bytes: u64,
     /// Free bytes of its file system.
     pub free_bytes: u64,
-    /// The mark for free bytes below which no volume is created and none is assigned.
+    /// The reserve. With less free space, no volumes are created and no fids are assigned.
     #[serde(default)]
     pub min_free_bytes: u64,
-    /// Free bytes are below that mark, or the directory cannot be used.
+    /// Whether free space is below the reserve, or the directory is unusable.
     pub is_low: bool,
-    /// Why the directory cannot be used, if so: its volumes are then missing or only read.
+    /// Why the directory is unusable, if it is. Its volumes are then missing or read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
@@ -92,53 +85,47 @@ pub struct DirReport {
 /// One volume of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VolumeReport {
-    /// The volume.
     pub id: VolumeId,
-    /// Its collection.
     pub collection: Collection,
-    /// Its replica placement.
     pub placement: ReplicaPlacement,
-    /// Its ttl.
     pub ttl: Ttl,
-    /// The kind of disk it lies on.
     pub disk: DiskType,
-    /// The file system it lies on, by a number that tells those of one server apart.
+    /// Identifies its file system among those of the same server.
     #[serde(default)]
     pub device: u64,
-    /// The configuration that the server serves.
+    /// The epoch of the configuration that the server is using.
     pub epoch: Epoch,
     /// Length of the volume file in bytes. That of a coded volume holds no needle data.
     pub size_bytes: u64,
-    /// Needles that can be read.
+    /// Needles that are neither deleted nor overwritten.
     pub live_needles: u64,
-    /// Bytes of their records.
+    /// The total size of their records.
     pub live_bytes: u64,
     /// Needles that were overwritten or deleted since the last compaction.
     pub garbage_needles: u64,
-    /// Bytes of records that nobody can read any more, tombstones included.
+    /// The total size of obsolete records, including tombstones.
     pub garbage_bytes: u64,
-    /// Compactions so far.
+    /// The number of compactions so far.
     pub compaction_revision: u16,
-    /// Last write, in seconds since 1970; 0 if there was none.
+    /// The Unix time of the last write; 0 if there was none.
     pub modified_at_secs: u64,
-    /// The index of the next record: what is counted here are the records before it.
+    /// The index of the next record. The counters in this report cover the records before it.
     #[serde(default)]
     pub log_end: LogIndex,
-    /// A digest of the live needles: copies that counted the same records have the same.
+    /// A digest of the live needles. Replicas with the same `log_end` must have the same digest.
     #[serde(default)]
     pub digest: u64,
-    /// Whether some needles are known not to verify.
+    /// Whether any needle is known to be corrupt.
     #[serde(default)]
     pub has_bad_needles: bool,
-    /// Whether it takes writes.
     pub condition: Condition,
-    /// What failed or is damaged, if something is: a sentence.
+    /// A message that describes the failure or damage, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
 
 impl VolumeReport {
-    /// Whether it never had a needle.
+    /// Whether no needle was ever written to it.
     pub fn was_never_written(&self) -> bool {
         (self.log_end, self.live_needles, self.garbage_needles) == (LogIndex::default(), 0, 0)
     }
@@ -154,32 +141,31 @@ impl VolumeReport {
     }
 }
 
-/// Something that somebody should look at.
+/// A condition that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Warning {
-    /// A stable word for programs.
+    /// A stable, machine-readable code.
     pub code: String,
-    /// What it is and what to do: a sentence.
+    /// A message with the cause and the remedy.
     pub sentence: String,
 }
 
-/// A volume that has files on a server, which cannot serve it. Its id is taken.
+/// A volume whose files a server has but cannot serve. Its id must not be reused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnservedVolume {
     /// The id in the files' names.
     pub id: VolumeId,
     /// The collection in the files' names.
     pub collection: Collection,
-    /// Why, and what to do: a sentence.
+    /// A message with the cause and the remedy.
     pub reason: String,
 }
 
-/// Unserved volumes in one report at most: more are of the same kind.
+/// Bounds the size of a report. Further unserved volumes are likely to have the same cause.
 pub const MAX_UNSERVED: usize = 1_000;
-/// Characters of a sentence in a report at most.
 const MAX_SENTENCE_CHARS: usize = 400;
 
-/// A sentence short enough for a report.
+/// Truncates a message to bound the size of a report.
 pub fn bounded_sentence(text: &str) -> String {
     match text.char_indices().nth(MAX_SENTENCE_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -198,47 +184,42 @@ pub struct ForeignVolume {
     pub placement: ReplicaPlacement,
     /// From its superblock.
     pub ttl: Ttl,
-    /// The kind of disk it lies on.
     pub disk: DiskType,
-    /// Needles that live.
     pub live_needles: u64,
-    /// Its records were written by dulse: it may be a volume of this cluster that lost its sidecar.
+    /// Whether dulse wrote its records. If so, it may be a volume of this cluster that lost its sidecar.
     #[serde(default)]
     pub is_own: bool,
 }
 
-/// A master's answer.
+/// A master's response to a [`Heartbeat`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct HeartbeatAnswer {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// Whether this master leads.
     pub is_leader: bool,
-    /// The report this master now builds on; 0 asks for a full one.
+    /// The sequence number to use as the next `since`. 0 requests a full report.
     pub acknowledged: u64,
     /// The size at which a volume is full, in bytes.
     pub volume_size_limit_bytes: u64,
-    /// Configurations newer than those reported, those of admitted volumes among them.
+    /// Configurations newer than those reported, including those of newly admitted volumes.
     pub configs: Vec<VolumeConfig>,
-    /// Foreign volumes that stay out, and why.
     pub refused: Vec<RefusedVolume>,
-    /// Volumes that the server reported and that were deleted: their files are of no use.
+    /// Reported volumes that the cluster has deleted, so that the server discards their files.
     #[serde(default)]
     pub deleted: Vec<VolumeId>,
-    /// Copies that are not needed any more, each by the epoch that the server reported.
+    /// Replicas that are no longer needed, each with the epoch that the server reported.
     #[serde(default)]
     pub surplus: Vec<(VolumeId, Epoch)>,
-    /// The master's wall time, in nanoseconds since 1970; 0 if it does not say.
+    /// The master's clock, in Unix nanoseconds; 0 if it is omitted.
     #[serde(default)]
     pub wall_ns: u64,
-    /// All masters, the one that answers among them.
+    /// All masters, including this one.
     #[serde(default)]
     pub masters: Vec<MasterReport>,
-    /// The master does not follow needle keys from this one on: somebody made them up.
+    /// The master ignores needle keys at or above this, because it cannot have assigned them.
     #[serde(default)]
     pub keys_below: Option<u64>,
-    /// The server may read volumes that have copies elsewhere for [`LEASE`] from when it sent the
-    /// heartbeat; the leader alone says so.
+    /// Whether the server may serve reads of replicated volumes for [`LEASE`], counted from when it
+    /// sent the heartbeat. Only the leader grants this.
     #[serde(default)]
     pub has_lease: bool,
 }
@@ -249,9 +230,8 @@ pub const LEASE: Duration = Duration::from_secs(3);
 /// A foreign volume that was not admitted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RefusedVolume {
-    /// The volume.
     pub id: VolumeId,
-    /// Why, and what to do.
+    /// A message with the cause and the remedy.
     pub reason: String,
 }
 

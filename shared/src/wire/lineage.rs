@@ -30,7 +30,7 @@ pub struct Lineage {
     tokens: Vec<u64>,
 }
 
-/// What one record is to another.
+/// How one record relates to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Relation {
     /// Both have the same history.
@@ -121,7 +121,6 @@ impl fmt::Display for Lineage {
     }
 }
 
-/// A text that is not a [`Lineage`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid lineage: expected an epoch, a colon, and tokens of 16 hex digits")]
 #[non_exhaustive]
@@ -153,7 +152,7 @@ crate::json_text!(Lineage);
 pub struct LineageOffer {
     /// The masters' cluster.
     pub cluster: ClusterId,
-    /// The server that is meant.
+    /// The intended recipient.
     pub server: ServerId,
     /// The masters' record.
     pub lineage: Lineage,

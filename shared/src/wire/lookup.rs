@@ -1,11 +1,11 @@
-//! The answer of `/dir/lookup`.
+//! The response of `/dir/lookup`.
 
 use serde::{Deserialize, Serialize};
 
-/// Where a volume is. Exactly these fields: published clients refuse others.
+/// The locations of a volume. Do not add fields: published clients reject unknown ones.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LookupResponse {
-    /// The volume's number, as text.
+    /// The volume id, as a string.
     #[serde(rename = "volumeId")]
     pub volume_id: String,
     /// Live members, shuffled; never empty.
@@ -17,15 +17,15 @@ pub struct LookupResponse {
 pub struct Location {
     /// `host:port` of its public listener.
     pub url: String,
-    /// The same for clients outside.
+    /// Its address for external clients.
     #[serde(rename = "publicUrl")]
     pub public_url: String,
 }
 
-/// Where a volume is, as `/lookup` on a master's cluster port says: a [`LookupResponse`] with cluster ports.
+/// The response of `/lookup` on a master's cluster port: a [`LookupResponse`] with cluster ports.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PeerLookup {
-    /// The volume's number, as text.
+    /// The volume id, as a string.
     #[serde(rename = "volumeId")]
     pub volume_id: String,
     /// Live members, shuffled; never empty.

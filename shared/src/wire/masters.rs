@@ -1,55 +1,52 @@
-//! The masters of a cluster, as they tell of themselves and are told to change.
+//! The status and membership changes of a cluster's masters.
 
 use serde::{Deserialize, Serialize};
 
 use crate::address::ServerAddress;
 
-/// One master.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MasterReport {
-    /// Its address, as people write it.
+    /// `host:port` or `host:port.clusterport`.
     pub address: String,
-    /// Its data directory: a master that lost it comes back as another node.
+    /// Its Raft node id, which is tied to its data directory. A master that loses it returns as a new node.
     pub node: String,
-    /// What it does.
     pub role: MasterRole,
-    /// It is the one that says so.
+    /// Whether this is the responding master.
     pub is_this_one: bool,
-    /// Agreed entries that it has not got yet; known to the leader only.
+    /// Its replication lag in log entries. Only the leader reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries_behind: Option<u64>,
-    /// Milliseconds since it last answered the leader; known to the leader only.
+    /// Milliseconds since it last responded to the leader. Only the leader reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms: Option<u64>,
 }
 
-/// What a master does.
+/// A master's role in Raft.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MasterRole {
-    /// Hands out ids and decides what becomes of volumes.
+    /// Allocates ids and plans all changes to volumes.
     Leader,
-    /// Has a vote.
+    /// A voting member.
     Follower,
-    /// Is sent what was agreed on and has no vote yet.
+    /// Receives the log, but does not vote yet.
     Learner,
 }
 
-/// `POST /admin/masters` on a master's cluster port, answered by [`Masters`].
+/// `POST /admin/masters` on a master's cluster port. Returns [`Masters`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeMasters {
-    /// Take the new master at this address in.
+    /// Adds the master at this address to the cluster.
     Add(ServerAddress),
-    /// Take the one at this address out.
+    /// Removes the master at this address from the cluster.
     Remove(ServerAddress),
-    /// Have the one at this address lead, or any other than the present leader.
+    /// Transfers leadership to this master, or to any other if `None`.
     Transfer(Option<ServerAddress>),
 }
 
 /// `GET /admin/masters` on a master's cluster port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Masters {
-    /// All of them.
     pub masters: Vec<MasterReport>,
 }

@@ -9,7 +9,7 @@ use crate::id::{ClusterId, LogIndex, VolumeId};
 /// includes any record's checksum and timestamp.
 pub const ENDING_BYTES: usize = 32;
 
-/// How far a copy has followed a volume's log. It is valid on every replica, and stored in backups.
+/// A backup's position in a volume's log. It is valid on every replica, and stored in backups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TailCursor {
     /// The index of the next record.

@@ -1,4 +1,4 @@
-//! What goes over HTTP as JSON: types without logic.
+//! The JSON types of HTTP requests and responses.
 
 mod assign;
 mod backup;

@@ -1,20 +1,18 @@
-//! The error that every server answers with.
+//! The error response that all servers return.
 
 use serde::{Deserialize, Serialize};
 
-/// An error on its way to a client: one status, one stable code, one sentence that says what
-/// failed and what to do.
+/// An error for a client: a stable code, and a message that says what failed and what to do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// What kind of problem; decides the HTTP status.
+    /// Determines the HTTP status.
     pub code: Code,
     /// What failed, on what, and what to do next.
     pub message: String,
 }
 
 impl Problem {
-    /// A problem of this kind.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
@@ -23,33 +21,31 @@ impl Problem {
 /// The JSON body of an error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ProblemBody {
-    /// The sentence.
     pub error: String,
-    /// The stable word.
     pub code: Code,
     /// The request's id, as in `X-Request-Id` and the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
 }
 
-/// The stable words by which programs tell errors apart.
+/// Stable, machine-readable error codes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
-    /// A parameter or header cannot be read (400).
+    /// A parameter or header is invalid (400).
     BadRequest,
     /// The path is not a fid (400).
     BadFid,
-    /// The multipart body is broken (400).
+    /// The multipart body is malformed (400).
     BadMultipart,
     /// The body does not match its `Content-MD5` (400).
     Md5Mismatch,
-    /// The cookie is not the stored needle's (403 on a write, 400 on a delete; a read says
-    /// [`Code::NotFound`]).
+    /// The cookie does not match the stored needle's (403 on a write, 400 on a delete). Reads
+    /// return [`Code::NotFound`] instead.
     CookieMismatch,
-    /// The caller shows no token that lets it (401).
+    /// The token is missing or invalid (401).
     Unauthorized,
-    /// The caller may not ask for this (403).
+    /// The request is not permitted (403).
     Forbidden,
     /// No such needle (404).
     NotFound,
@@ -59,28 +55,27 @@ pub enum Code {
     NoRoute,
     /// The route exists, the method does not (405).
     MethodNotAllowed,
-    /// The body comes too slowly to be waited for (408).
+    /// The body arrived below the minimum transfer rate (408).
     TooSlow,
-    /// Another write of the same fid is under way (409).
+    /// Another write of the same fid is in progress (409).
     Conflict,
-    /// The body is larger than a needle may be (413).
+    /// The body exceeds the size limit (413).
     TooLarge,
-    /// No part of the range exists (416).
+    /// No requested range overlaps the content (416).
     RangeNotSatisfiable,
-    /// Something went wrong that should not (500).
+    /// An unexpected server error (500).
     Internal,
-    /// The stored bytes do not verify (500).
+    /// The stored data failed verification (500).
     Corrupt,
-    /// The volume takes no writes at present; nothing was stored (503).
+    /// The volume is currently read-only; nothing was stored (503).
     VolumeReadOnly,
-    /// The volume is full, or its disk; nothing was stored (507).
+    /// The volume or its disk is full; nothing was stored (507).
     VolumeFull,
-    /// No volume server that holds the volume can be reached, or the one that has its files cannot
-    /// use them (503).
+    /// No server with the volume is reachable, or its server cannot use its files (503).
     VolumeUnavailable,
-    /// No volume can take a write; nothing was stored (503).
+    /// No writable volume is available; nothing was stored (503).
     NoWritableVolume,
-    /// No master leads; nothing was stored (503).
+    /// The masters have no leader; nothing was stored (503).
     NoLeader,
     /// A limit is reached; nothing was stored (503).
     Overloaded,
@@ -93,7 +88,6 @@ pub enum Code {
 }
 
 impl Code {
-    /// The HTTP status that goes with the code.
     pub const fn status(self) -> u16 {
         match self {
             Self::BadRequest | Self::BadFid | Self::BadMultipart | Self::Md5Mismatch => 400,

@@ -1,28 +1,25 @@
-//! Making the masters' state anew from what volume servers hold, once all masters have lost it.
+//! Rebuilds the cluster state from the volume servers, after all masters have lost it.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Incarnation, RunToken, Timeline, VolumeConfig};
 use crate::id::{ClusterId, ServerId};
 
-/// `GET /admin/volumes` on a volume server's cluster port: what lies in its directories, by the
-/// sidecars.
+/// `GET /admin/volumes` on a volume server's cluster port: its volumes, according to their sidecars.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HeldVolumes {
-    /// The server.
     pub server: ServerId,
-    /// The cluster that its directories belong to; none before it joined one.
+    /// The cluster that its directories belong to; `None` until it has joined one.
     pub cluster: Option<ClusterId>,
-    /// The last configuration that each volume's sidecar has.
+    /// The configuration in each volume's sidecar.
     pub volumes: Vec<VolumeConfig>,
-    /// The highest id in the name of any file, those of other programs and in the trash included;
-    /// 0 if there is none.
+    /// The highest volume id in any file name, including foreign files and the trash; 0 if there is none.
     pub max_volume_id: u32,
-    /// The highest needle key that masters can have granted: see [`GRANTED_BELOW`].
+    /// Its highest needle key below [`GRANTED_BELOW`].
     pub max_key: u64,
-    /// Masters of its cluster that answer it now, `host:port`.
+    /// `host:port` of the masters of its cluster that it can currently reach.
     pub masters: Vec<String>,
-    /// What could not be read, or is not this server's: sentences.
+    /// A message for each item that is unreadable or belongs to another server.
     pub left_out: Vec<String>,
 }
 
@@ -31,7 +28,6 @@ pub struct HeldVolumes {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WithSettings<T> {
-    /// The message.
     #[serde(flatten)]
     pub message: T,
     /// Whether full volumes are coded without `--erasure-coding`, if the sender knows.
@@ -52,7 +48,6 @@ pub struct WithSettings<T> {
 }
 
 impl<T> WithSettings<T> {
-    /// `message` with these settings.
     pub fn new(message: T, codes_by_default: Option<bool>) -> Self {
         Self {
             message,
@@ -64,44 +59,43 @@ impl<T> WithSettings<T> {
         }
     }
 
-    /// The same on `timeline`.
+    /// Sets the timeline.
     #[must_use]
     pub fn on(self, timeline: Timeline) -> Self {
         Self { timeline, ..self }
     }
 }
 
-/// Keys from here on were invented by clients: a cluster that assigned a million files a second would
-/// be granted the first of them after nine years.
+/// Keys at or above this were chosen by clients, not assigned. At a million assignments per second,
+/// a cluster would need nine years to reach it.
 pub const GRANTED_BELOW: u64 = 1 << 48;
 
-/// `POST /admin/recover` on a master's cluster port, answered by a [`RecoveryReport`].
+/// `POST /admin/recover` on a master's cluster port. Returns a [`RecoveryReport`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StartRecovery {
     /// The volume servers, `host:port` or `host:port.clusterport`.
     pub from: Vec<String>,
-    /// Only say what would be done.
+    /// Report the result without changing anything.
     pub dry_run: bool,
 }
 
 /// What a recovery found and did.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RecoveryReport {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The volume servers that were asked.
+    /// The volume servers that were queried.
     pub servers: Vec<RecoveredServer>,
-    /// Volumes that the masters did not know of and now do, or would.
+    /// The number of volumes added to the cluster state, or that a dry run would add.
     pub restored: u64,
-    /// Volumes that they knew already.
+    /// The number of volumes that the masters already knew.
     pub known: u64,
-    /// Needle keys go on at this one at least.
+    /// The lower bound for new needle keys.
     pub next_key: u64,
-    /// Volume ids go on at this one at least; 0 if none is left.
+    /// The lower bound for new volume ids; 0 if they are exhausted.
     pub next_volume_id: u32,
-    /// Servers of the cluster that were not asked.
+    /// Servers of the cluster that were not queried.
     pub absent: Vec<AbsentServer>,
-    /// What was left as it is, and why: sentences.
+    /// A message for each item that was not recovered.
     pub left_out: Vec<String>,
 }
 
@@ -109,37 +103,33 @@ pub struct RecoveryReport {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RecoveryOutcome {
-    /// The report.
     #[serde(flatten)]
     pub report: RecoveryReport,
-    /// What became of the cluster's settings: sentences.
+    /// Messages about the outcome for the cluster's settings.
     #[serde(default)]
     pub notices: Vec<String>,
 }
 
 impl RecoveryOutcome {
-    /// `report` with these notices.
     pub fn new(report: RecoveryReport, notices: Vec<String>) -> Self {
         Self { report, notices }
     }
 }
 
-/// A volume server that was asked.
+/// A volume server that the recovery queried.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RecoveredServer {
-    /// Where it was asked.
+    /// The address at which it was queried.
     pub address: String,
-    /// Its id.
     pub server: ServerId,
-    /// Volumes that it holds.
+    /// The number of volumes that it holds.
     pub volumes: u64,
 }
 
-/// A volume server of the cluster that was not asked.
+/// A volume server of the cluster that the recovery did not query.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct AbsentServer {
-    /// Its id.
     pub server: ServerId,
-    /// `host:port` of its public listener, if it is there.
+    /// `host:port` of its public listener, if it is connected.
     pub url: Option<String>,
 }

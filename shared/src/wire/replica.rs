@@ -1,4 +1,4 @@
-//! What the masters hear about a copy of a volume's log.
+//! Requests and reports about replicas, between masters, volume servers and admin commands.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,31 +7,30 @@ use crate::id::{
     ClusterId, Collection, Fid, LogIndex, NeedleKey, ReplicaPlacement, ServerId, VolumeId,
 };
 
-/// How far a log goes. Of two logs the longer one has the greater tip; logs with one tip are equal.
+/// A log's end position, ordered by epoch and then by length. Logs with equal tips are identical.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
 pub struct LogTip {
     /// The epoch of its last record.
     pub epoch: Epoch,
-    /// The index of the next one.
+    /// The index of the next record.
     pub end: LogIndex,
 }
 
-/// What a server says of its copy.
+/// A server's report on its replica's log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct LogReport {
-    /// The run of the server that says so.
+    /// The run of the reporting server.
     pub run: Incarnation,
-    /// The newest epoch that the copy accepted: it refuses everything older.
+    /// The latest epoch that the replica has accepted. It rejects all older ones.
     pub epoch: Epoch,
-    /// How far its log goes, once that and the epoch are on the disk.
+    /// `None` until both the log and the epoch are durable.
     pub tip: Option<LogTip>,
 }
 
-/// `POST /replica/configure` on a volume server's cluster port: it accepts configurations of volumes
-/// with several copies, makes the copies that it is given by them, and answers how far the log of each
-/// goes, as a list of [`CopyReport`].
+/// `POST /replica/configure` on a volume server's cluster port. The server accepts the configurations of
+/// replicated volumes, creates the replicas that they assign to it, and returns a [`CopyReport`] for each.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Configure {
     /// The caller's cluster.
@@ -42,27 +41,24 @@ pub struct Configure {
     pub volumes: Vec<VolumeConfig>,
 }
 
-/// A volume server, and where others reach it.
+/// The addresses of another volume server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Neighbour {
-    /// The server.
     pub server: ServerId,
     /// `host:port` of its public port, and of its cluster port.
     pub url: String,
     pub cluster_url: String,
 }
 
-/// What a server says of its copy of a volume.
+/// A server's report on its replica of one volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyReport {
-    /// The volume.
     pub id: VolumeId,
-    /// How far its log goes.
     pub log: LogReport,
 }
 
-/// `POST /replica/discard` on a volume server's cluster port: a copy that is no member in this epoch goes
-/// to the trash, unless it has gone on to a newer one.
+/// `POST /replica/discard` on a volume server's cluster port. Moves a replica that is not a member
+/// in `epoch` to the trash, unless it has since accepted a newer epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Discard {
     /// The caller's cluster.
@@ -71,62 +67,60 @@ pub struct Discard {
     pub epoch: Epoch,
 }
 
-/// `GET /replica/needles` on a volume server's cluster port: the live needles of a copy, some at a time.
+/// `GET /replica/needles` on a volume server's cluster port: one page of a replica's live needles.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyNeedles {
-    /// In the order of their keys, each with the length of its body.
+    /// In key order, each with the length of its body.
     pub needles: Vec<(NeedleKey, u32)>,
-    /// Where the next ones begin; none behind the last.
+    /// The first key of the next page; `None` on the last page.
     pub next: Option<NeedleKey>,
-    /// Whether the copy takes writes, and why not.
     pub condition: Condition,
 }
 
-/// `GET /replica/described?volume=…&first=…` on a volume server's cluster port: live needles, and what is
-/// stored with them.
+/// `GET /replica/described?volume=…&first=…` on a volume server's cluster port: one page of live
+/// needles with their metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DescribedNeedles {
-    /// In the order of their keys, each with the length of its data and its pairs as JSON.
+    /// In key order, each with its data length and its name-value pairs as JSON.
     pub needles: Vec<(Fid, u64, String)>,
-    /// Where the next ones begin; none behind the last.
+    /// The first key of the next page; `None` on the last page.
     pub next: Option<NeedleKey>,
 }
 
-/// `POST /admin/copies` on a master's cluster port: what an operator wants of copies, volumes and their
-/// servers. Answered by [`CopiesChanged`].
+/// `POST /admin/copies` on a master's cluster port: an admin operation. Returns [`CopiesChanged`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeCopies {
-    /// A volume goes on with the copy of this server, `host:port`; the others are made anew. An older copy
-    /// is taken only if what newer ones have may be lost.
+    /// Keeps the replica on `server` (`host:port`) and rebuilds the others from it. Choosing a
+    /// stale replica requires `may_lose`, because it discards newer writes.
     GoOnWith { volume: VolumeId, server: String, may_lose: bool },
-    /// No copies are made for what is on this server until so many seconds are over: it comes back.
+    /// Starts a maintenance window: for `secs` seconds, the server's replicas are not rebuilt elsewhere.
     WaitFor { server: String, secs: u64 },
-    /// The volumes of a collection have as many copies as this says, the present ones too.
+    /// Raises the replication of a collection, including its existing volumes.
     Replicate { collection: Collection, placement: ReplicaPlacement },
-    /// One copy of a volume goes to this server: that of `from`, or the only one.
+    /// Moves a replica to the server `to`. `from` may be omitted if the volume has only one.
     Move { volume: VolumeId, from: Option<String>, to: String },
-    /// Copies go from full servers to emptier ones; or it is only said which would.
+    /// Moves replicas from fuller servers to emptier ones. A dry run only lists the moves.
     Balance { is_dry_run: bool },
-    /// What this server has goes to others, so that it can be taken away; or it stays after all.
+    /// Moves all data off a server, so that it can be removed. `stays` cancels the drain.
     Drain { server: String, stays: bool },
-    /// This server never comes back. Volumes that nobody else has are given up, if that is sure.
+    /// Removes a lost server permanently. Giving up volumes that have no other replica requires `is_sure`.
     Forget { server: String, is_sure: bool },
-    /// A volume is deleted, if that is sure.
+    /// Deletes a volume. Requires `is_sure`.
     DeleteVolume { volume: VolumeId, is_sure: bool },
-    /// The volumes of a collection are deleted, if that is sure.
+    /// Deletes all volumes of a collection. Requires `is_sure`.
     DeleteCollection { collection: Collection, is_sure: bool },
 }
 
-/// What became of a [`ChangeCopies`].
+/// The result or progress of a [`ChangeCopies`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopiesChanged {
-    /// A sentence.
+    /// A message for the operator.
     pub done: String,
-    /// Volumes for which that is still to be done: ask again to hear how far it is.
+    /// The number of volumes still to be processed. Repeat the request to poll the progress.
     #[serde(default)]
     pub left: usize,
-    /// Nothing was done, because that is not sure.
+    /// Nothing was changed, because the request needs confirmation with `is_sure`.
     #[serde(default)]
     pub is_asked: bool,
 }

@@ -1,4 +1,4 @@
-//! What a master tells a volume server about its place in the roster.
+//! What a master tells a volume server about its roster entry.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,6 @@ pub struct RunToken {
 }
 
 impl RunToken {
-    /// A token as the roster has it.
     pub const fn new(value: u64, generation: u64, is_contested: bool) -> Self {
         Self { value, generation, is_contested }
     }

@@ -5,41 +5,38 @@ use serde::{Deserialize, Serialize};
 use super::{JobReport, VolumeJob};
 use crate::id::{NeedleKey, VolumeId};
 
-/// `POST /admin/scrub`: read volumes again from their disks, ahead of routine work. Answered with a
-/// [`ScrubReport`] of those that were asked for. A scrub of the same volume that waits or runs is
-/// taken for the one that is asked for.
+/// `POST /admin/scrub`: verifies volumes on disk, with priority over routine work. Returns a [`ScrubReport`]
+/// for them. If a scrub of a volume is already queued or running, no second one is started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StartScrub {
-    /// The volume; all of the server if none.
+    /// `None` for all volumes of the server.
     pub volume: Option<VolumeId>,
 }
 
-/// The answer to `GET /admin/scrub`, with `?volume=ID` of one volume, else of all.
+/// The response to `GET /admin/scrub`: all volumes, or one with `?volume=ID`.
 pub type ScrubReport = JobReport<VolumeScrub>;
 
-/// What is known of one volume's scrubs.
+/// The scrub status of one volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VolumeScrub {
-    /// The scrub that waits or runs.
     #[serde(flatten)]
     pub job: VolumeJob,
-    /// When the last one was complete, in seconds since 1970; 0 if none ever was.
+    /// The Unix time at which the last scrub completed; 0 if none has.
     pub completed_at_secs: u64,
-    /// What the last one found, up to a limit.
+    /// The findings of the last scrub, up to a limit.
     pub findings: Vec<ScrubFinding>,
-    /// How many more it found.
+    /// The number of findings beyond that limit.
     pub more_findings: u64,
 }
 
-/// Bytes of a volume file that are not what was written.
+/// A corrupt region of a volume file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ScrubFinding {
-    /// Where the bad record starts.
+    /// The offset of the corrupt record.
     pub offset: u64,
-    /// The needle that cannot be read because of it; none if nothing live lies there.
+    /// The needle that it makes unreadable; `None` if it affects no live needle.
     pub key: Option<NeedleKey>,
-    /// Its fid, if the record's header is still that of the needle.
+    /// The needle's fid, if the record's header still matches it.
     pub fid: Option<String>,
-    /// What is wrong.
     pub reason: String,
 }

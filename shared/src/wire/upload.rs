@@ -1,4 +1,4 @@
-//! The answers to an upload and a delete, and a file that is stored in chunks.
+//! The responses to uploads and deletes, and the chunk manifest of a large file.
 
 use std::str::FromStr;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::Fid;
 
-/// The answer to a PUT or POST of a needle (201).
+/// The response to a PUT or POST of a needle (201).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct UploadResponse {
     /// The file's name; empty when it has none.
@@ -19,7 +19,7 @@ pub struct UploadResponse {
     /// CRC-32C of the stored bytes, 8 hex digits.
     #[serde(default, rename = "eTag")]
     pub etag: String,
-    /// Its type, if stored.
+    /// Its content type, if stored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mime: String,
     /// Base64 MD5 of the bytes, if the client sent it.
@@ -27,15 +27,13 @@ pub struct UploadResponse {
     pub content_md5: String,
 }
 
-/// The answer of `/submit` (201).
+/// The response of `/submit` (201).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SubmitResponse {
     /// CRC-32C of the stored bytes, 8 hex digits.
     #[serde(rename = "eTag")]
     pub etag: String,
-    /// The needle's fid.
     pub fid: String,
-    /// The file's name.
     #[serde(rename = "fileName")]
     pub file_name: String,
     /// `host:port/fid`, without a scheme.
@@ -45,14 +43,14 @@ pub struct SubmitResponse {
     pub size: u64,
 }
 
-/// The answer to a DELETE (202).
+/// The response to a DELETE (202).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeleteResponse {
-    /// Bytes that the needle took in its volume, metadata included; never 0.
+    /// The size of the needle's record, including metadata; never 0.
     pub size: u64,
 }
 
-/// On the answer to a read: the file is in chunks, and its ETag is no sum of its bytes.
+/// Marks the response for a chunked file, whose ETag is not a checksum of its content.
 pub const FILE_STORE: HeaderName = HeaderName::from_static("x-file-store");
 
 /// On an upload that `/submit` relays: the client's query, which the fields of its form must not
@@ -77,25 +75,24 @@ impl FromStr for QueryFlag {
     }
 }
 
-/// What a needle says that stands for a file in chunks. Other programs write null for what is empty.
+/// A chunk manifest: the content of a needle that represents a chunked file. Other programs write
+/// `null` for empty fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ChunkList {
-    /// The file's name.
     #[serde(alias = "Name")]
     pub name: Option<String>,
-    /// Its type.
+    /// The content type.
     #[serde(alias = "Mime")]
     pub mime: Option<String>,
-    /// Its length in bytes, which follows from the chunks.
+    /// The file's length. It is ignored on input, because the chunks determine it.
     #[serde(skip_deserializing)]
     pub size: u64,
-    /// Its parts.
     #[serde(alias = "Chunks")]
     pub chunks: Option<Vec<Chunk>>,
 }
 
 impl ChunkList {
-    /// Brings the chunks into their order; the length of the file, unless they do not follow on each other.
+    /// Sorts the chunks by offset and returns the file's length; `None` if they have gaps or overlap.
     pub fn arrange(&mut self) -> Option<u64> {
         let chunks = self.chunks.get_or_insert_default();
         chunks.sort_by_key(|chunk| (chunk.offset, chunk.size));
@@ -105,13 +102,12 @@ impl ChunkList {
     }
 }
 
-/// A part of a file: a needle of its own.
+/// A part of a file, stored as a separate needle.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The needle.
     #[serde(alias = "Fid")]
     pub fid: Fid,
-    /// Where in the file it begins.
+    /// Its byte offset in the file.
     #[serde(default, alias = "Offset")]
     pub offset: u64,
     /// Its length in bytes.

@@ -5,34 +5,31 @@ use serde::{Deserialize, Serialize};
 use super::{JobReport, VolumeJob};
 use crate::id::VolumeId;
 
-/// `POST /admin/vacuum`: compact volumes, ahead of routine work. Answered with a [`VacuumReport`] of
-/// those that it concerns: with more garbage than the threshold, and writable.
+/// `POST /admin/vacuum`: compacts volumes, with priority over routine work. Returns a
+/// [`VacuumReport`] for those that qualify: writable, and with more garbage than the threshold.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct StartVacuum {
-    /// The volume; all of the server if none.
+    /// `None` for all volumes of the server.
     pub volume: Option<VolumeId>,
-    /// The part of a volume file, from 0 to 1, above which it is compacted; the server's own
-    /// threshold if none.
+    /// The garbage ratio, from 0 to 1, above which a volume is compacted. `None` uses the server's setting.
     pub garbage_threshold: Option<f64>,
 }
 
-/// The answer to `GET /admin/vacuum`, with `?volume=ID` of one volume, else of all.
+/// The response to `GET /admin/vacuum`: all volumes, or one with `?volume=ID`.
 pub type VacuumReport = JobReport<VolumeVacuum>;
 
-/// What is known of one volume's vacuums.
+/// The vacuum status of one volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VolumeVacuum {
-    /// The vacuum that waits or runs.
     #[serde(flatten)]
     pub job: VolumeJob,
-    /// How the last one ended.
     pub last: Option<VacuumOutcome>,
 }
 
-/// How a vacuum ended.
+/// The result of a vacuum.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VacuumOutcome {
-    /// When, in seconds since 1970.
+    /// In Unix time.
     pub ended_at_secs: u64,
     /// Length of the volume file before, in bytes.
     pub before_bytes: u64,
@@ -40,6 +37,6 @@ pub struct VacuumOutcome {
     pub after_bytes: u64,
     /// Needles that were deleted because they had expired.
     pub expired: u64,
-    /// Why the volume was left as it was; none if it was compacted.
+    /// Why the vacuum failed and left the volume unchanged; `None` on success.
     pub error: Option<String>,
 }

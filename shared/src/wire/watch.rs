@@ -1,35 +1,31 @@
-//! What a volume server asks of every master besides its heartbeats, and a master of it.
+//! A volume server's long poll of every master, and the masters' identity check of a volume server.
 
 use serde::{Deserialize, Serialize};
 
 use super::Incarnation;
 use crate::id::ServerId;
 
-/// `GET /watch` on a master's cluster port, held until something changes that concerns the server,
-/// or for half a minute. One is always held: that it breaks off says that the server died.
+/// `GET /watch` on a master's cluster port: a long poll that returns on a change that affects the server, or
+/// after 30 seconds. One is always open, so a broken connection tells the master that the server has died.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watch {
-    /// Who asks.
     pub server: ServerId,
-    /// This run of it.
     pub incarnation: Incarnation,
-    /// The version of the last answer of this master; none at first, which is answered at once.
+    /// The version in this master's previous response. Without it, the master responds immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
 }
 
-/// A master's answer: the next heartbeat, to be sent now, is answered with what changed.
+/// The response to a [`Watch`]. The server then sends a heartbeat to fetch the changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WatchAnswer {
-    /// Grows with everything that the masters agree on.
+    /// Increases with every change to the cluster state.
     pub version: u64,
 }
 
-/// The answer of `GET /admin/identity` on a volume server's cluster port: who runs there.
+/// The response to `GET /admin/identity` on a volume server's cluster port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServerIdentity {
-    /// The server.
     pub server: ServerId,
-    /// This run of it.
     pub incarnation: Incarnation,
 }

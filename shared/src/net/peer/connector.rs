@@ -1,5 +1,4 @@
-//! A connection to another server: plain, TLS to a public port, or mutual TLS between members of a
-//! cluster with a secret.
+//! Opens connections to other servers: plain TCP, TLS to a public port, or mutual TLS between cluster members.
 
 use std::{
     error::Error,
@@ -32,30 +31,29 @@ use crate::net::{
     socket_memory::BudgetedStream,
 };
 
-/// Name, connection and handshake take no longer than this; the call's own limit covers the rest.
+/// The timeout for DNS resolution, TCP connect and TLS handshake together.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// A member that does not even acknowledge for three times this long is gone.
+/// The TCP keepalive interval. A member that acknowledges nothing for three intervals is unreachable.
 const SILENCE: Duration = Duration::from_secs(5);
-/// The same of a public port, which may let an upload wait for a minute before it reads on.
+/// `TCP_USER_TIMEOUT` for public ports, which may apply backpressure to an upload for a minute.
 const PUBLIC_SILENCE: Duration = Duration::from_secs(75);
 
 /// The most that is encrypted for one write to a member. rustls's default of 64 KiB wakes the receiver
 /// of a large needle four times as often.
 const MEMBER_WRITE_BYTES: usize = 256 << 10;
 
-/// Who has to be at the other end.
+/// How the peer is authenticated.
 #[derive(Clone)]
 enum Expected {
-    /// Anybody.
+    /// Not at all: plain TCP.
     Any,
-    /// A member of the cluster.
+    /// By mutual TLS, as a member of the cluster.
     Member(TlsConnector, ServerName<'static>),
-    /// Whoever has a certificate for the name that is called.
+    /// By a certificate for the requested host name.
     Named(TlsConnector),
 }
 
-/// Makes connections. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector,
@@ -63,7 +61,6 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// To cluster ports.
     pub(super) fn to_members(identity: Option<&ClusterIdentity>) -> Self {
         let expected = identity.map_or(Expected::Any, |identity| {
             Expected::Member(identity.connector(), identity.expected_name())
@@ -71,7 +68,6 @@ impl Connector {
         Self::new(expected, 3 * SILENCE)
     }
 
-    /// To public ports.
     pub(super) fn to_public(authorities: Option<&Authorities>) -> Self {
         let expected = authorities.map_or(Expected::Any, |a| Expected::Named(a.connector()));
         Self::new(expected, PUBLIC_SILENCE)
@@ -80,15 +76,15 @@ impl Connector {
     fn new(expected: Expected, most_unread: Duration) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
-        // Shared by the addresses of a name: one that is silent leaves time for the others.
+        // The timeout is divided among a name's addresses, so an unresponsive one leaves time for the others.
         tcp.set_connect_timeout(Some(CONNECT_LIMIT));
-        // A peer that lost power says nothing: a download would wait for it forever.
+        // A peer that loses power sends no reset, so without keepalives a download would hang forever.
         tcp.set_keepalive(Some(SILENCE));
         tcp.set_keepalive_interval(Some(SILENCE));
         tcp.set_keepalive_retries(Some(2));
-        // Nor is it asked by keepalives while it has not taken what it was sent.
+        // Keepalives are not sent while data is waiting to be acknowledged.
         tcp.set_tcp_user_timeout(Some(most_unread));
-        // What the URL calls https is only TCP to this part.
+        // Accept https URLs: TLS is layered on top of this connector.
         tcp.enforce_http(false);
         Self { tcp, expected }
     }
@@ -163,7 +159,7 @@ fn no_trust(address: &str, error: &io::Error) -> PeerError {
     unreachable(address, CallError::Connect(explain(error)))
 }
 
-/// A connection that was made.
+/// An established connection, with or without TLS.
 pub(super) trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for S {}

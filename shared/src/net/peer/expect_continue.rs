@@ -17,7 +17,7 @@ use hyper::body::{Frame, SizeHint};
 use tokio::time::{error::Elapsed, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A body up to this size is not worth the round trip. S3 gateways can send such a one again.
+/// A body up to this size is not worth the round trip. S3 gateways can resend it.
 const UNHELD_BYTES: u64 = 64 << 10;
 /// A peer decides from the request's head alone, so one that takes this long is frozen.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! Servers that belong together, and all the ways in which they do not.
+//! Tests calls between peers with matching, different and missing cluster secrets.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn secret() -> ClusterSecret {
     ClusterSecret::generate().unwrap()
 }
 
-/// A cluster port that answers what it is sent.
+/// Starts a cluster port with a greeting and an echo route.
 async fn listen(identity: Option<&ClusterIdentity>, tasks: &Tasks) -> String {
     let at = Listening { identity: identity.cloned(), ..Listening::default() };
     let port = Port::open_for_cluster(&at, 0, "--cluster-port").await.unwrap();
@@ -56,7 +56,7 @@ fn distrust(answer: Result<String, PeerError>) -> Option<Distrust> {
 }
 
 #[tokio::test]
-async fn members_of_one_cluster_understand_each_other() {
+async fn members_of_one_cluster_can_call_each_other() {
     let (secret, tasks) = (secret(), Tasks::new());
     for (ours, theirs) in [(Some(member(&secret)), Some(member(&secret))), (None, None)] {
         let address = listen(theirs.as_ref(), &tasks).await;
@@ -74,7 +74,7 @@ async fn members_of_one_cluster_understand_each_other() {
 }
 
 #[tokio::test]
-async fn a_peer_with_another_secret_or_none_is_told_as_such() {
+async fn a_different_or_missing_secret_is_reported() {
     let (ours, theirs, tasks) = (member(&secret()), member(&secret()), Tasks::new());
     let address = listen(Some(&theirs), &tasks).await;
     assert_eq!(distrust(hello(Some(&ours), &address).await), Some(Distrust::OtherSecret));
@@ -87,8 +87,8 @@ async fn a_peer_with_another_secret_or_none_is_told_as_such() {
 async fn a_caller_whose_certificate_is_refused_late_learns_why() {
     let (theirs, tasks) = (secret(), Tasks::new());
     let address = listen(Some(&member(&theirs)), &tasks).await;
-    // They know who is there, and prove nothing of themselves: TLS lets them send a request before
-    // they hear of that.
+    // These clients trust the server but fail client authentication. TLS 1.3 lets them send a
+    // request before they see the rejection.
     let foreign = ClusterIdentity::of_another_cluster(&theirs, &secret());
     let nobody = ClusterIdentity::without_certificate(&theirs);
     for caller in [foreign, nobody] {
@@ -101,7 +101,7 @@ async fn a_caller_whose_certificate_is_refused_late_learns_why() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_there_is_told_from_one_that_does_not_answer() {
+async fn a_refused_connection_is_distinguished_from_a_timeout() {
     let identity = member(&secret());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -124,7 +124,7 @@ async fn a_peer_that_is_not_there_is_told_from_one_that_does_not_answer() {
 }
 
 #[tokio::test]
-async fn a_stranger_that_says_nothing_keeps_nobody_out() {
+async fn idle_unauthenticated_connections_do_not_block_members() {
     let (secret, tasks) = (secret(), Tasks::new());
     let identity = member(&secret);
     let address = listen(Some(&identity), &tasks).await;
@@ -133,7 +133,7 @@ async fn a_stranger_that_says_nothing_keeps_nobody_out() {
         silent.push(TcpStream::connect(&address).await.unwrap());
     }
     assert_eq!(hello(Some(&identity), &address).await.unwrap(), "hello");
-    // It loses its connection, and stopping does not wait for that.
+    // Shutdown must not wait for the handshakes of idle connections to time out.
     tasks.stop();
     assert!(tasks.drain(Duration::from_secs(2)).await);
     drop(silent);
