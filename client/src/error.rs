@@ -1,7 +1,7 @@
-//! What can go wrong between a program and the store.
+//! The error type of the client.
 //!
-//! Each message is one whole line: what failed, on what, what to do. Whether trying again may
-//! help is a property of the error, so that no caller judges by status codes.
+//! Each message is one line that says what failed and what to do. The error itself knows whether it
+//! is retryable, so that callers need not interpret status codes.
 
 use std::io;
 
@@ -12,44 +12,44 @@ use dulse_shared::{
     wire::Code,
 };
 
-/// What a volume server answers instead of a needle that is on another one, if it is told to.
+/// A volume server can be configured to redirect requests for volumes that it does not hold.
 const MOVED: u16 = 307;
 
-/// A call that did not succeed.
+/// The error of a client operation.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// A master's address cannot be read.
+    /// A master's address is invalid.
     #[error(transparent)]
     MasterAddress(#[from] ParseServerAddressError),
     /// The list of masters is empty.
     #[error("the list of masters is empty: specify at least one host:port")]
     NoMasters,
-    /// Every master was tried, none could be talked to.
+    /// No master is reachable.
     #[error(
         "cannot reach a master at {tried} ({reason}): start one, or specify its address with \
          --master"
     )]
     NoMasterAnswers {
-        /// The masters.
+        /// The addresses that were tried.
         tried: String,
-        /// What happened at the last one.
+        /// The last error.
         reason: String,
     },
-    /// A server was not reached, or refused, or gave no answer of ours.
+    /// A server was unreachable, returned an error, or sent an invalid response.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// What was under way on a server is not any more, and was not finished.
+    /// An operation on a server ended before it was complete.
     #[error(
         "{what} was interrupted because the server restarted or the volume was removed: try again"
     )]
     Interrupted {
-        /// What was under way.
+        /// A description of the operation.
         what: String,
     },
     /// No such needle.
     #[error("needle {0} not found: it was deleted, has expired, or the fid is incorrect")]
     NotFound(Fid),
-    /// More was fetched than the caller wanted to hold.
+    /// The download exceeds the caller's size limit.
     #[error("{fid} exceeds the in-memory download limit of {}: download it to a file instead", ByteSize(*limit))]
     OverLimit {
         /// The needle.
@@ -57,7 +57,7 @@ pub enum ClientError {
         /// The caller's limit in bytes.
         limit: u64,
     },
-    /// The bytes that arrived are not the bytes that were stored.
+    /// A checksum mismatch: the data was corrupted in transit.
     #[error(
         "checksum mismatch in the transfer of {fid} (expected {stored:08x}, received \
          {arrived:08x}): try again"
@@ -65,54 +65,54 @@ pub enum ClientError {
     Damaged {
         /// The needle.
         fid: Fid,
-        /// CRC-32C of the stored bytes.
+        /// The CRC-32C at the sender.
         stored: u32,
-        /// CRC-32C of those that arrived.
+        /// The CRC-32C at the receiver.
         arrived: u32,
     },
-    /// What was to be uploaded cannot be read.
+    /// The source of an upload cannot be read.
     #[error("cannot read {name}: {source}")]
     Source {
-        /// What was to be uploaded.
+        /// The name of the source.
         name: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// What was fetched cannot be written.
+    /// The output cannot be written.
     #[error("cannot write {name}: {source}")]
     Sink {
-        /// Where to.
+        /// The name of the destination.
         name: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 impl ClientError {
-    /// What `url` answered is not what it should be.
+    /// An invalid response from `url`.
     pub(crate) fn unreadable(url: &str, reason: String) -> Self {
         Self::Peer(PeerError::Unreadable { url: url.to_owned(), reason })
     }
 
-    /// Whether the same call may succeed elsewhere or a moment later.
+    /// Whether the error is transient: a retry, later or on another server, may succeed.
     pub fn is_passing(&self) -> bool {
         match self {
-            // The volume moved since the caller was told where it is.
+            // The volume has moved since the lookup.
             _ if self.code() == Some(Code::VolumeNotFound) => true,
             Self::Peer(PeerError::Refused { status, .. }) => *status >= 500 || *status == MOVED,
             Self::Peer(PeerError::Unreadable { .. }) => false,
-            // Where a server has another secret, others may know the volume or the masters.
+            // This includes a secret mismatch, because another server may have the right secret.
             Self::Peer(_) | Self::NoMasterAnswers { .. } | Self::Damaged { .. } => true,
             _ => false,
         }
     }
 
-    /// Whether another fid may be written where this one was not.
+    /// Whether to retry the upload with a new fid.
     pub(crate) fn calls_for_another_fid(&self) -> bool {
         self.is_passing() || self.code() == Some(Code::CookieMismatch)
     }
 
-    /// The server's stable word, if it refused with one.
+    /// The server's error code, if it returned one.
     pub fn code(&self) -> Option<Code> {
         match self {
             Self::Peer(PeerError::Refused { code, .. }) => *code,

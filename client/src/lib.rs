@@ -1,8 +1,8 @@
 //! The client library: assign, upload, read, delete, look up; and the commands built on it.
 //!
-//! A [`Client`] knows masters and nothing else. It asks them where to write and where volumes
-//! are, remembers the latter, and talks to volume servers directly. Every call has a time limit
-//! and a bounded number of attempts; what failed says what to do.
+//! A [`Client`] needs only the addresses of masters. It asks them to assign fids and locate
+//! volumes, caches the locations, and transfers data directly to and from volume servers. Every
+//! call has a timeout and a bounded number of retries.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), dulse_client::ClientError> {

@@ -1,4 +1,4 @@
-//! A progress bar for long transfers, when a person looks at stderr.
+//! A progress bar for long transfers, shown when stderr is a terminal.
 
 use std::{io::IsTerminal, sync::Arc};
 
@@ -6,15 +6,15 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::files::upload::Progress;
 
-/// Less than this is over before a bar helps.
+/// Smaller transfers finish too quickly to need a bar.
 const WORTH_A_BAR: u64 = 8 << 20;
 
-/// A bar, or nothing.
+/// A progress bar that draws nothing for a small transfer, or if stderr is not a terminal.
 #[derive(Clone)]
 pub struct Bar(Option<Arc<ProgressBar>>);
 
 impl Bar {
-    /// For `total` bytes, if known, of something called `name`.
+    /// A bar with the label `name`, for `total` bytes if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
         let is_long = total.is_none_or(|total| total >= WORTH_A_BAR);
         if !is_long || !std::io::stderr().is_terminal() {
@@ -32,20 +32,20 @@ impl Bar {
         Self(Some(Arc::new(bar)))
     }
 
-    /// Bytes done so far.
+    /// Sets the number of bytes transferred so far.
     pub fn advance(&self, done: u64) {
         if let Some(bar) = &self.0 {
             bar.set_position(done);
         }
     }
 
-    /// As what an upload calls.
+    /// The bar as an upload's progress callback.
     pub(crate) fn as_progress(&self) -> Option<Progress> {
         let bar = self.0.clone()?;
         Some(Arc::new(move |done| bar.set_position(done)))
     }
 
-    /// Takes the bar away.
+    /// Removes the bar from the terminal.
     pub fn clear(&self) {
         if let Some(bar) = &self.0 {
             bar.finish_and_clear();

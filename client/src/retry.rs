@@ -1,6 +1,6 @@
-//! How often and after what pause a call is tried again.
+//! The retry policy of client calls.
 //!
-//! Pauses double and are spread, so that clients that failed together do not come back together.
+//! It uses exponential backoff with jitter, so that clients that failed together do not retry together.
 
 use std::time::Duration;
 
@@ -8,23 +8,22 @@ use dulse_shared::{net::peer::PeerError, wire::Code};
 
 use crate::error::ClientError;
 
-/// Attempts of one call. A failover of the masters takes under a second, which the pauses between
-/// five attempts outlast.
+/// A master failover takes under a second, which the backoff between five attempts covers.
 pub(crate) const MAX_ATTEMPTS: u32 = 5;
-/// The longest first pause.
+/// The first delay, before jitter.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// Consecutive requests for progress that may fail. A master restarts in less time.
+/// The consecutive progress polls that may fail: enough for a master to restart.
 const MAX_FAILED_POLLS: u32 = 30;
 
-/// The pauses between the attempts of one call.
+/// The backoff state of one call.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failed: u32,
 }
 
 impl Backoff {
-    /// After a failed attempt: how long to wait before the next one, if there is to be one.
-    /// `spread` is random in 0 … 1 and takes up to half off the pause.
+    /// The delay after a failed attempt; `None` once the attempts are exhausted. `spread` is the
+    /// jitter, a random number from 0 to 1 that shortens the delay by up to half.
     pub(crate) fn next_pause(&mut self, spread: f64) -> Option<Duration> {
         self.failed += 1;
         if self.failed >= MAX_ATTEMPTS {
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_and_end() {
+    fn delays_double_until_attempts_are_exhausted() {
         let mut backoff = Backoff::default();
         let pauses: Vec<_> = std::iter::from_fn(|| backoff.next_pause(0.0)).collect();
         let milliseconds: Vec<_> = pauses.iter().map(Duration::as_millis).collect();
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spread_takes_at_most_half() {
+    fn jitter_shortens_a_delay_by_at_most_half() {
         let pause = Backoff::default().next_pause(1.0);
         assert_eq!(pause, Some(FIRST_PAUSE / 2));
     }

@@ -1,4 +1,4 @@
-//! The rows that say what S3 has: masters keep them, and answer for them on their cluster ports.
+//! Remote access to the embedded S3 catalog, through the masters' cluster ports.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,9 +20,9 @@ use super::{
 };
 use crate::{error::ClientError, files::client::Client};
 
-/// A page of rows comes from a file.
+/// A master reads a page of rows from disk.
 const READ_LIMIT: Duration = Duration::from_secs(5);
-/// A commit waits for others, and for disks.
+/// A commit waits for earlier commits and for disk syncs.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 /// A salvage rewrites the whole catalog.
 const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
@@ -30,10 +30,10 @@ const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
 /// A volume server reads a file for each volume, or a record for each needle.
 const LIST_LIMIT: Duration = Duration::from_secs(60);
 
-/// A volume, and the cluster ports of servers that have it.
+/// A volume, and the cluster addresses of the servers that hold it.
 pub type Held = (VolumeId, Vec<String>);
 
-/// What S3 has, asked of a cluster.
+/// A client for the S3 catalog that the masters store.
 #[derive(Clone, Debug)]
 pub struct S3Catalog(Client);
 
@@ -44,12 +44,12 @@ impl From<Client> for S3Catalog {
 }
 
 impl S3Catalog {
-    /// The rows that have these keys, in their order, all from one state.
+    /// Reads the rows with these keys from one snapshot, in the order of `keys`.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
         self.0.post_to_the_leader(protocol::ROWS, &keys, READ_LIMIT).await
     }
 
-    /// Rows in the order of their keys.
+    /// Reads one page of rows in key order.
     pub async fn scan(&self, scan: &Scan) -> Result<Page, ClientError> {
         self.0.post_to_the_leader(protocol::SCAN, scan, READ_LIMIT).await
     }
@@ -87,7 +87,7 @@ impl S3Catalog {
         Ok(complete.filter(|(_, addresses)| !addresses.is_empty()).collect())
     }
 
-    /// Needles of a volume from one key on, and what is stored with them, from the first server that tells.
+    /// One page of a volume's needles with their metadata, starting at `first`, from the first server that responds.
     pub async fn described_needles(
         &self,
         (volume, servers): &Held,

@@ -1,4 +1,4 @@
-//! How a cluster is, as its masters see it.
+//! The cluster's health, as reported by its masters.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ use serde_json::{Map, Value};
 use super::inventory::Inventory;
 use crate::{error::ClientError, files::client::Client};
 
-/// A master answers from memory.
+/// Short, because the response is served from memory.
 const LIMIT: Duration = Duration::from_secs(3);
 
 /// The cluster as one master sees it.
@@ -27,22 +27,22 @@ const LIMIT: Duration = Duration::from_secs(3);
 pub struct ClusterHealth {
     /// `healthy`, `at_risk` or `unavailable`.
     pub verdict: String,
-    /// What was found, gravest first; empty when all is well.
+    /// The findings, most severe first; empty if the cluster is healthy.
     pub findings: Vec<Finding>,
-    /// Which cluster it is; none before it is founded.
+    /// The cluster id; `None` until the cluster is initialized.
     #[serde(default)]
     pub cluster: Option<String>,
-    /// `host:port` of the master that leads; empty if none does.
+    /// `host:port` of the leader; empty if there is none.
     pub leader: String,
-    /// Whether the master that answered is it.
+    /// Whether the responding master is the leader.
     pub is_leader: bool,
-    /// Its term.
+    /// The Raft term.
     pub term: u64,
-    /// All masters, as that one knows them.
+    /// All masters known to the responding one.
     pub masters: Vec<MasterReport>,
-    /// Volume servers that were heard.
+    /// The known volume servers, including unreachable ones.
     pub servers: Vec<HealthyServer>,
-    /// How many volumes are in which state.
+    /// The number of volumes in each state.
     pub volumes: BTreeMap<String, usize>,
 }
 
@@ -92,23 +92,23 @@ pub(crate) struct Counts<T> {
     pub(crate) masters: usize,
 }
 
-/// One thing that is not as it should be.
+/// A problem that affects the cluster's health.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// How grave it is.
+    /// Its severity, on the scale of [`ClusterHealth::verdict`].
     pub verdict: String,
-    /// A stable word for programs.
+    /// A stable, machine-readable code.
     pub code: String,
-    /// What and what to do.
+    /// A message with the cause and the remedy.
     pub sentence: String,
 }
 
-/// A volume server.
+/// A volume server, in any state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HealthyServer {
     /// `host:port`, for the cluster.
     pub url: String,
-    /// The same for clients outside.
+    /// Its address for external clients.
     pub public_url: String,
     /// `host:port` of its cluster port.
     pub cluster_url: String,
@@ -118,19 +118,19 @@ pub struct HealthyServer {
     pub rack: String,
     /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
     pub state: String,
-    /// What an operator began with it, in words.
+    /// A description of the admin operation in progress on it, such as a drain.
     #[serde(default)]
     pub plan: String,
-    /// Volumes that it has.
+    /// The number of volumes that it holds.
     pub volumes: usize,
-    /// Volumes that it may have more.
+    /// How many more volumes it can hold.
     pub free_slots: u64,
-    /// Volumes that it serves at an older epoch than was agreed on.
+    /// The number of volumes that it serves at an outdated epoch.
     pub volumes_behind: usize,
 }
 
 impl HealthyServer {
-    /// Whether a lookup means this server. It may name a loopback address by the host of its request.
+    /// Whether a lookup result refers to this server. A lookup may replace a loopback host with the request's host.
     pub(crate) fn is_at(&self, location: &Location) -> bool {
         let (own, named) = (host_of(&self.url), host_of(&location.url));
         location.url == self.url
@@ -141,19 +141,18 @@ impl HealthyServer {
 }
 
 impl ClusterHealth {
-    /// Whether there is nothing to do.
+    /// Whether the verdict is `healthy`.
     pub fn is_healthy(&self) -> bool {
         self.verdict == "healthy"
     }
 
-    /// How many volume servers are there.
+    /// The number of volume servers in the state `alive`.
     pub fn alive(&self) -> usize {
         self.servers.iter().filter(|server| server.state == "alive").count()
     }
 }
 
-/// The cluster as the leader sees it if one of the masters knows who leads, else as the last one sees
-/// it that answers.
+/// Queries all masters concurrently. Returns the leader's report if possible, otherwise another master's.
 pub(crate) async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
     let places = client.masters().places();
     let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
@@ -198,7 +197,7 @@ impl TryFrom<Map<String, Value>> for Verbatim {
 }
 
 impl Client {
-    /// How the cluster is as its leader sees it, or another master if none leads.
+    /// The cluster's health as reported by the leader, or by another master if the leader is unavailable.
     pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
         Ok(fetch(self).await?.health)
     }

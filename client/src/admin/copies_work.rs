@@ -1,4 +1,4 @@
-//! Copies of volumes: changes of them, and in what those of one volume differ.
+//! Admin operations on replicas, and the comparison of a volume's replicas.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,41 +10,41 @@ use dulse_shared::{
 
 use crate::{error::ClientError, files::client::Client};
 
-/// Leases end meanwhile, and servers put files into their trash.
+/// A change may wait for leases to expire, and for servers to move files to the trash.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
-/// Lists come from a server's memory.
+/// Needle listings are served from memory.
 const LIST_LIMIT: Duration = Duration::from_secs(5);
-/// Differences that are kept; more are only counted.
+/// Further differences are only counted.
 const MAX_KEPT: usize = 100;
 
-/// What the copies of a volume hold.
+/// The result of comparing the replicas of a volume.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Comparison {
-    /// Where the copies are, how they are, and how many live needles each has.
+    /// The address, condition and live needle count of each replica.
     pub copies: Vec<(String, Condition, u64)>,
-    /// Needles that are not the same in all of them: for each copy the length there, if it has one.
+    /// The needles that differ, each with its size on every replica, or `None` where it is missing.
     pub different: Vec<(NeedleKey, Vec<Option<u32>>)>,
-    /// How many more there are.
+    /// The number of further differences that are not listed.
     pub more: u64,
 }
 
-/// One copy while it is read.
+/// A cursor over one replica's needles.
 struct Reading {
     cluster_url: String,
-    /// Needles that were read and not compared yet.
+    /// Needles that were fetched but not compared yet.
     read: BTreeMap<NeedleKey, u32>,
-    /// Where the next ones begin.
+    /// The first key of the next page.
     next: Option<NeedleKey>,
     condition: Condition,
 }
 
 impl Client {
-    /// Has the masters change what an operator wants changed.
+    /// Sends an admin operation on replicas, volumes or servers to the leader.
     pub async fn change_copies(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
         self.post_to_the_leader("/admin/copies", change, CHANGE_LIMIT).await
     }
 
-    /// Has the masters change the cluster's servers or its replication.
+    /// Sends a change of the cluster's servers or its replication to the leader.
     pub async fn change_cluster(
         &self,
         change: &ChangeCluster,
@@ -52,8 +52,8 @@ impl Client {
         self.post_to_the_leader(ChangeCluster::ROUTE, change, CHANGE_LIMIT).await
     }
 
-    /// Compares the copies of a volume on all servers that are there. What was written between two lists
-    /// differs only once.
+    /// Compares the replicas of a volume on all live servers. Differences are checked in a second
+    /// pass, to filter out those caused by concurrent writes.
     pub async fn compare_copies(&self, volume: VolumeId) -> Result<Comparison, ClientError> {
         let first = self.compare_once(volume).await?;
         if first.different.is_empty() {
@@ -92,7 +92,7 @@ impl Client {
         Ok(found)
     }
 
-    /// Reads the next needles; `false` if there is no such copy.
+    /// Fetches the next page. Returns `false` if the server has no replica of the volume.
     async fn read_on(&self, volume: VolumeId, copy: &mut Reading) -> Result<bool, ClientError> {
         let Some(first) = copy.next else { return Ok(true) };
         let path = format!("/replica/needles?volume={volume}&first={}", first.as_u64());
@@ -110,7 +110,7 @@ impl Client {
 }
 
 impl Comparison {
-    /// Compares the needles below the first that some copy was not asked for yet.
+    /// Compares only the keys that have been fetched from every replica.
     fn compare(&mut self, readings: &mut [Reading]) {
         let end = readings.iter().filter_map(|reading| reading.next).min();
         let is_due = |key: NeedleKey| end.is_none_or(|end| key < end);

@@ -1,7 +1,7 @@
-//! The masters themselves: who they are, and changes of that, on their cluster ports.
+//! Calls to the masters' cluster ports: membership, recovery, and finding the leader.
 //!
-//! Only the leader changes anything; the masters that were named know where it is. Where the connection
-//! broke, the change may have been made, and is not asked for again.
+//! Only the leader applies changes, and the configured masters are asked for its address. A request
+//! whose connection breaks is not retried, because it may have been applied.
 
 use std::time::Duration;
 
@@ -16,17 +16,16 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{error::ClientError, files::client::Client, retry::Backoff};
 
-/// Where masters take changes of who they are.
 const ROUTE: &str = "/admin/masters";
-/// The list is in a master's memory.
+/// The list is served from memory.
 const LIST_LIMIT: Duration = Duration::from_secs(5);
-/// A master that is taken in is sent everything first.
+/// A new master must first receive the whole state.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
-/// Volume servers read a file for each volume, and the masters agree on all of them.
+/// Volume servers read a file for each volume, and the masters commit all of them through Raft.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(240);
 
 impl Client {
-    /// All masters; those of one that leads know how far the others are.
+    /// Lists all masters. Replication lag is included only if the leader responds.
     pub async fn list_masters(&self) -> Result<Vec<MasterReport>, ClientError> {
         let named: Vec<String> = self.masters().cluster_addresses().collect();
         let mut last = ClientError::NoMasters;
@@ -43,7 +42,7 @@ impl Client {
         Err(last)
     }
 
-    /// Changes who the masters are, or which of them leads; how they are afterwards.
+    /// Adds or removes a master, or transfers leadership. Returns the resulting list of masters.
     pub async fn change_masters(
         &self,
         change: &ChangeMasters,
@@ -52,8 +51,8 @@ impl Client {
         answer.map(|Masters { masters }| masters)
     }
 
-    /// Has masters that lost what they agreed on take it over from volume servers, or only say what that
-    /// is. It can be repeated: what they know already is left as it is.
+    /// Rebuilds the masters' lost state from the volume servers, or reports what a dry run would
+    /// do. It is safe to repeat, because state that the masters already have is left unchanged.
     pub async fn recover(&self, asked: &StartRecovery) -> Result<RecoveryReport, ClientError> {
         Ok(self.recover_with_notices(asked).await?.report)
     }
@@ -65,7 +64,7 @@ impl Client {
         self.post_to_the_leader("/admin/recover", asked, RECOVERY_LIMIT).await
     }
 
-    /// What the leader says. While there is none, it is looked for again.
+    /// Posts to the leader, and retries with backoff while there is none.
     pub(crate) async fn post_to_the_leader<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         route: &str,

@@ -1,8 +1,7 @@
-//! Work on volumes, as seen from outside: started on every server that has them, asked after until
-//! all is done.
+//! Scrubs and vacuums from the client's side: starts them on every server with the volume, and polls their progress.
 //!
-//! Servers take it on their cluster ports, whose addresses the master knows. What is under way goes
-//! on whatever becomes of who asked for it.
+//! The requests go to the servers' cluster ports, whose addresses come from a master. A job that
+//! has started continues even if the client exits.
 
 use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 
@@ -15,23 +14,23 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::cluster_health::HealthyServer;
 use crate::{error::ClientError, files::client::Client};
 
-/// Reports come from memory.
+/// Reports are served from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
-/// A server is asked again this often before it counts as gone.
+/// The attempts to poll a server before it counts as unreachable.
 const ATTEMPTS: u32 = 3;
-/// Between two attempts.
+/// The delay between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// One volume's part of the work, as its server reports it.
+/// The status of a job on one volume, as its server reports it.
 pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
-    /// Where servers take it.
+    /// The route that starts and polls such jobs.
     const ROUTE: &'static str;
-    /// The word for it.
+    /// The job's name for display.
     const WORD: &'static str;
-    /// What it is called in JSON that all went well.
+    /// The field of the JSON output that indicates success.
     const OUTCOME: &'static str;
 
-    /// How far it is.
+    /// The job's progress.
     fn job(&self) -> &VolumeJob;
 
     /// The progress, without the collection.
@@ -62,7 +61,7 @@ impl VolumeWork for VolumeVacuum {
     }
 }
 
-/// Work that was asked for.
+/// A handle to started jobs, for polling their progress.
 #[derive(Debug)]
 pub struct Work<W> {
     client: Client,
@@ -72,7 +71,7 @@ pub struct Work<W> {
     kind: PhantomData<W>,
 }
 
-/// A server that was asked, and which end of each volume's work is waited for.
+/// A server that accepted the jobs, and the `completed` count at which each volume's job is done.
 #[derive(Debug)]
 struct AskedServer {
     url: String,
@@ -80,30 +79,30 @@ struct AskedServer {
     awaited: BTreeMap<VolumeId, u64>,
 }
 
-/// How far the work is.
+/// The combined progress of the jobs on all servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkProgress<W> {
-    /// Bytes dealt with.
+    /// Bytes processed so far.
     pub done_bytes: u64,
-    /// Bytes in all.
+    /// Bytes to process in total.
     pub total_bytes: u64,
-    /// Whether all is done.
+    /// Whether all jobs have finished.
     pub is_complete: bool,
-    /// What each server says.
+    /// The report of each server.
     pub servers: Vec<WorkingServer<W>>,
 }
 
-/// A server and the volumes that it works on.
+/// A server and the status of its jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct WorkingServer<W> {
     /// `host:port`, for clients.
     pub server: String,
-    /// By id.
+    /// Sorted by volume id.
     pub volumes: Vec<W>,
 }
 
 impl<W: VolumeWork> Work<W> {
-    /// Asks the servers that have the volume, or all.
+    /// Starts the job on the servers that hold `volume`, or on all servers.
     pub(crate) async fn start(
         client: &Client,
         volume: Option<VolumeId>,
@@ -122,7 +121,7 @@ impl<W: VolumeWork> Work<W> {
         let mut this = Self { client: client.clone(), volume, servers, missing, kind };
         let sharing = |url: &str| health.servers.iter().filter(|s| s.public_url == url).count();
         for mut server in health.servers.iter().filter(|server| holds(server)).cloned() {
-            // The disks of a machine share one, which would not tell them apart in the report.
+            // The disks of a machine share a public URL, which would not distinguish them in the report.
             if sharing(&server.public_url) > 1 {
                 server.public_url.clone_from(&server.url);
             }
@@ -152,12 +151,12 @@ impl<W: VolumeWork> Work<W> {
         Ok(())
     }
 
-    /// Servers that should have volumes and are not there: they were not asked.
+    /// The servers that were skipped because they are not alive.
     pub fn missing(&self) -> &[String] {
         &self.missing
     }
 
-    /// How far it is. An error if a server has stopped, and its work with it.
+    /// Polls all servers. Fails if one is unreachable, or if a job was lost to a restart or a removed volume.
     pub async fn progress(&self) -> Result<WorkProgress<W>, ClientError> {
         let mut progress = WorkProgress {
             done_bytes: 0,
@@ -182,7 +181,7 @@ impl<W: VolumeWork> Work<W> {
         Ok(progress)
     }
 
-    /// The volumes that were asked for; those that were created since are left out.
+    /// Returns only the requested volumes, not those created since.
     async fn report_of(&self, server: &AskedServer) -> Result<Vec<W>, ClientError> {
         let path = match self.volume {
             Some(volume) => format!("{}?volume={volume}", W::ROUTE),
@@ -206,7 +205,7 @@ impl<W: VolumeWork> Work<W> {
 }
 
 impl AskedServer {
-    /// Whether what was asked for is done.
+    /// An idle volume below the awaited count has lost its job, which is an error.
     fn has_completed<W: VolumeWork>(&self, job: &VolumeJob) -> Result<bool, ClientError> {
         let awaited = self.awaited.get(&job.volume).copied().unwrap_or(0);
         match job.phase {
@@ -223,7 +222,7 @@ impl AskedServer {
 }
 
 impl Client {
-    /// Has a volume, or all, read again from their disks, by every server that has them.
+    /// Starts a scrub of one volume, or of all, on every server that has a replica.
     pub async fn start_scrub(
         &self,
         volume: Option<VolumeId>,
@@ -231,8 +230,8 @@ impl Client {
         Work::start(self, volume, &StartScrub { volume }).await
     }
 
-    /// Has a volume, or all with enough garbage, compacted by every server that has them. Without a
-    /// threshold (a part, 0 to 1) each server's own counts.
+    /// Starts a vacuum of one volume, or of all with enough garbage, on every server that has a replica. The
+    /// threshold is a garbage ratio from 0 to 1, and defaults to each server's setting.
     pub async fn start_vacuum(
         &self,
         volume: Option<VolumeId>,
@@ -273,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_is_done_when_its_number_is_reached_and_lost_when_nobody_is_at_it() {
+    fn a_job_is_done_at_the_awaited_count_and_lost_if_idle_below_it() {
         let volume = VolumeId::new(3).unwrap();
         let server = AskedServer {
             url: "a:8080".to_owned(),

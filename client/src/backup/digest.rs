@@ -8,7 +8,6 @@ use std::{
 
 use dulse_shared::wire::FileDigest;
 
-/// What is read or written at a time.
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) fn append(digest: &mut FileDigest, bytes: &[u8]) {

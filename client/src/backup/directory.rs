@@ -2,9 +2,9 @@
 //!
 //! A run appends to volumes, and writes all else below `backup.next/`. A crash leaves one of two states:
 //!
-//! 1. There is no `backup.next/backup.json`. Whoever opens the directory truncates the volumes to the
+//! 1. There is no `backup.next/backup.json`. Opening the directory truncates the volumes to the
 //!    lengths in the manifest, which gives the previous backup.
-//! 2. There is one: its rename published the new backup, whose files are all synced. Whoever opens the
+//! 2. There is one: its rename published the new backup, whose files are all synced. Opening the
 //!    directory moves the remaining ones up, the manifest last.
 //!
 //! Pruning publishes the previous backup without some volumes in the same way, from `backup.pruned/`.
@@ -86,7 +86,7 @@ impl BackupDir {
     }
 
     fn truncate_unpublished(&self) -> io::Result<()> {
-        // Whoever needs the manifest reports what is wrong with it.
+        // An unreadable manifest is reported later, by the caller that needs it.
         let Ok((manifest, Annex { cursors, .. })) = self.manifest_with_annex() else {
             return Ok(());
         };
@@ -99,7 +99,7 @@ impl BackupDir {
         Ok(())
     }
 
-    /// Where it is.
+    /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -118,7 +118,7 @@ impl BackupDir {
         self.manifest_with_annex().map(|(manifest, _)| manifest)
     }
 
-    /// Those in the published manifest. Formats before 4 have none.
+    /// The operator decisions in the published manifest. Formats before 4 have none.
     pub fn decisions(&self) -> io::Result<Decisions> {
         Ok(self.manifest_with_annex()?.1.decisions.unwrap_or_default())
     }

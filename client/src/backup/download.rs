@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{files::client::Client, progress_bar::Bar};
 
-/// A server that sends nothing for this long is given up.
+/// The download fails if the server sends nothing for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// A header with the longest history of epochs has 40 KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;

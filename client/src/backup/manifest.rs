@@ -24,7 +24,7 @@ const FORMAT_WITHOUT_DECISIONS: u32 = 3;
 /// Its files are never longer than it says, and the release before feature level 3 reads it.
 const FORMAT_WITHOUT_CURSORS: u32 = 2;
 
-/// How far each volume's log was copied. Servers of earlier releases give no cursors.
+/// Each volume's log position in the backup. Servers of earlier releases provide no cursors.
 pub(super) type Cursors = BTreeMap<VolumeId, TailCursor>;
 
 /// What a backup consists of.
@@ -47,7 +47,7 @@ pub struct Manifest {
     pub failed_volumes: Vec<VolumeId>,
 }
 
-/// A run's place among those of its directory. The catalog records it too, so a rollback is noticed.
+/// A run's position in its directory's series of backups. The catalog records it too, to detect a rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Series {
     /// The same for all runs.

@@ -1,4 +1,4 @@
-//! The volumes of a backup that is being written: where each one's files are, and how far they reach.
+//! The volumes of a backup in progress: the location and log position of each.
 //!
 //! A volume is either in the published directory, where it only grows, or staged as a whole.
 
@@ -85,7 +85,7 @@ impl VolumeSet {
         Ok(set)
     }
 
-    /// Keeps a published volume, unless its files were removed or cut.
+    /// Keeps a published volume, unless its files were removed or truncated.
     async fn carry_over(&mut self, entry: &VolumeEntry) -> io::Result<()> {
         let (id, dir) = (entry.id, self.dir.path().to_owned());
         let [dat, ..] = entry.paths(&dir);

@@ -50,7 +50,7 @@ pub struct BackupWriter {
     decisions: Option<Decisions>,
 }
 
-/// What became of the volumes in a run.
+/// The volume counts of a backup run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct CopySummary {
@@ -373,7 +373,7 @@ fn ids_of(listed: &Inventory) -> impl Iterator<Item = VolumeId> {
     listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.iter().copied())
 }
 
-/// Opens a directory for a run, with its previous backup. Nobody else's files are overwritten.
+/// Opens a directory for a run, with its previous backup. Refuses one that contains unrelated files.
 fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Annex)>)> {
     let refused = |why: &str| {
         let message =

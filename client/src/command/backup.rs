@@ -11,7 +11,7 @@ use crate::{
     files::client::Client,
 };
 
-/// Copies every volume into a directory, but for those that are unchanged since the last run.
+/// Copies every volume into a directory, except those that are unchanged since the last run.
 ///
 /// The S3 catalog is not included, and a directory whose backup has one is refused. `dulse cluster backup`
 /// includes it.

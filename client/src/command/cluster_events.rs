@@ -1,4 +1,4 @@
-//! `dulse cluster events`: what happened, one line each.
+//! `dulse cluster events`: prints cluster events, one per line.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Outcome, say};
 use crate::{error::ClientError, files::client::Client};
 
-/// Between two questions while events are followed.
+/// The polling interval when following events.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -28,7 +28,7 @@ struct NumberedEvent {
     number: Option<u64>,
 }
 
-/// Prints what a master remembers and, if `follow`, what happens from then on, until it is ended.
+/// Prints the events that a master retains. With `follow`, keeps polling for new ones until interrupted.
 pub async fn cluster_events(
     client: &Client,
     follow: bool,
@@ -52,7 +52,7 @@ async fn fetch(client: &Client, seen_ms: u64) -> Result<EventList, ClientError> 
     client.fetch_from_master(&format!("/cluster/events?since={seen_ms}&kinds=all")).await
 }
 
-/// What happened a moment later, once a master can be asked.
+/// Polls until a master responds. Only the first error is printed.
 async fn next(client: &Client, seen_ms: u64) -> EventList {
     let mut is_told = false;
     loop {

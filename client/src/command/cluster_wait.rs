@@ -1,4 +1,4 @@
-//! `dulse cluster wait`: until the cluster is as it is wanted.
+//! `dulse cluster wait`: blocks until the cluster is ready.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use tokio::time::Instant;
 use super::Outcome;
 use crate::{admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client};
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What is waited for, besides a master that leads.
+/// The readiness conditions, in addition to an elected leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wanted {
-    /// Nothing is unavailable or at risk.
+    /// Whether the verdict must be `healthy`.
     pub healthy: bool,
-    /// So many volume servers are there.
+    /// The minimum number of connected volume servers.
     pub servers: usize,
-    /// For so long at most.
+    /// The maximum time to wait.
     pub timeout: Duration,
 }
 
-/// Waits, and says on stderr what is missing, each time that changes.
+/// Waits until the cluster is ready, and prints the unmet conditions to stderr whenever they change.
 pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, ClientError> {
     let until = Instant::now() + wanted.timeout;
     let mut told = String::new();
@@ -31,7 +31,7 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
         let missing = match looked {
             Ok(Ok(health)) => missing(&health, wanted),
             Ok(Err(error)) => error.to_string(),
-            // The last look tells more than that this one took too long.
+            // The previous status is more informative than the timeout.
             Err(_) if told.is_empty() => "no master has responded yet".to_owned(),
             Err(_) => told.clone(),
         };
@@ -52,7 +52,7 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
     }
 }
 
-/// What is not as it is wanted; empty if nothing is.
+/// Describes the unmet conditions; empty if the cluster is ready.
 fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
     let mut missing = Vec::new();
     if health.leader.is_empty() {
@@ -84,7 +84,7 @@ mod tests {
     use crate::admin::cluster_health::{Finding, HealthyServer};
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn unmet_conditions_are_listed() {
         let server = |state: &str| HealthyServer {
             url: String::new(),
             public_url: String::new(),

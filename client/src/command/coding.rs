@@ -14,7 +14,7 @@ use crate::{error::ClientError, files::client::Client, retry::poll_progress};
 
 /// The leader retries a busy volume for some seconds.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Between two looks at the progress.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Client {

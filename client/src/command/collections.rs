@@ -38,7 +38,7 @@ pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, Cl
     Ok(Outcome::Done)
 }
 
-/// The default collection is shown as commands take it.
+/// Shows the default collection as it is written on the command line.
 pub(super) fn label(name: &str) -> &str {
     if name.is_empty() { "''" } else { name }
 }

@@ -1,4 +1,4 @@
-//! `dulse volume repair`, and other commands that change copies.
+//! `dulse volume repair`, and the other commands that change replicas.
 
 use std::{fmt::Write, time::Duration};
 
@@ -12,15 +12,15 @@ use crate::{
     admin::copies_work::Comparison, error::ClientError, files::client::Client, retry::poll_progress,
 };
 
-/// Between two looks at how far work is that goes on for long.
+/// The polling interval for long-running operations.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Has the masters change copies, volumes or servers, and prints what became of that.
+/// Runs an admin operation on replicas, volumes or servers, and prints its progress and result.
 pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Outcome, ClientError> {
     follow(|| client.change_copies(change)).await
 }
 
-/// The same for the cluster's servers or its replication.
+/// Like [`change_copies`], for a change of the cluster's servers or its replication.
 pub async fn change_cluster(
     client: &Client,
     change: &ChangeCluster,
@@ -53,7 +53,7 @@ async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
     }
 }
 
-/// Prints in what the copies of a volume differ, or has it go on with the one on a server.
+/// Prints the differences between a volume's replicas. With `from`, keeps that replica and rebuilds the others.
 pub async fn repair(
     client: &Client,
     volume: VolumeId,

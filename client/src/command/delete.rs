@@ -1,4 +1,4 @@
-//! `dulse delete`: delete needles, print the fid of each that is gone.
+//! `dulse delete`: deletes needles and prints their fids.
 
 use dulse_shared::id::Fid;
 use serde::Serialize;
@@ -12,8 +12,7 @@ struct Deleted {
     size: u64,
 }
 
-/// Deletes needles one after the other and prints the fid of each; one that fails does not keep
-/// the others.
+/// Deletes needles sequentially and prints each deleted fid. A failure does not stop the remaining deletes.
 pub async fn delete(client: &Client, fids: &[Fid], json: bool) -> Outcome {
     let mut is_complete = true;
     for fid in fids {

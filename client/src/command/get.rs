@@ -1,7 +1,6 @@
-//! `dulse get`: fetch a needle into a file or to stdout.
+//! `dulse get`: downloads needles to files or to stdout.
 //!
-//! A file appears under its name when it is whole and verified, never before: it is written beside
-//! it and renamed.
+//! A download goes to a temporary file in the same directory, which is renamed only once it is complete and verified.
 
 use std::{
     fs::Permissions,
@@ -17,19 +16,19 @@ use tokio::io::{AsyncSeekExt, AsyncWrite};
 use super::Outcome;
 use crate::{error::ClientError, files::client::Client, progress_bar::Bar, retry::Backoff};
 
-/// What a new file may be used for, before the umask has its say.
+/// The mode of a new file, before the umask is applied.
 const FILE_MODE: u32 = 0o666;
 
-/// What to fetch.
+/// The arguments of `dulse get`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GetRequest {
-    /// The needles.
+    /// The fids to download.
     pub fids: Vec<Fid>,
     /// The file to write, or a directory for one file each; `-` is stdout.
     pub output: PathBuf,
 }
 
-/// Fetches needles one after the other.
+/// Downloads needles sequentially, and stops at the first error.
 pub async fn get(client: &Client, request: &GetRequest) -> Result<Outcome, ClientError> {
     for fid in &request.fids {
         let output = &request.output;
@@ -56,7 +55,7 @@ async fn fetch_one(client: &Client, fid: Fid, output: &Path) -> Result<(), Clien
     }
 }
 
-/// Standard output without a buffer of its own: chunks are large.
+/// Bypasses the buffering of stdout, because chunks are already large.
 fn stdout_as_file() -> Result<tokio::fs::File, ClientError> {
     let descriptor = io::stdout().as_fd().try_clone_to_owned();
     let file = descriptor.map(std::fs::File::from);
@@ -64,11 +63,11 @@ fn stdout_as_file() -> Result<tokio::fs::File, ClientError> {
         .map_err(|source| ClientError::Sink { name: "standard output".to_owned(), source })
 }
 
-/// Writes beside `path` and renames. A transfer that breaks off starts again, a few times.
+/// Downloads to a temporary file and renames it. After a transient error, the download restarts from the beginning.
 async fn fetch_to_file(client: &Client, fid: Fid, path: &Path) -> Result<(), ClientError> {
     let name = path.display().to_string();
     let failed = |source| ClientError::Sink { name: name.clone(), source };
-    // What a link points to is replaced, not the link.
+    // Replace the target of a symlink, not the symlink itself.
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let staged = stage(&path).map_err(failed)?;
     let reopened = staged.reopen().map_err(failed)?;
@@ -92,7 +91,7 @@ async fn fetch_to_file(client: &Client, fid: Fid, path: &Path) -> Result<(), Cli
     disk::fsync_dir(disk::parent(&path)).map_err(failed)
 }
 
-/// A file beside `path` that is to take its name once it is whole.
+/// Creates the temporary file in the directory of `path`, so that the rename is atomic.
 fn stage(path: &Path) -> io::Result<NamedTempFile> {
     tempfile::Builder::new()
         .prefix(".dulse-part-")

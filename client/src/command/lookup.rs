@@ -27,7 +27,7 @@ pub fn parse_subject(text: &str) -> Result<LookupSubject, String> {
     volume.map_err(|error: dulse_shared::id::ParseVolumeIdError| error.to_string())
 }
 
-/// Prints one URL a line: the volume server's, or the needle's there.
+/// Prints one URL per replica: the volume server's, or the needle's on that server.
 pub async fn lookup(
     client: &Client,
     subject: &LookupSubject,

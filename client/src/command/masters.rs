@@ -1,4 +1,4 @@
-//! `dulse cluster masters`: the masters as a table, and changes of who they are.
+//! `dulse cluster masters`: lists the masters, and changes their membership.
 
 use dulse_shared::wire::{ChangeMasters, MasterReport, MasterRole};
 
@@ -47,7 +47,7 @@ fn row(master: &MasterReport) -> [String; 5] {
         MasterRole::Follower => "follower",
         MasterRole::Learner => "learner",
     };
-    // Only the leader knows how the others are doing.
+    // Only the leader reports the lag and last contact of the others.
     let or_dash = |value: Option<u64>, unit: &str| {
         value.map_or_else(|| "-".to_owned(), |value| format!("{value}{unit}"))
     };

@@ -1,7 +1,7 @@
 //! The commands of the command line that talk to a cluster.
 //!
-//! Data goes to stdout, words go to stderr. What concerns one of several things is reported where
-//! it happens, and the others go on.
+//! Results go to stdout, and messages to stderr. A command that processes several items generally
+//! reports each failure and continues with the rest.
 
 mod backup;
 mod changes;

@@ -1,11 +1,11 @@
-//! How a command ended that did not fail as a whole.
+//! The exit status of a command.
 
-/// How a command ended that did not fail as a whole.
+/// The result of a command that did not fail outright.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// All of it was done.
+    /// Everything succeeded.
     Done,
-    /// Some of it failed, and was reported.
+    /// Part of the command failed, and the failure was already reported.
     Partial,
 }
 

@@ -1,4 +1,4 @@
-//! `dulse put`: store files, print fid and URL of each.
+//! `dulse put`: uploads files, and prints the fid and URL of each.
 
 use std::{
     borrow::Cow,
@@ -22,26 +22,26 @@ use crate::{
     progress_bar::Bar,
 };
 
-/// Files on their way at a time: most of the time of a small one is spent waiting for a disk.
+/// Concurrent uploads. A small one spends most of its time waiting for a disk.
 const AT_ONCE: usize = 32;
 
-/// What to store.
+/// The arguments of `dulse put`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PutRequest {
     /// Files; `-` is standard input.
     pub files: Vec<PathBuf>,
-    /// Directories stand for all files below them.
+    /// Whether to upload the contents of directories recursively.
     pub recursive: bool,
-    /// A name instead of the file's own.
+    /// Overrides the stored file name.
     pub name: Option<String>,
-    /// Where it may go.
+    /// The collection, replication and TTL.
     pub assign: AssignOptions,
-    /// One JSON object a line instead of columns.
+    /// Whether to print JSON lines instead of columns.
     pub json: bool,
 }
 
-/// Stores the files, several at a time, and prints each once it is. A file that fails does not keep
-/// the others from being stored; when nobody reads what is printed, no more are.
+/// Uploads the files concurrently, and prints each as it completes. A failed upload does not stop
+/// the others, but a closed stdout does.
 pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, ClientError> {
     let mut failed = Vec::new();
     let put = async |file: PathBuf| (put_file(client, request, &file).await, file);
@@ -62,8 +62,8 @@ pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, Clien
     Ok(Outcome::of(failed.is_empty()))
 }
 
-/// The file, or all files below a directory, in order of their names. What cannot be listed fails when it
-/// is opened. Links to directories are not followed: they may lead round in a circle.
+/// The file itself, or all files under a directory, sorted by name. An unlistable directory is returned as
+/// is, and fails when it is opened. Symlinks to directories are skipped, because they may form a cycle.
 fn found(path: &Path, recursive: bool) -> Vec<PathBuf> {
     let entries =
         if recursive { std::fs::read_dir(path).and_then(Iterator::collect).ok() } else { None };
@@ -101,7 +101,7 @@ async fn put_file(
 struct Line<'a> {
     #[serde(flatten)]
     stored: &'a Stored,
-    /// As it was named, or found below a directory.
+    /// The path as given, or as found under a directory.
     path: Cow<'a, str>,
 }
 
@@ -112,8 +112,7 @@ fn print(stored: &Stored, file: &Path, json: bool) -> Result<(), ClientError> {
     say::data(&format!("{}\t{}\t{}", stored.fid, stored.url, file.display()))
 }
 
-/// Input of unknown length goes to an unnamed file first: an upload needs the length beforehand,
-/// and the bytes again if it has to be repeated.
+/// Spools to a temporary file, because an upload needs the length in advance and rereads the data on a retry.
 async fn spool_stdin() -> Result<Source, ClientError> {
     let spooled = tokio::task::spawn_blocking(|| spool(io::stdin().lock()));
     let spooled = spooled.await.map_err(io::Error::from).flatten();

@@ -1,4 +1,4 @@
-//! `dulse cluster recover`: what was found, what the masters took over, and what is still missing.
+//! `dulse cluster recover`: rebuilds the masters' state, and reports what is still missing.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use dulse_shared::{
 use super::{Outcome, say, table::add_table};
 use crate::{error::ClientError, files::client::Client};
 
-/// Recovers, or says what a recovery would do; `Partial` when something was left out.
+/// Runs a recovery or a dry run. Returns `Partial` if any volume or server was left out.
 pub async fn recover(
     client: &Client,
     asked: &StartRecovery,

@@ -6,14 +6,13 @@ use serde::Serialize;
 
 use crate::error::ClientError;
 
-/// A line of data. An error when nobody takes it any more.
+/// Prints a line to stdout. Unlike `println!`, it returns an error if the pipe is closed.
 pub(super) fn data(line: &str) -> Result<(), ClientError> {
     let mut stdout = std::io::stdout().lock();
     let written = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
     written.map_err(|source| ClientError::Sink { name: "standard output".to_owned(), source })
 }
 
-/// A line of JSON.
 pub(super) fn json(value: &impl Serialize) -> Result<(), ClientError> {
     let line = serde_json::to_string(value).map_err(|error| ClientError::Sink {
         name: "standard output".to_owned(),
@@ -22,7 +21,7 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), ClientError> {
     data(&line)
 }
 
-/// What went wrong with one of several things.
+/// Reports an error after which the command continues.
 pub(super) fn error(error: &ClientError) {
     eprintln!("error: {error}");
 }

@@ -1,4 +1,4 @@
-//! `dulse volume scrub`: has volumes read again from their disks, and prints what is wrong.
+//! `dulse volume scrub`: verifies volumes on disk, and prints any corruption.
 
 use dulse_shared::{
     id::VolumeId,
@@ -13,7 +13,7 @@ use crate::{
     files::client::Client,
 };
 
-/// Scrubs a volume, or all, and prints a line for each thing that is wrong.
+/// Scrubs one volume or all, and prints a line for each finding.
 pub async fn scrub(
     client: &Client,
     volume: Option<VolumeId>,
@@ -56,7 +56,7 @@ fn line(
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
         (None, Some(key)) => format!("the needle with key {key} cannot be read"),
-        // About a shard or a stub. No record begins there.
+        // A finding in a shard or stub. No record starts at offset 0.
         (None, None) if *offset == 0 => return format!("volume {}: {reason}", scrub.job.volume),
         (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
     };

@@ -1,4 +1,4 @@
-//! `dulse status`: masters, volume servers and what is wrong, as tables.
+//! `dulse status`: the masters, volume servers and health findings, as tables.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ use crate::{
     files::client::Client,
 };
 
-/// Prints who leads, who is there, and how the cluster is.
+/// Prints the cluster's health, leader and servers.
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let cluster = cluster_health::fetch(client).await?;
     if json {
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_comes_before_the_tables() {
+    fn findings_are_printed_before_the_tables() {
         let master = |address: &str, role, heard_ms| MasterReport {
             address: address.to_owned(),
             node: "7".to_owned(),

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-/// Columns as wide as their widest cell; nothing for a table without rows.
+/// Appends a table with aligned columns to `text`. A table without rows is omitted.
 pub fn add_table<const N: usize>(text: &mut String, head: [&str; N], rows: Vec<[String; N]>) {
     if rows.is_empty() {
         return;

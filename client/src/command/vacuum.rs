@@ -1,4 +1,4 @@
-//! `dulse volume vacuum`: has volumes compacted, and prints what that gave.
+//! `dulse volume vacuum`: compacts volumes, and prints the reclaimed space.
 
 use dulse_shared::{
     id::VolumeId,
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn each_volume_has_a_line_and_only_what_was_compacted_counts() {
+    fn each_volume_has_a_line_and_only_compacted_ones_are_totalled() {
         let volumes = vec![vacuum(1, 0, None), vacuum(2, 5, None), vacuum(3, 0, Some("why"))];
         assert!(went_well(&volumes[0]) && !went_well(&volumes[2]));
         let servers = vec![WorkingServer { server: "a:8080".to_owned(), volumes }];

@@ -1,4 +1,4 @@
-//! Waiting for work on volumes, where people look on.
+//! Waits for scrubs and vacuums, and prints their results.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::{
     progress_bar::Bar,
 };
 
-/// Between two looks: at first short, since most volumes of a new store are.
+/// The polling interval. It starts short, because small volumes finish quickly.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_secs(1)];
 
-/// Waits for the end, behind a progress bar.
+/// Polls until the jobs finish, and shows a progress bar meanwhile.
 async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientError> {
     let mut progress = work.progress().await?;
     let bar = Bar::new(W::WORD, Some(progress.total_bytes));
@@ -31,7 +31,7 @@ async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientE
     Ok(progress)
 }
 
-/// Waits for the end and prints it as JSON or as `render` has it; whether all is well.
+/// Waits for the jobs and prints the result. It is `Partial` if a volume fails `is_well` or a server was skipped.
 pub(super) async fn report<W: VolumeWork>(
     work: &Work<W>,
     json: bool,

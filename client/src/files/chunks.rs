@@ -1,5 +1,5 @@
-//! Long files: their parts are needles of their own, several on their way at a time, and the list of them
-//! comes last. Until then nobody sees anything of the file.
+//! Chunked uploads and downloads of large files. Each chunk is a separate needle, and several are
+//! transferred concurrently. The manifest is written last, so a partial upload is never visible.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -24,18 +24,18 @@ use super::{
 };
 use crate::{error::ClientError, retry::Backoff};
 
-/// Bytes of a chunk, unless there would be too many for one list.
+/// The chunk size, which is raised if the file would otherwise exceed [`MAX_CHUNKS`].
 const CHUNK_BYTES: u64 = 4 << 20;
 const MAX_CHUNKS: u64 = 10_000;
-/// No server takes a longer list.
+/// The servers' size limit for a chunk manifest.
 const MAX_LIST_BYTES: u64 = 1 << 20;
-/// Chunks on their way at a time.
+/// Concurrent chunk requests.
 const AT_ONCE: usize = 4;
-/// Nobody waits longer for deletes: a chunk that stays takes up room and nothing else.
+/// The timeout for cleanup. An orphaned chunk only wastes space.
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Needles of a file that is not stored whole yet. When its upload ends early, even because it was dropped,
-/// they are left to [`Client::delete_leftovers`].
+/// The chunks of an incomplete upload. On drop, which includes cancellation, they are queued for
+/// [`Client::delete_leftovers`].
 struct Parts<'a> {
     client: &'a Client,
     fids: Mutex<Vec<Fid>>,
@@ -48,7 +48,7 @@ impl Drop for Parts<'_> {
 }
 
 impl Client {
-    /// Stores a file of any length. If that fails, what was stored of it is deleted again.
+    /// Uploads a file of any size. On failure, it tries to delete the chunks that were stored.
     pub(crate) async fn upload_in_chunks(
         &self,
         source: &Source,
@@ -66,8 +66,8 @@ impl Client {
         uploaded
     }
 
-    /// Deletes what is stored of files whose upload failed or was dropped. What could not be deleted is
-    /// answered, and tried again the next time.
+    /// Deletes the orphaned chunks of failed or cancelled uploads. Returns the fids that could not
+    /// be deleted, which the next call retries.
     pub async fn delete_leftovers(&self) -> Vec<Fid> {
         let fids = std::mem::take(&mut *self.leftovers().lock());
         let left = Parts { client: self, fids: Mutex::new(fids.clone()) };
@@ -92,7 +92,7 @@ impl Client {
         let upload = async |index: u64| {
             let offset = index * chunk_bytes;
             let part = source.part(offset, chunk_bytes);
-            // Noted before it is written: whoever breaks off does not learn what became of it.
+            // Record each fid before writing it, because a cancelled write may still succeed.
             let fid = self.upload_whole(&part, &silent, "", |fid| fids.lock().push(fid)).await?.fid;
             let sent = sent.fetch_add(part.len(), Ordering::Relaxed) + part.len();
             options.progress.iter().for_each(|progress| progress(sent));
@@ -111,9 +111,8 @@ impl Client {
         Ok(Stored { size: source.len(), ..uploaded })
     }
 
-    /// Opens a file in chunks: several are fetched at a time, verified, and fetched again if they break off.
-    /// None if they are too long for that, or listed in a way that only the server reads, as other
-    /// programs may make them.
+    /// Downloads a chunked file with concurrent, verified and retried chunk requests. Returns `None` if the server must
+    /// assemble it instead: other programs may write oversized chunks, or manifests that only the server parses.
     pub(crate) async fn open_chunks(&self, fid: Fid) -> Result<Option<Download>, ClientError> {
         let list = match self.open(fid, "?cm=false").await?.into_bytes(MAX_LIST_BYTES).await {
             Err(ClientError::OverLimit { .. }) => return Ok(None),

@@ -1,6 +1,6 @@
-//! The client: assign, look up, read, delete. Uploading has a file of its own.
+//! The client's assign, lookup, read and delete operations. Uploads are in `upload`.
 //!
-//! Masters are asked only where things are; needles go between the caller and volume servers.
+//! Masters only assign fids and locate volumes. Data flows directly between the client and the volume servers.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -32,18 +32,18 @@ use super::{
 };
 use crate::{error::ClientError, retry::Backoff};
 
-/// A master that has to grow volumes first answers after up to 10 s.
+/// A master may take up to 10 s if it must create volumes first.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
-/// A master answers from memory.
+/// Short, because the response is served from memory.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
-/// A volume server may have to wait for its disk before it answers.
+/// A volume server may have to wait for its disk before it responds.
 const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The leader asks every server before and after it raises the level.
 const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
-/// The answer to a delete is a number.
+/// The response to a delete contains only a size.
 const MAX_ANSWER_BYTES: usize = 4 << 10;
 
-/// A volume that lacks a copy is waited for so long, and asked this often.
+/// How long to wait for the repair of a read-only volume, retrying every [`REPAIR_PAUSE`].
 const REPAIR_LIMIT: Duration = Duration::from_secs(30);
 const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 
@@ -52,7 +52,7 @@ const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 #[doc = include_str!("../../../docs/rust-client.md")]
 struct Guide;
 
-/// A way to a cluster. Cheap to clone; clones share connections and what they know.
+/// A client for one cluster. Cheap to clone; clones share connection pools and caches.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -65,43 +65,43 @@ struct Inner {
     /// For cluster ports.
     peers: PeerClient,
     masters: Masters,
-    /// The cluster port of the master that led when it was asked last.
+    /// The cluster address of the last known leader.
     leader: Mutex<Option<String>>,
     /// Held for single operations on the map, never across an await.
     locations: Mutex<LocationCache>,
-    /// Needles that nobody else knows of, and that are to be deleted.
+    /// Orphaned chunks that await deletion.
     leftovers: Mutex<Vec<Fid>>,
     clock: Clock,
 }
 
-/// The part of a master's answer that a volume server wants to be shown.
+/// The JWT in a master's lookup response.
 #[derive(Deserialize)]
 struct Signed {
     auth: String,
 }
 
-/// What an assign asks for.
+/// The parameters of a fid assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AssignOptions {
     /// The collection; the default one is unnamed.
     pub collection: Collection,
-    /// Copies to keep; the master's default if none.
+    /// The replication; `None` uses the master's default.
     pub replication: Option<ReplicaPlacement>,
-    /// After what time it expires.
+    /// The time to live.
     pub ttl: Ttl,
-    /// Bytes that it will have, if that is known.
+    /// The size of the upload, if known.
     pub data_bytes: Option<u64>,
 }
 
 impl Client {
-    /// A client of the cluster with these masters, each `host:port`; one that answers names the others.
-    /// Nothing is sent yet.
+    /// Creates a client from master addresses, each `host:port`. The other masters are discovered
+    /// from the first that responds. No connection is opened yet.
     pub fn new<T: AsRef<str>>(masters: &[T]) -> Result<Self, ClientError> {
         Self::with_trust(masters, None, None)
     }
 
-    /// The same for one that may administer a cluster with a secret, and for servers that speak TLS with
-    /// clients, whose certificates these authorities sign.
+    /// Like [`Self::new`], with credentials. `identity` is needed to administer a cluster that has
+    /// a secret, and `authorities` enables TLS to public ports and verifies their certificates.
     pub fn with_trust<T: AsRef<str>>(
         masters: &[T],
         identity: Option<&ClusterIdentity>,
@@ -124,12 +124,11 @@ impl Client {
         &self.inner.http
     }
 
-    /// Where a server has a needle.
     pub(crate) fn url_of(&self, server: &str, fid: Fid) -> String {
         self.http().url(server, format_args!("/{fid}"))
     }
 
-    /// Its connections to cluster ports.
+    /// The HTTP client for cluster ports.
     pub fn peers(&self) -> &PeerClient {
         &self.inner.peers
     }
@@ -146,12 +145,12 @@ impl Client {
         &self.inner.leftovers
     }
 
-    /// Reserves a fid. What is never written to costs nothing.
+    /// Reserves a fid. A fid that is never written uses no space.
     pub async fn assign(&self, options: &AssignOptions) -> Result<AssignResponse, ClientError> {
         self.assign_for(options, "").await
     }
 
-    /// The same for an upload with this query.
+    /// Like [`Self::assign`], with extra query parameters.
     pub(crate) async fn assign_for(
         &self,
         options: &AssignOptions,
@@ -167,7 +166,7 @@ impl Client {
         self.inner.masters.fetch(&format!("/dir/assign?{}", pairs.join("&")), ASSIGN_LIMIT).await
     }
 
-    /// Which volume servers hold a volume, from memory or from a master; never empty.
+    /// The volume servers that hold a volume, from the cache or from a master; never empty.
     pub async fn lookup(&self, volume: VolumeId) -> Result<Vec<Location>, ClientError> {
         let known = self.recall(volume);
         let known = if let Some(known) = known { known } else { self.ask(volume).await? };
@@ -199,8 +198,7 @@ impl Client {
 
     /// Opens a file for reading, at the first server that has it.
     ///
-    /// Errors: [`ClientError::NotFound`]; the last failure when every location was tried a few
-    /// times.
+    /// Fails with [`ClientError::NotFound`], or with the last error once the retries at all locations are exhausted.
     pub async fn read(&self, fid: Fid) -> Result<Download, ClientError> {
         let download = self.open(fid, "").await?;
         if !download.is_in_chunks() {
@@ -212,7 +210,7 @@ impl Client {
         })
     }
 
-    /// Opens what is stored under a fid, asked for with this query.
+    /// Sends a GET with `query`, without client-side chunk handling.
     pub(crate) async fn open(&self, fid: Fid, query: &str) -> Result<Download, ClientError> {
         let opened = self.at_each_location(fid.volume, |server| async move {
             let response = self.ask_for(Method::GET, &server, fid, query).await?;
@@ -221,10 +219,9 @@ impl Client {
         opened.await.map_err(|error| missing(fid, error))
     }
 
-    /// Deletes a needle; the bytes its record took, metadata included.
+    /// Deletes a needle, and returns the size of its record, including metadata.
     ///
-    /// An answer that gets lost is asked for again. If the needle is gone then, it was deleted:
-    /// `Ok(0)`.
+    /// A request with an unknown outcome is retried. If the retry finds no needle, the result is `Ok(0)`.
     pub async fn delete(&self, fid: Fid) -> Result<u64, ClientError> {
         let answer_was_lost = std::sync::atomic::AtomicBool::new(false);
         let lost = &answer_was_lost;
@@ -245,7 +242,7 @@ impl Client {
         }
     }
 
-    /// What a server answers to a request for a needle. If it wants to be shown a token, a master has one.
+    /// Sends a request for a needle. On a 401, it gets a token from a master and retries once.
     async fn ask_for(
         &self,
         method: Method,
@@ -288,7 +285,7 @@ impl Client {
         result
     }
 
-    /// What a master saw happen after `since_ms`, the time of an event; after 0 all that it remembers.
+    /// The events that a master recorded after `since_ms`. Pass 0 for all that it retains.
     pub async fn events(&self, since_ms: u64) -> Result<EventList, ClientError> {
         self.fetch_from_master(&format!("/cluster/events?since={since_ms}")).await
     }
@@ -300,9 +297,9 @@ impl Client {
         self.inner.masters.fetch(path, LOOKUP_LIMIT).await
     }
 
-    /// Tries the locations of a volume in turn; when none will do, asks the masters again, and tries
-    /// those, or the same once more if no master answers. That what was remembered is old costs no pause.
-    /// A volume that takes no deletes because a copy is missing is waited for until it is repaired.
+    /// Tries each location of a volume, then repeats the lookup and retries with backoff. A stale
+    /// cache entry causes no delay, and cached locations are reused if no master responds. If the
+    /// volume is read-only, for example because it is under-replicated, it waits for the repair.
     async fn at_each_location<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         volume: VolumeId,
@@ -338,8 +335,7 @@ impl Client {
     }
 }
 
-/// Tries one server after the other. Where one fails the volume may have moved, so the next call asks
-/// a master.
+/// Tries each server in turn. A transient error invalidates the cache entry, because the volume may have moved.
 async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
     client: &Client,
     volume: VolumeId,
@@ -357,7 +353,7 @@ async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
     Err(last_error)
 }
 
-/// A server that holds the volume says 404 of the needle only.
+/// Maps a 404 to [`ClientError::NotFound`], unless it is the volume that was not found.
 fn missing(fid: Fid, error: ClientError) -> ClientError {
     let is_missing = matches!(error, ClientError::Peer(PeerError::Refused { status: 404, .. }))
         && error.code() != Some(Code::VolumeNotFound);

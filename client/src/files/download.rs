@@ -1,8 +1,7 @@
-//! A needle on its way to the caller.
+//! The streaming download of a needle.
 //!
-//! Needles that are stored compressed travel compressed, so that the checksum of the stored bytes
-//! can be compared whatever they are; they are unpacked here. The comparison comes at the end:
-//! until [`Download::chunk`] has said `None`, what arrived is not to be trusted.
+//! Compressed needles are transferred compressed and decompressed here, so that the checksum of the stored bytes can be
+//! verified. That happens at the end: the data is unverified until [`Download::chunk`] returns `None`.
 
 use std::{io::Write, time::Duration};
 
@@ -26,9 +25,9 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use super::needle_info::NeedleInfo;
 use crate::error::ClientError;
 
-/// A server that sends nothing for this long is given up.
+/// The download fails if the server sends nothing for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
-/// Compressed bytes unpacked at a time: at most a thousand times as many come out.
+/// The input per decompression step. It bounds memory, because gzip expands by up to about 1,000 times.
 const UNPACK_BYTES: usize = 8 << 10;
 
 /// An open needle.
@@ -47,7 +46,7 @@ pub struct Download {
 #[derive(Debug)]
 struct Unpacker {
     decoder: MultiGzDecoder<Vec<u8>>,
-    /// Arrived, not yet unpacked.
+    /// Received, but not yet decompressed.
     packed: Bytes,
 }
 
@@ -55,7 +54,7 @@ impl Download {
     pub(crate) fn new(fid: Fid, url: String, response: Response<Body>) -> Self {
         let headers = response.headers();
         let is_packed = headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
-        // The checksum of a file in chunks is that of the list.
+        // The ETag of a chunked file is the checksum of its manifest.
         let is_in_chunks = headers.contains_key(FILE_STORE);
         let crc = checksum(headers).filter(|_| !is_in_chunks).map(|(_, crc)| crc);
         let size = response.body().size_hint().exact().filter(|_| !is_packed);
@@ -66,7 +65,7 @@ impl Download {
         Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }
 
-    /// A file whose chunks are downloads of their own, with a limit each.
+    /// A download assembled from chunks. Each has its own timeout, so the whole has none.
     pub(crate) fn of_chunks(fid: Fid, size: u64, chunks: Body) -> Self {
         let whole = Self::new(fid, fid.to_string(), Response::new(chunks));
         let info = NeedleInfo { size: Some(size), ..whole.info };
@@ -84,17 +83,16 @@ impl Download {
         &self.info
     }
 
-    /// Whether a server puts the file together from chunks.
     pub(crate) fn is_in_chunks(&self) -> bool {
         self.is_in_chunks
     }
 
-    /// Length in bytes, if known: of a compressed needle it is not.
+    /// The length in bytes; unknown for a compressed needle.
     pub fn size(&self) -> Option<u64> {
         self.info.size
     }
 
-    /// The next bytes. `None` means that all have come and that their checksum is right.
+    /// The next bytes. `None` means that the download is complete and its checksum matches.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         loop {
             if let Some(unpacked) = self.unpack_some()? {
@@ -115,7 +113,7 @@ impl Download {
         let failed = |source| PeerError::Unreachable { url: self.url.clone(), source };
         let received = tokio::time::timeout(self.idle_limit, self.body.next()).await;
         let received = received.map_err(|_| failed(CallError::Slow(self.idle_limit)))?;
-        // Of a file in chunks it is what befell one of them.
+        // For a chunked file, pass on the error of the failed chunk.
         let broken = |error: axum::Error| match error.into_inner().downcast::<ClientError>() {
             Ok(error) => *error,
             Err(error) => failed(CallError::Broken(error.to_string())).into(),
@@ -161,7 +159,7 @@ impl Download {
         }
     }
 
-    /// The whole needle, if it has at most `limit` bytes.
+    /// Reads the whole needle into memory. Fails if it exceeds `limit` bytes.
     pub async fn into_bytes(mut self, limit: u64) -> Result<Bytes, ClientError> {
         let mut all = Vec::new();
         while let Some(chunk) = self.chunk().await? {
@@ -173,8 +171,7 @@ impl Download {
         Ok(all.into())
     }
 
-    /// Writes the needle as it arrives; the number of bytes written. On an error some may have
-    /// been written already.
+    /// Streams the needle to `writer`, and returns the number of bytes written. An error may leave partial output.
     pub async fn write_to<W: AsyncWrite + Unpin>(
         &mut self,
         name: &str,
@@ -197,7 +194,7 @@ fn not_gzip(url: &str, error: &std::io::Error) -> ClientError {
     ClientError::unreadable(url, format!("cannot decompress the gzip-encoded body: {error}"))
 }
 
-/// The checksum that a server says a needle has, as it is written and as a number.
+/// The CRC-32C in the ETag, as hex digits and as a number.
 pub(crate) fn checksum(headers: &HeaderMap) -> Option<(String, u32)> {
     let digits = headers.get(ETAG)?.to_str().ok()?.trim_matches('"');
     let crc = u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)?;

@@ -1,21 +1,20 @@
-//! Where volumes were when a master was last asked.
+//! A cache of volume lookups.
 //!
-//! Pure: time is given. An entry is a hint; whoever finds it wrong forgets it. The number of entries is
-//! bounded: when there are too many, all are forgotten.
+//! Pure: the caller supplies the time. Entries are hints, which callers invalidate when a request
+//! fails. When the cache is full, it is cleared.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{clock::BootTime, id::VolumeId, wire::Location};
 
-/// What was learned so long ago is asked for again.
+/// The TTL of an entry.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
 /// About a megabyte, and more volumes than most clusters have.
 const MAX_VOLUMES: usize = 10_000;
 
-/// Volume servers that hold a volume, in the order to try them; never none.
+/// The servers that hold a volume, in the order to try them; never empty.
 pub(crate) type Locations = Arc<[Location]>;
 
-/// Where volumes are, of those asked for lately.
 #[derive(Debug, Default)]
 pub(crate) struct LocationCache {
     volumes: HashMap<VolumeId, Entry>,
@@ -28,13 +27,12 @@ struct Entry {
 }
 
 impl LocationCache {
-    /// What is known, unless it is too old.
+    /// `None` if the entry is absent or expired.
     pub(crate) fn find(&self, volume: VolumeId, now: BootTime) -> Option<Locations> {
         let entry = self.volumes.get(&volume)?;
         (now.since(entry.learned) < LIFETIME).then(|| entry.known.clone())
     }
 
-    /// Keeps an answer.
     pub(crate) fn remember(&mut self, volume: VolumeId, known: Locations, now: BootTime) {
         if self.volumes.len() >= MAX_VOLUMES && !self.volumes.contains_key(&volume) {
             self.volumes.clear();
@@ -43,7 +41,6 @@ impl LocationCache {
         self.volumes.insert(volume, Entry { known, learned });
     }
 
-    /// Drops what turned out wrong.
     pub(crate) fn forget(&mut self, volume: VolumeId) {
         self.volumes.remove(&volume);
     }
@@ -68,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_found_until_it_is_old_or_forgotten() {
+    fn an_entry_is_found_until_it_expires_or_is_invalidated() {
         let mut cache = LocationCache::default();
         cache.remember(volume(1), somewhere(), at(0));
         assert_eq!(cache.find(volume(1), at(299)), Some(somewhere()));
@@ -78,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_never_too_many() {
+    fn the_cache_size_is_bounded() {
         let mut cache = LocationCache::default();
         (1..=MAX_VOLUMES).for_each(|id| cache.remember(volume(id), somewhere(), at(0)));
         cache.remember(volume(1), somewhere(), at(2));

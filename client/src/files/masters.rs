@@ -1,7 +1,7 @@
-//! Asking the masters: the one that answered last comes first, the others in turn.
+//! Master discovery and failover: requests go to the last master known to work, then to the others in turn.
 //!
-//! Those that were named are where it begins. The first that answers names the others, and so does
-//! the next one that answers after one failed.
+//! The configured addresses are seeds. The full list is fetched after the first successful request,
+//! and again after each failure.
 
 use std::{
     collections::BTreeSet,
@@ -21,18 +21,18 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{error::ClientError, retry::Backoff};
 
-/// A master answers from memory.
+/// Short, because the response is served from memory.
 const STATUS_LIMIT: Duration = Duration::from_secs(3);
 
 /// The masters a client knows.
 #[derive(Debug)]
 pub(crate) struct Masters {
     http: PeerClient,
-    /// As they were named; never empty.
+    /// The configured seed addresses; never empty.
     named: Vec<ServerAddress>,
-    /// Where they are asked, `host:port`, in this order.
+    /// The `host:port` of all known masters, in the order to try them.
     places: Mutex<Vec<String>>,
-    /// No master failed since one named them all.
+    /// Whether `places` is current: no request has failed since the last discovery.
     is_complete: AtomicBool,
 }
 
@@ -55,8 +55,8 @@ impl Masters {
         Ok(Self { http, named, places, is_complete: AtomicBool::new(false) })
     }
 
-    /// `GET path` on a master that can answer. All are tried, several times with pauses,
-    /// unless one gives an answer that the others would give too.
+    /// `GET path` with failover across all masters and retries with backoff. An error that every
+    /// master would return is not retried.
     pub(crate) async fn fetch<A: DeserializeOwned>(
         &self,
         path: &str,
@@ -72,7 +72,7 @@ impl Masters {
                         return Ok(answer);
                     }
                     Err(error) if !is_worth_repeating(&error) => return Err(error),
-                    // What another master said tells more than that this one does not answer.
+                    // Keep an earlier error, which is at least as informative as an unreachable master.
                     Err(ClientError::Peer(PeerError::Unreachable { .. }))
                         if !matches!(last_error, ClientError::NoMasters) => {}
                     Err(error) => last_error = error,
@@ -86,13 +86,13 @@ impl Masters {
         }
     }
 
-    /// Has the master that answered asked first from now on, then those that it names.
+    /// Refreshes the list after a failure or on first use, with the responding master first.
     async fn learn_from(&self, place: &str) {
         if self.is_complete.swap(true, Ordering::Relaxed) {
             return;
         }
         let status = self.http.fetch::<Status>(place, "/cluster/status", STATUS_LIMIT).await;
-        // Without an answer those that were named are left.
+        // If discovery fails, fall back to the seeds.
         let peers = status.map(|status| status.peers).unwrap_or_default();
         let mut seen = BTreeSet::new();
         let named = self.named.iter().map(ServerAddress::public);
@@ -100,12 +100,11 @@ impl Masters {
         *self.places.lock() = places.filter(|place| seen.insert(place.clone())).collect();
     }
 
-    /// Where they are asked, `host:port`.
     pub(crate) fn places(&self) -> Vec<String> {
         self.places.lock().clone()
     }
 
-    /// `host:port` of the cluster ports of those that were named.
+    /// The cluster addresses of the configured masters.
     pub(crate) fn cluster_addresses(&self) -> impl Iterator<Item = String> {
         self.named.iter().map(ServerAddress::cluster)
     }
@@ -121,7 +120,7 @@ impl Masters {
     }
 }
 
-/// A master that found no room has waited for it already, and knows as much as the others.
+/// Masters share their view of the volumes, and one that found no free space has already waited for some.
 fn is_worth_repeating(error: &ClientError) -> bool {
     let is_final = matches!(error.code(), Some(Code::NoWritableVolume | Code::VolumeNotFound));
     error.is_passing() && !is_final
@@ -131,7 +130,7 @@ fn is_worth_repeating(error: &ClientError) -> bool {
 mod tests {
     use super::*;
 
-    /// A master that answers every request so.
+    /// A mock master with a fixed response.
     async fn serve(status: &str, body: String) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -153,11 +152,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_master_that_is_busy_is_passed_over_and_the_others_are_learned_from_one_that_answers()
-    {
+    async fn a_busy_master_is_skipped_and_the_others_are_discovered() {
         let busy = serve("503 Busy", String::new()).await;
         let good = serve("200 OK", r#"{"Peers":["10.0.0.1:9333"]}"#.to_owned()).await;
-        // The ports may be too high for a cluster port of their own.
+        // An ephemeral port may be too high to have a default cluster port.
         let named = [&busy, &good].map(|master| format!("{master}.1"));
         let masters = Masters::new(PeerClient::new(None), &named).unwrap();
         let limit = Duration::from_secs(5);

@@ -1,7 +1,7 @@
-//! What is uploaded: bytes in memory or a file, of known length, readable any number of times.
+//! The source of an upload: a buffer or a file of known length that can be read repeatedly.
 //!
-//! Reading again is what makes a second attempt possible. A file is read by position, so that
-//! attempts do not disturb each other, and on threads that may block.
+//! Retries depend on that. Files are read with positional reads on blocking threads, so that
+//! concurrent readers share no file offset.
 
 use std::{
     fs::File,
@@ -20,14 +20,14 @@ use futures_util::{Stream, stream};
 
 use crate::error::ClientError;
 
-/// Bytes handed to the connection at a time.
+/// The size of each read.
 const CHUNK_BYTES: u64 = 256 << 10;
 
 /// Bytes to upload. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Source {
     kind: Kind,
-    /// Where in that they begin.
+    /// The offset of the first byte in the buffer or file.
     start: u64,
     len: u64,
     name: Arc<str>,
@@ -40,11 +40,11 @@ enum Kind {
 }
 
 impl Source {
-    /// A file, opened now. Directories, devices and pipes are refused: they have no length.
+    /// Opens a regular file. Directories, devices and pipes are rejected, because they have no known length.
     pub fn open(path: &Path) -> Result<Self, ClientError> {
         let name = path.display().to_string();
         let failed = |source| ClientError::Source { name: name.clone(), source };
-        // To open a pipe waits for who writes to it.
+        // Check the type first, because opening a FIFO blocks until it has a writer.
         let metadata = std::fs::metadata(path).map_err(failed)?;
         let file = if metadata.is_file() {
             File::open(path).map_err(failed)?
@@ -70,17 +70,17 @@ impl Source {
         Self { start: self.start + offset, len, ..self.clone() }
     }
 
-    /// How many bytes there are.
+    /// The length in bytes.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the length is 0.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All bytes in order, exactly [`Source::len`] of them, their checksum gathered in `tally`.
+    /// Streams exactly [`Source::len`] bytes, and records their checksum and progress in `tally`.
     pub(crate) fn stream(
         &self,
         tally: Arc<Tally>,
@@ -122,7 +122,7 @@ impl Source {
         }
     }
 
-    /// An error of reading it.
+    /// A read error that names this source.
     pub(crate) fn failed(&self, reason: String) -> ClientError {
         ClientError::Source { name: self.name.to_string(), source: io::Error::other(reason) }
     }
@@ -151,7 +151,7 @@ impl From<Vec<u8>> for Source {
     }
 }
 
-/// What one attempt has read so far: its checksum, and the error that ended it.
+/// The state of one upload attempt: its running checksum, its progress, and any read error.
 #[derive(Default)]
 pub(crate) struct Tally {
     crc: AtomicU32,
@@ -165,7 +165,7 @@ impl Tally {
         Self { progress, ..Self::default() }
     }
 
-    /// Only the one stream of an attempt adds to it.
+    /// The load and store of the checksum cannot race, because each attempt has only one stream.
     fn add(&self, chunk: &[u8]) {
         let crc = crc32c::crc32c_append(self.crc.load(Ordering::Relaxed), chunk);
         self.crc.store(crc, Ordering::Relaxed);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_length_is_refused() {
+    fn only_regular_files_are_accepted() {
         for path in ["/dev/null", "/tmp", "/nonexistent"] {
             assert!(Source::open(Path::new(path)).is_err(), "{path}");
         }

@@ -1,7 +1,7 @@
-//! Writing a needle: assign, PUT, and another fid when that one cannot be written.
+//! Uploads a needle: assigns a fid, sends a PUT, and retries with a new fid after a transient error.
 //!
-//! A fresh fid for each attempt is what makes repeating safe: whatever became of the attempt
-//! before, nobody was told its fid. What the server says it stored is compared with what was read.
+//! A new fid for each attempt makes retries safe: a failed attempt may have been stored, but its
+//! fid is never returned as the result. The server's checksum is compared with that of the source.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -27,32 +27,32 @@ use super::{
 };
 use crate::{error::ClientError, retry::Backoff};
 
-/// A server may keep an upload waiting for a minute before it says that it is overloaded.
+/// A server may queue an upload for a minute before it reports that it is overloaded.
 const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);
-/// The bytes a second at which a proxy that has buffered an upload passes it on, at least.
+/// The lowest assumed rate, in bytes per second, at which a buffering proxy forwards an upload.
 const SLOWEST_LINK: u64 = 128 << 10;
 
-/// A longer file is stored in chunks: they go several at a time, and a part of it is read without the rest.
+/// Larger files are chunked, which allows concurrent transfers and cheaper range reads.
 pub(crate) const WHOLE_BYTES: u64 = 32 << 20;
 
-/// Called with the bytes sent so far; starts again from 0 when an upload is repeated.
+/// Called with the number of bytes sent so far. It restarts from 0 when the upload is retried.
 pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// What to store with the bytes.
+/// The placement, metadata and progress callback of an upload.
 #[derive(Clone, Default)]
 pub struct UploadOptions {
-    /// Where it may go.
+    /// The collection, replication and TTL.
     pub assign: AssignOptions,
-    /// A file name; decides the content type on reading, unless `mime` does.
+    /// The file name. It determines the content type of reads, unless `mime` is set.
     pub name: Option<String>,
     /// A content type.
     pub mime: Option<String>,
-    /// Who wants to know how far it got.
+    /// The progress callback.
     pub progress: Option<Progress>,
 }
 
 impl UploadOptions {
-    /// Bytes without a name.
+    /// Options without metadata or progress callback, as for a chunk.
     pub(crate) fn new(assign: &AssignOptions) -> Self {
         Self { assign: assign.clone(), ..Self::default() }
     }
@@ -68,12 +68,12 @@ impl fmt::Debug for UploadOptions {
     }
 }
 
-/// A needle that is stored, durably.
+/// The result of an upload that is durably stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Stored {
-    /// What to ask for.
+    /// The fid for later reads and deletes.
     pub fid: Fid,
-    /// Where it can be fetched now.
+    /// Its current URL, which changes if the volume moves.
     pub url: String,
     /// The name stored with it; empty if it has none.
     pub name: String,
@@ -85,11 +85,10 @@ pub struct Stored {
 }
 
 impl Client {
-    /// Stores bytes under a new fid. Servers that fail or refuse for the moment are passed over
-    /// with another fid, a few times. A long file is stored in chunks, and read and deleted as one.
+    /// Uploads data under a new fid, and retries transient errors with another. A large file is
+    /// stored in chunks, but is read and deleted through its one fid.
     ///
-    /// Errors: [`ClientError::Source`], what the servers refuse for good, and the last failure when
-    /// attempts are used up.
+    /// Fails with [`ClientError::Source`], a non-retryable server error, or the last error once retries are exhausted.
     pub async fn upload(
         &self,
         source: &Source,
@@ -101,7 +100,7 @@ impl Client {
         self.upload_whole(source, options, "", |_| {}).await
     }
 
-    /// Stores one needle with this query; `note` hears each fid that is tried.
+    /// Uploads one needle with extra query parameters. `note` is called with each fid before it is written.
     pub(crate) async fn upload_whole(
         &self,
         source: &Source,
@@ -126,7 +125,7 @@ impl Client {
         }
     }
 
-    /// One PUT of a fid that was assigned.
+    /// One upload attempt.
     async fn put(
         &self,
         assigned: &AssignResponse,
@@ -162,7 +161,7 @@ impl Client {
         let Some((etag, arrived)) = checksum(response?.headers()) else {
             return Err(ClientError::unreadable(&url, "no checksum in the ETag header".to_owned()));
         };
-        // Of what was stored: equal to ours, or something changed on the way.
+        // The ETag is the checksum of what the server stored, so a mismatch means corruption in transit.
         if arrived != tally.crc() {
             return Err(ClientError::Damaged { fid: *fid, stored: tally.crc(), arrived });
         }
@@ -171,7 +170,7 @@ impl Client {
     }
 }
 
-/// What RFC 8187 lets stand unescaped.
+/// The characters to percent-encode in an RFC 8187 value.
 const ATTRIBUTE: AsciiSet = NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'-')
@@ -183,8 +182,7 @@ const ATTRIBUTE: AsciiSet = NON_ALPHANUMERIC
     .remove(b'&')
     .remove(b'#');
 
-/// The `Content-Disposition` that carries a file name: quoted where that is exact, else in the
-/// extended form.
+/// The `Content-Disposition` for a file name: a quoted string if it needs no escaping, else the RFC 8187 form.
 fn disposition(name: &str) -> String {
     let is_plain =
         name.bytes().all(|byte| (b' '..0x7f).contains(&byte) && byte != b'"' && byte != b'\\');

@@ -1,4 +1,4 @@
-//! The requests to `/changes`. Any volume server answers for all volumes, so one is used until it fails.
+//! The requests to `/changes`. Any volume server serves all volumes, so one is used until it fails.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ use crate::files::client::Client;
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// Bounds the requests for a volume that is unavailable.
 const SERVERS_PER_REQUEST: usize = 3;
-/// While a request waits, the masters are asked so often whether its server is still alive.
+/// While a request is pending, the masters are asked at this interval whether its server is still alive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The list of a million volumes.
+/// Enough for the list of a million volumes.
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
 #[derive(Deserialize)]
@@ -89,7 +89,7 @@ impl<'a> Feed<'a> {
 
     async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, FeedError> {
         let mut candidates = self.servers.lock().alive.clone();
-        // One server may lack the token, its replica, or a way to the masters.
+        // One server may lack the token, its replica, or a connection to the masters.
         if self.servers.lock().was_admitted {
             candidates.truncate(SERVERS_PER_REQUEST);
         }
@@ -134,7 +134,7 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// Without a response of the masters, the known servers stay.
+    /// If no master responds, the known servers are kept.
     async fn refresh_servers(&self) {
         if self.servers.lock().asked_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
             drop(self.find_servers().await);

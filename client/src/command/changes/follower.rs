@@ -31,9 +31,9 @@ const PAGES_PER_ROUND: usize = 20;
 /// With `once`, a volume that makes no progress for this long is an error. A failover takes less.
 const PATIENCE: Duration = Duration::from_secs(30);
 const CONCURRENT_REQUESTS: usize = 16;
-/// With those that hang.
+/// Includes the requests that hang.
 const MAX_REQUESTS: usize = 256;
-/// After so long without any response, the open requests count as hanging.
+/// After this long without any response, the open requests count as hanging.
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 /// What [`changes`] follows, and for how long.
