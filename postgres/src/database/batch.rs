@@ -1,4 +1,4 @@
-//! Decides a batch of commits, in order, from what one transaction has read. Pure.
+//! Evaluates a batch of commits in order, against the rows that one transaction has read. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -10,7 +10,7 @@ use dulse_catalog::{Commit, Row, counter};
 
 use super::stored::{self, shard_key, stored_bound, stored_keys};
 
-/// What a batch has to read.
+/// The keys and ranges that a batch must read.
 #[derive(Default)]
 pub(super) struct Reads {
     pub(super) keys: BTreeSet<String>,
@@ -18,10 +18,10 @@ pub(super) struct Reads {
     pub(super) ranges: Vec<(String, String)>,
 }
 
-/// What it found.
+/// The result of those reads.
 pub(super) struct Found {
     pub(super) rows: HashMap<Arc<str>, Row>,
-    /// For each of [`Reads::ranges`].
+    /// Whether each of [`Reads::ranges`] contains a row.
     pub(super) occupied: Vec<bool>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Batch<'a> {
     pub(super) commits: &'a [Commit],
     /// The shard to which counters are added.
     pub(super) shard: u8,
-    /// Of all rows that it writes.
+    /// The revision of every row that the batch writes.
     pub(super) revision: u64,
 }
 
@@ -53,7 +53,7 @@ impl Batch<'_> {
         self.reads_of(self.commits.iter())
     }
 
-    /// What must be unchanged when the batch is written. A conflict was true when it was read, and stays so.
+    /// The reads to revalidate at write time. Conflicting commits are excluded: they are ordered at the read.
     pub(super) fn dependencies(self, holds: &[bool]) -> Reads {
         self.reads_of(self.commits.iter().zip(holds).filter(|(_, holds)| **holds).map(|it| it.0))
     }

@@ -28,12 +28,12 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// Gateways below it would ignore the placement of the catalog.
+/// Gateways below this level would ignore the catalog's placement.
 pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
 
-/// For a call, with its time in a queue and its retries.
+/// The timeout for a call, including queueing and retries.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
-/// Keys and values of the largest commit. The same as the masters', so that every row can be migrated.
+/// The size limit of a commit's keys and values. It equals the masters' limit, so that every row can be migrated.
 const MAX_COMMIT_BYTES: usize = 128 << 10;
 /// The weight is the number of keys.
 const LOOKUP_LIMITS: Limits =
@@ -48,7 +48,7 @@ const COMMIT_LIMITS: Limits = Limits {
 
 /// A back end whose storage has to be created.
 pub trait Database: Catalog {
-    /// Creates it unless it exists. Until then, calls fail with [`Code::NotFound`].
+    /// Creates the schema unless it exists. Until then, calls fail with [`Code::NotFound`].
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>>;
 
     /// Changes to the newest schema that the feature level of `masters` permits, which older gateways then
@@ -58,14 +58,14 @@ pub trait Database: Catalog {
     }
 }
 
-/// Rows in a table, whoever owns them. Gateways use it through [`crate::SelectedCatalog`].
+/// The catalog in a table, with no check of which cluster owns it. Gateways use it through [`crate::SelectedCatalog`].
 pub struct PostgresCatalog {
     pool: Pool,
     lookups: Batcher<Vec<String>, Result<Vec<Option<Row>>, Problem>>,
     commits: Batcher<Commit, Outcome>,
     /// Held during an upgrade of the schema.
     upgrading: Semaphore,
-    /// Why the last one failed.
+    /// The last upgrade error, so that a repeated one is logged only once.
     upgrade_error: Mutex<Option<Problem>>,
 }
 
@@ -128,7 +128,7 @@ impl PostgresCatalog {
         let upgraded = in_time(schema::upgrade(&lease)).await;
         match lease.finish(upgraded) {
             Ok(()) => tracing::info!("S3: the catalog's database now has schema version 2"),
-            // Another process was faster.
+            // Another process upgraded it first.
             Err(Failure::SchemaChanged(_)) => {}
             Err(failure) => return Err(failure.into()),
         }
@@ -165,7 +165,7 @@ fn overloaded() -> Problem {
     )
 }
 
-/// The size of a commit that the back end can store.
+/// Returns the size of a commit, or an error if the back end cannot store it.
 fn validated_size(Commit { expect, expect_none, rows }: &Commit) -> Result<usize, Problem> {
     if rows.iter().any(|(key, _)| counter::is_counter(key) && key.contains('\0')) {
         return Err(Problem::new(Code::Internal, "the key of a counter must not contain NUL"));
@@ -214,7 +214,7 @@ impl Catalog for PostgresCatalog {
         Box::pin(read::export(&self.pool))
     }
 
-    /// The masters know the level; a database is used only from this one.
+    /// The minimum level for using a database. Only the masters know the actual one.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async { Ok(FEATURE_LEVEL) })
     }

@@ -1,6 +1,6 @@
 //! Applies a batch of commits with two round trips: one reads, the other writes.
 //!
-//! A transaction is repeated only if it is known to have been rolled back, or never to have been committed.
+//! A transaction is retried only if it is known not to have committed.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -34,7 +34,7 @@ pub(super) type Outcome = Result<CommitOutcome, Problem>;
 
 pub(super) struct Committer {
     pool: Pool,
-    /// Changes after each serialization failure, so gateways settle on different ones.
+    /// The counter shard. It changes after each serialization failure, so that gateways settle on different ones.
     shard: AtomicU8,
 }
 
@@ -134,7 +134,7 @@ fn begin(session: &Session) -> String {
     session.begin(session.protocol.write_mode()) + BE_DURABLE
 }
 
-/// Succeeds only if `commit` does so in time, and the standby has it.
+/// Reports an unknown outcome if `commit` times out, or if its wait for the synchronous standby is cancelled.
 async fn durably(
     session: &Session,
     commit: impl Future<Output = Result<(), Failure>>,
@@ -164,7 +164,7 @@ async fn begin_and_find(session: &Session, reads: &Reads) -> Result<Found, Failu
     found
 }
 
-/// COMMIT follows the writes without waiting for them. After a failed write it rolls back, and succeeds.
+/// COMMIT is pipelined after the writes. If a write fails, COMMIT rolls back without returning an error.
 async fn write_and_commit(session: &Session, columns: &Columns<'_>) -> Result<(), Failure> {
     let (client, values) = (&session.client, Unlogged(&columns.values));
     let rows: [Parameter<'_>; 4] = [
@@ -180,7 +180,7 @@ async fn write_and_commit(session: &Session, columns: &Columns<'_>) -> Result<()
         (put, delete, Ok(())) => match put.and(delete) {
             Ok(()) => Ok(()),
             Err(error) if error.as_db_error().is_some() => Err(error.into()),
-            // The server may not know of this failure.
+            // A client-side error, so the server may still have committed.
             Err(error) => Err(Failure::Unknown(describe(&error))),
         },
         (_, _, Err(error)) => {

@@ -1,8 +1,8 @@
 //! One connection to the primary, or to a pooler in front of it.
 //!
-//! Invariant: nothing outlives a transaction on the server, because a pooler may run the next one elsewhere.
-//! So every setting is `SET LOCAL`, and no statement has a name: of the driver's methods, only `…_typed`,
-//! `simple_query` and `batch_execute` may be called.
+//! Invariant: no session state outlives a transaction, because a pooler may run the next one on another
+//! server connection. So every setting is `SET LOCAL`, and there are no named prepared statements: of the
+//! driver's methods, only `…_typed`, `simple_query` and `batch_execute` may be called.
 
 use std::{
     future::poll_fn,
@@ -17,11 +17,11 @@ use tokio::sync::oneshot;
 use tokio_postgres::{AsyncMessage, Client, Config, Error, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// If its wait for the standby is cancelled, COMMIT succeeds with a warning from this file of the server.
-/// The warning has no code, and its text is translated.
+/// If its wait for the synchronous standby is cancelled, COMMIT succeeds with a warning from this
+/// server source file. The warning has no specific SQLSTATE, and its text is localized.
 const STANDBY_WAIT_SOURCE: &str = "syncrep.c";
 
-/// Dropping it closes it, even while a statement runs.
+/// Dropping it closes the connection, even while a statement is running.
 pub(crate) struct Connection {
     pub(crate) client: Client,
     /// The statements that follow each BEGIN, each with its semicolon.
@@ -40,7 +40,7 @@ impl Connection {
         let (keeps_open, dropped) = oneshot::channel();
         let skipped_standby = Arc::new(AtomicBool::new(false));
         let warned = skipped_standby.clone();
-        // Its errors reach the statements.
+        // Connection errors surface through the pending statements.
         let drive = async move {
             while let Some(Ok(message)) = poll_fn(|cx| driver.poll_message(cx)).await {
                 if matches!(message, AsyncMessage::Notice(it) if it.file() == Some(STANDBY_WAIT_SOURCE))
@@ -49,7 +49,7 @@ impl Connection {
                 }
             }
         };
-        // In no set that stops with the process: requests that are being drained still need it.
+        // A separate task set, because requests that drain during shutdown still need the connection.
         Tasks::new().spawn_contained(async move {
             tokio::select! {
                 biased;

@@ -18,7 +18,7 @@ use super::{
     url::{self, DatabaseUrl},
 };
 
-/// Reads the URL again.
+/// Reloads the connection URL.
 pub(super) type Reload = dyn Fn() -> Result<DatabaseUrl, String> + Send + Sync;
 
 pub(super) struct Connector {
@@ -92,7 +92,7 @@ impl Connector {
     }
 }
 
-/// PgBouncer has one code for all its errors.
+/// PgBouncer uses one SQLSTATE for all its errors, so its message must be matched.
 fn is_at_connection_limit(error: &tokio_postgres::Error) -> bool {
     error.as_db_error().is_some_and(|reported| {
         *reported.code() == SqlState::TOO_MANY_CONNECTIONS

@@ -1,4 +1,4 @@
-//! Why an attempt at a transaction failed, and whether another may follow.
+//! Classifies transaction failures, and decides whether to retry.
 
 use std::{error::Error as _, time::Duration};
 
@@ -10,25 +10,25 @@ use super::tls;
 
 /// One of the competing transactions commits in each round, so a batch rarely needs more than a few.
 const MAX_SERIALIZATION_FAILURES: u32 = 30;
-/// The second connection is a new one.
+/// The first retry already uses a new connection.
 const MAX_LOST_CONNECTIONS: u32 = 2;
-/// Sessions that were in use during the change return to the pool, and each may fail one attempt.
+/// Sessions that were in use during a schema change return to the pool, and each may fail one attempt.
 const MAX_SCHEMA_CHANGES: u32 = 10;
-/// Pauses are random, and their bound doubles from a millisecond this often.
+/// The backoff is random, and its upper bound doubles at most this many times.
 const MAX_DOUBLINGS: u32 = 7;
 
-/// After any but [`Self::Unknown`], the transaction was not applied.
+/// Except for [`Self::Unknown`], the transaction was not applied.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// It lost against another, and is rolled back.
+    /// A serialization failure or deadlock. The transaction was rolled back.
     Serialization,
     /// The connection is lost, or its server is no longer the primary.
     Connection(String),
-    /// The server accepts no further connection.
+    /// The server is at a connection limit.
     ConnectionLimit(String),
     /// The database has changed to another protocol since the connection was opened.
     SchemaChanged(String),
-    /// Another attempt would not help.
+    /// Not retryable.
     Final(Problem),
     /// COMMIT may have been executed.
     Unknown(String),
@@ -82,7 +82,7 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// Returns when the next attempt is due, or fails if there is none.
+    /// Waits for the backoff, or returns the error if it is not retryable or the retries are exhausted.
     pub(super) async fn after(&mut self, failure: Failure) -> Result<(), Problem> {
         match failure {
             Failure::Serialization if self.serialization_failures < MAX_SERIALIZATION_FAILURES => {
@@ -118,7 +118,7 @@ fn no_catalog() -> Problem {
     Problem::new(Code::NotFound, "the database has no catalog")
 }
 
-/// Without the server's detail line, which may quote a row.
+/// Formats an error without the server's DETAIL field, which may quote a row.
 pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     match (error.as_db_error(), error.source()) {
         (Some(reported), _) => {

@@ -1,9 +1,9 @@
 //! The write of [`Protocol::Locking`]: under the commit lock, it verifies that what a batch has read is
 //! unchanged, writes, and commits.
 //!
-//! Invariant: the server never waits for the client while it holds the lock, so a gateway that stops or loses
-//! its network holds up nobody. Everything from LOCK to COMMIT is therefore one message. Such a message has
-//! no parameters, and its text may be logged, so the data is put into settings of the transaction beforehand.
+//! Invariant: the server never waits for the client while it holds the lock, so a stalled or partitioned
+//! gateway blocks no other. Everything from LOCK to COMMIT is therefore one simple query. That takes no
+//! parameters, and its text may be logged, so the data is first staged in transaction-local settings.
 //!
 //! [`Protocol::Locking`]: super::protocol::Protocol::Locking
 
@@ -27,8 +27,8 @@ const STAGE: &str = "SELECT
     set_config('dulse.values', $8::text, true) IS NULL,
     set_config('dulse.deleted_keys', $9::text, true) IS NULL";
 
-/// The lock is on the other table, where it hinders neither readers nor vacuum. Each statement has a new
-/// snapshot, so the second sees all earlier commits. The subqueries keep the planner from parsing the settings.
+/// The lock is on `dulse_schema`, where it blocks neither readers nor VACUUM. Each statement takes a new snapshot, so
+/// the second sees all earlier commits. The subqueries keep the planner from parsing the settings.
 const APPLY: &str = "LOCK TABLE dulse_schema IN EXCLUSIVE MODE;
     WITH verified AS (
         SELECT NOT EXISTS (

@@ -1,7 +1,7 @@
 //! The catalog contract on any engine that speaks PostgreSQL's protocol.
 //!
-//! Once a reader has seen a commit, no other commit may be applied whose conditions that one broke. Otherwise
-//! fences such as the seal of a fid batch would not hold. Each [`protocol::Protocol`] ensures that in its way.
+//! Once a reader has seen a commit, no commit whose conditions it invalidated may be applied. Otherwise fences such as
+//! the seal of a fid batch would not hold. Each [`protocol::Protocol`] guarantees this in its own way.
 
 mod batch;
 mod catalog;

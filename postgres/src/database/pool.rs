@@ -1,7 +1,7 @@
-//! A process's connections. One returns to the pool only outside a transaction.
+//! The connection pool. A connection is reused only if it has no open transaction.
 //!
-//! The pool adapts to the server's connection limits. After a refusal, callers share the connections that
-//! exist. At the limit of the role or the database, it closes one, so that another process can connect.
+//! The pool adapts to the server's connection limits. After a refused connection, callers share the existing
+//! ones. At the limit of the role or the database, it closes one, so that another process can connect.
 
 use std::{
     ops::Deref,
@@ -28,12 +28,12 @@ use super::{
     url::DatabaseUrl,
 };
 
-/// For one exchange with the server, which may wait for its standby. A black hole looks the same.
+/// The timeout for one round trip. A wait for the standby is indistinguishable from a network partition.
 pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub(super) const NO_RESPONSE: &str = "it did not respond in time";
-/// Between attempts to connect to a server that is at a connection limit.
+/// The retry delay while the server is at a connection limit.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
-/// A pool that is in use grows or shrinks by one connection this often.
+/// A pool in use grows or shrinks by at most one connection per interval.
 const RESIZE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Cheap to clone.
@@ -137,7 +137,7 @@ impl Pool {
         }
         let resize = Resize(self.clone());
         Tasks::new().spawn_contained(async move {
-            // Requests meet the same fault, and report it.
+            // Requests will hit the same error and report it.
             if let Err(failure) = resize.run().await {
                 tracing::debug!("cannot read the database's connection limits: {failure:?}");
             }
@@ -145,11 +145,11 @@ impl Pool {
     }
 }
 
-/// Schedules the next one when it is dropped.
+/// Schedules the next resize on drop.
 struct Resize(Pool);
 
 impl Resize {
-    /// Aims at leaving one connection to others.
+    /// Tries to leave one connection slot free for other processes.
     async fn run(&self) -> Result<(), Failure> {
         let pool = &self.0;
         let mut lease = pool.wait_for_session().await?;
@@ -178,7 +178,7 @@ impl Drop for Resize {
     }
 }
 
-/// A session in use. Unless it is finished, as when its request is cancelled, its connection is closed.
+/// A checked-out session. If it is dropped unfinished, as when its request is cancelled, its connection is closed.
 pub(super) struct Lease {
     session: Object<Connector>,
     permit: Option<OwnedSemaphorePermit>,
@@ -186,16 +186,16 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// For a long use, during which other callers must not wait for this session.
+    /// For long-running use, so that other callers do not queue behind this session.
     pub(super) fn release_permit(&mut self) {
         self.permit = None;
     }
 
-    /// Ends the use, after a transaction that ended with `result`.
+    /// Releases the session after a transaction that ended with `result`.
     pub(super) fn finish<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
         match &result {
             Ok(_) | Err(Failure::Serialization) => self.session.may_be_in_transaction = false,
-            // The idle ones lead to the same server.
+            // The idle connections go to the same server, so they are probably unusable too.
             Err(Failure::Connection(_) | Failure::Unknown(_) | Failure::SchemaChanged(_)) => {
                 self.pool.close_idle();
             }
@@ -221,7 +221,7 @@ impl Deref for Lease {
     }
 }
 
-/// For statements that commit nothing.
+/// Applies [`RESPONSE_LIMIT`]. Only for statements that are safe to retry, because a timeout is reported as retryable.
 pub(super) async fn in_time<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {

@@ -20,9 +20,9 @@ use super::{
 
 /// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
 const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
-/// An export waits for its reader.
+/// An export may be idle in its transaction while it waits for its consumer.
 const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
-/// Follows every key that S3 writes.
+/// Sorts after every key that S3 writes.
 const END: &str = "\u{10ffff}\u{10ffff}";
 
 /// A full listing and one more row.
@@ -52,7 +52,7 @@ pub(super) async fn in_transaction<T>(
     .await
 }
 
-/// The results of several lookups, from one state.
+/// The results of several lookups, from one snapshot.
 pub(super) async fn lookups(
     pool: &Pool,
     lookups: &[Vec<String>],
@@ -152,7 +152,7 @@ async fn chunk(
         }
     }
     if is_cut {
-        // It may have more shards.
+        // The last counter may have more shards beyond the limit.
         rows.pop_if(|(key, _)| counter::is_counter(key));
     }
     let is_last = !is_cut && rows.len() <= wanted;

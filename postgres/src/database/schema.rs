@@ -19,7 +19,7 @@ const CREATE_VERSION_1: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS dulse_schema (version int8 PRIMARY KEY)",
     "INSERT INTO dulse_schema (version) VALUES (1) ON CONFLICT DO NOTHING",
 ];
-/// The renaming waits for the transactions that use the table. New ones wait for it, so it soon gives up.
+/// The rename waits for transactions that use the table and blocks new ones meanwhile, hence the short lock timeout.
 const UPGRADE_TO_VERSION_2: &str = "SET LOCAL lock_timeout = '250ms';
     ALTER TABLE dulse_rows RENAME COLUMN checksum TO crc32c;
     INSERT INTO dulse_schema (version) VALUES (2) ON CONFLICT DO NOTHING";
@@ -94,7 +94,7 @@ pub(super) fn needs_postgres() -> Problem {
     Problem::new(Code::Conflict, message)
 }
 
-/// `IF NOT EXISTS` does not see a table that another session is creating. YugabyteDB has no code for that.
+/// `IF NOT EXISTS` can race with a concurrent creation. YugabyteDB reports that as an internal error.
 fn as_race(error: tokio_postgres::Error) -> Failure {
     let races = [
         SqlState::UNIQUE_VIOLATION,

@@ -6,7 +6,7 @@
 pub(super) struct Options {
     /// A terminated `SET LOCAL search_path` statement, or an empty string.
     pub(super) settings: String,
-    /// What the server gets at the start of a connection.
+    /// The remaining options, which are sent in the startup message.
     pub(super) others: String,
 }
 
@@ -33,7 +33,7 @@ impl Options {
     }
 }
 
-/// Spaces separate them, unless a backslash precedes.
+/// Splits at whitespace that is not escaped with a backslash.
 fn words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut chars) = (Vec::new(), String::new(), text.chars());
     while let Some(char) = chars.next() {
@@ -46,7 +46,7 @@ fn words(text: &str) -> Vec<String> {
     words.into_iter().chain([word]).filter(|word| !word.is_empty()).collect()
 }
 
-/// Some proxies understand `-c` only as a word of its own.
+/// Some proxies accept `-c` only as a separate argument.
 fn escaped(word: &str) -> String {
     let word = word.replace('\\', r"\\").replace(' ', r"\ ");
     word.strip_prefix("-c").map_or(word.clone(), |setting| format!("-c {setting}"))

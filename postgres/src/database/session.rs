@@ -47,17 +47,17 @@ const FREE_CONNECTIONS: &str = "SELECT least(
     FROM pg_roles AS r, pg_database AS d
     WHERE rolname = session_user AND NOT rolsuper AND datname = current_database()";
 
-/// An engine may lack any of them.
+/// Per-transaction settings. Those that an engine lacks are skipped.
 const TUNING: [(&str, &str); 7] = [
-    // Statistics from when the table was small must not lead to a scan of it when it is large.
+    // Stale statistics from when the table was small must not cause a sequential scan once it is large.
     ("enable_seqscan", "off"),
     ("enable_bitmapscan", "off"),
     ("jit", "off"),
     ("client_min_messages", "warning"),
-    // The server lets go of what a gateway has given up on.
+    // Release server resources after a gateway has timed out.
     ("statement_timeout", "'10s'"),
     ("idle_in_transaction_session_timeout", "'10s'"),
-    // Saves estimating each key of an array.
+    // Avoids estimating the selectivity of each key in an array.
     (PLAN_MODE, "force_generic_plan"),
 ];
 /// CockroachDB's generic plans could not use a limit or an array of keys.

@@ -1,4 +1,4 @@
-//! Rows as the table has them.
+//! The representation of catalog rows in the table.
 //!
 //! A counter is stored as up to [`SHARDS`] rows, so that gateways that add to it do not conflict. A shard's
 //! key is the counter's, NUL and its number. The counter's value and revision are the sums of its shards'.
@@ -47,7 +47,7 @@ pub(super) fn may_have_counters(from: &str, to: &str) -> bool {
         && to.as_bytes().first() >= Some(&counter::PREFIX)
 }
 
-/// A counter with one more of its shards.
+/// Adds a shard to a counter's running sum.
 pub(super) fn add_shard(sum: Row, shard: Row) -> Row {
     Row {
         revision: sum.revision.wrapping_add(shard.revision).max(1),
@@ -72,7 +72,7 @@ pub(super) fn checksum(key: &str, revision: u64, value: &str) -> i64 {
     row_checksum(key.as_bytes(), revision, value.as_bytes()).into()
 }
 
-/// Verifies a result row of key, revision, checksum and value, and cuts the value if only its head is wanted.
+/// Verifies the checksum of a result row (key, revision, checksum, value). `only_head` keeps only the first line.
 pub(super) fn decode(
     row: &tokio_postgres::Row,
     only_head: bool,

@@ -21,14 +21,14 @@ const SYSTEM_ROOTS: &str = "system";
 pub(super) struct TlsSettings {
     pub(super) mode: SslMode,
     pub(super) verification: Verification,
-    /// None for the operating system's.
+    /// `None` uses the operating system's trust store.
     pub(super) root_certificates: Option<PathBuf>,
     pub(super) certificate: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
 }
 
 impl TlsSettings {
-    /// Whoever names root certificates wants them used, so they imply TLS and verification.
+    /// Setting `sslrootcert` implies TLS and certificate verification.
     pub(super) fn validated(mut self) -> Result<Self, String> {
         if self.certificate.is_some() != self.key.is_some() {
             return Err("sslcert and sslkey must be given together".to_owned());
@@ -41,7 +41,7 @@ impl TlsSettings {
             (self.mode, self.verification) = (SslMode::Require, Verification::Chain);
         }
         self.root_certificates.take_if(|path| path == Path::new(SYSTEM_ROOTS));
-        // Anybody can get a certificate from a public CA.
+        // Anyone can get a certificate from a public CA, so the host name must be verified too.
         if self.root_certificates.is_none() && self.verification == Verification::Chain {
             self.verification = Verification::ChainAndName;
         }
@@ -73,7 +73,7 @@ impl TlsSettings {
     }
 }
 
-/// Explains the two errors of rustls that people meet, which it names only by their variants.
+/// Adds advice to two common rustls errors, whose messages are only variant names.
 pub(super) fn with_advice(error: String) -> String {
     if error.contains("UnsupportedCertVersion") {
         format!(

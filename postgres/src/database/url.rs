@@ -1,4 +1,4 @@
-//! Connection URLs as libpq writes them. No error and no `Debug` output repeats one, because of its password.
+//! Parses libpq connection URLs. Errors and `Debug` output never include the URL, because it may contain a password.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, str::FromStr, time::Duration};
 
@@ -20,10 +20,10 @@ const DEFAULT_POOL_SIZE: usize = 8;
 const POOL_SIZES: std::ops::RangeInclusive<usize> = 4..=256;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_PORT: u16 = 5432;
-/// Parameters of libpq, and the driver's that they supply.
+/// libpq parameters, and the driver parameters that they map to.
 const RENAMED: [(&str, &str); 2] =
     [("keepalives_count", "keepalives_retries"), ("fallback_application_name", "application_name")];
-/// Parameters of libpq that offer no choice here, and their values that every connection satisfies.
+/// libpq parameters that are not configurable here, with the values that every connection satisfies.
 const FIXED: [(&str, &[&str]); 5] = [
     // A standby may be out of date.
     ("target_session_attrs", &["read-write", "primary", "any"]),
@@ -36,7 +36,7 @@ const FIXED: [(&str, &[&str]); 5] = [
 /// How to reach a database: `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETER=VALUE`.
 #[derive(Clone)]
 pub struct DatabaseUrl {
-    /// One for each host, so that a host that hangs does not hide the others.
+    /// One configuration per host, so that an unresponsive host does not block failover to the others.
     pub(super) hosts: Vec<Config>,
     pub(super) tls: TlsSettings,
     pub(super) pool_size: usize,
@@ -45,7 +45,7 @@ pub struct DatabaseUrl {
 }
 
 impl DatabaseUrl {
-    /// Parses a URL. What it leaves open may come from libpq's variables for the password and for TLS.
+    /// Parses a URL. The password and TLS settings default to libpq's environment variables, read through `variable`.
     pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         let Parts { credentials, hosts, path, query } = Parts::of(text.trim())?;
         let mut parameters = Parameters::of(query)?;
@@ -73,7 +73,7 @@ impl DatabaseUrl {
         Ok(Self { hosts, tls, pool_size, settings })
     }
 
-    /// Whether the two differ only in how a connection is authenticated and kept.
+    /// Whether the two differ only in credentials and connection settings.
     pub(super) fn has_same_target(&self, other: &Self) -> bool {
         let target = |url: &Self| {
             let hosts = url.hosts.iter().map(|it| {
@@ -153,7 +153,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The decoded parameters of a URL. What the driver does not know, or reads otherwise than libpq, is taken out.
+/// The decoded query parameters. Those that the driver lacks or interprets differently from libpq are extracted.
 struct Parameters(BTreeMap<String, Vec<u8>>);
 
 impl Parameters {
@@ -193,7 +193,7 @@ impl Parameters {
         TlsSettings { mode, verification, root_certificates, certificate, key }.validated()
     }
 
-    /// The parameters that select each host. Those of the query replace what `authority` says.
+    /// The connection parameters of each host. Query parameters override `authority`.
     fn take_targets(
         &mut self,
         authority: &str,
@@ -252,7 +252,7 @@ fn query_part(name: &str, value: impl AsRef<[u8]>) -> String {
     format!("{name}={}", percent_encode(value.as_ref(), NON_ALPHANUMERIC))
 }
 
-/// Of `HOST`, `HOST:PORT`, `[IPV6]` or `[IPV6]:PORT`. What is absent is empty.
+/// Splits `HOST`, `HOST:PORT`, `[IPV6]` or `[IPV6]:PORT`. A missing part is empty.
 fn host_and_port(text: &str) -> (String, String) {
     let text = text.trim();
     let (host, port) = match text.strip_prefix('[').and_then(|it| it.split_once(']')) {
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_supply_what_the_url_leaves_open() {
+    fn environment_variables_supply_defaults() {
         let variable = |name: &str| match name {
             "PGPASSWORD" => Some("inherited".to_owned()),
             "PGSSLMODE" => Some("verify-full".to_owned()),

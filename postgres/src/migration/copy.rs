@@ -12,10 +12,10 @@ use futures_util::{Stream, TryStreamExt, stream};
 use crate::selection::{Recorded, is_local};
 
 const PAGE_ROWS: usize = 1_000;
-/// Three quarters of what a commit may hold.
+/// Three quarters of the commit size limit.
 const COMMIT_BYTES: usize = 96 << 10;
 const CONCURRENT_PAGES: usize = 4;
-/// With their pauses, they outlast an election.
+/// Enough attempts to outlast a leader election.
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const END: &str = "\u{10ffff}";
@@ -65,7 +65,7 @@ impl<'a> Target<'a> {
         ranges.map_ok(move |range| self.equalize(range)).try_buffered(CONCURRENT_PAGES)
     }
 
-    /// Deletes up to a page of rows from a key on. Returns their number, and where more may be.
+    /// Deletes up to one page of rows, starting at `from`. Returns their number and the key at which to continue.
     pub(super) async fn delete_page(self, from: &str) -> Result<(u64, Option<String>), Problem> {
         let (rows, next) = page(self.catalog, from, END).await?;
         self.write_all(rows.keys().map(|key| vec![(key.to_string(), None)])).await?;
@@ -131,7 +131,7 @@ impl<'a> Target<'a> {
 
 type Rows = BTreeMap<Arc<str>, Arc<str>>;
 
-/// The first rows of a range that are not local, and where more may be.
+/// One page of a range without its local rows, and the key at which to continue.
 async fn page(
     catalog: &dyn Catalog,
     from: &str,

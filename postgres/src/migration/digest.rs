@@ -1,4 +1,4 @@
-//! The digest by which two back ends are compared. It leaves out revisions, which each has its own of.
+//! The digest by which two back ends are compared. It omits revisions, which differ between back ends.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

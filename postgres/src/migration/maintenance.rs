@@ -1,5 +1,4 @@
-//! What surrounds a migration: its status and abort, the deletion of its source, and the way out of a lost
-//! catalog.
+//! Migration status and abort, pruning of the retired source, and replacement of a lost catalog.
 
 use dulse_catalog::{
     Catalog, Problem,
@@ -85,7 +84,7 @@ impl Migration {
     pub async fn abort(&self) -> Result<bool, Problem> {
         let masters = Recorded::read(&*self.masters).await?;
         if masters.database_in_use().is_none() {
-            // The database may be why the migration is given up.
+            // Avoid the database: its failure may be the reason for the abort.
             let is_frozen = masters.state() == Some(State::Frozen);
             if is_frozen {
                 set_state(&*self.masters, masters, State::Current).await?;
@@ -160,7 +159,7 @@ impl Migration {
     async fn find_retired(&self) -> Result<(Backend, Target<'_>), Problem> {
         let now = self.placements().await?;
         self.backends(now)?.require_owner().await?;
-        // The masters compare themselves with the volume servers, or fail.
+        // This read makes the masters check for a rollback against the volume servers, or fail.
         self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
         let masters = Target { catalog: &*self.masters, placement: now.masters };
         let database = Target { catalog: self.database()?, placement: now.database };

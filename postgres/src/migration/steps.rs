@@ -23,9 +23,9 @@ use crate::{
     },
 };
 
-/// In the target: how far the copy is.
+/// The row in the target that records the progress of the copy.
 const CURSOR_KEY: &str = "#cursor";
-/// Between two reports of progress, and two writes of the cursor.
+/// The interval for reporting progress and saving the cursor.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where a catalog is stored.
@@ -47,17 +47,17 @@ impl fmt::Display for Backend {
     }
 }
 
-/// How many rows a command has dealt with.
+/// The number of rows that a command has processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Progress {
-    /// An earlier run copied these.
+    /// Rows that an earlier run copied.
     Resumed(u64),
-    /// The target has these.
+    /// Rows copied to the target so far.
     Copied(u64),
-    /// These are part of the target's digest.
+    /// Rows included in the target's digest so far.
     Verified(u64),
-    /// The retired back end no longer has these.
+    /// Rows deleted from the retired back end so far.
     Deleted(u64),
 }
 
@@ -72,7 +72,7 @@ impl fmt::Display for Progress {
     }
 }
 
-/// What both back ends had when the catalog moved.
+/// The verified contents of both back ends at the time of the switch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Migrated {
@@ -129,7 +129,7 @@ pub(super) fn refused(message: &str) -> Problem {
 }
 
 impl Migration {
-    /// Without a `database`, whatever needs one fails.
+    /// Without a `database`, operations that need one fail.
     pub fn new(masters: Arc<dyn Catalog>, database: Option<Arc<dyn Database>>) -> Self {
         Self { masters, database }
     }

@@ -26,7 +26,7 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// What the masters say now. If their catalog was never used, `database` becomes the cluster's.
+    /// Reads the masters' current binding. If their catalog was never used, `database` is claimed for the cluster.
     pub(super) async fn read(
         masters: &dyn Catalog,
         database: &dyn Database,

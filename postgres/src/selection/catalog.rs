@@ -1,4 +1,4 @@
-//! The catalog that a gateway or a command was told to use, for as long as it is the cluster's current one.
+//! The configured catalog of a gateway or a command, usable only while it is the cluster's current one.
 
 use std::sync::{
     Arc,
@@ -79,7 +79,7 @@ impl SelectedCatalog {
     async fn verify_with(&self, anchors: bool) -> Result<Recorded, Problem> {
         let Some(database) = self.database.as_deref() else { return self.refresh().await };
         self.verify_database(database, anchors).await.inspect_err(|problem| {
-            // While the masters are merely unavailable, what they said last still holds.
+            // If the masters are merely unavailable, the last known binding remains valid.
             if problem.code == refusal::REFUSED {
                 *self.binding.write() = None;
                 self.has_anchored.store(false, Ordering::Relaxed);
@@ -168,7 +168,7 @@ impl SelectedCatalog {
     async fn prepare_deletions(&self) -> Result<(), Problem> {
         let round = async {
             if self.database.is_some() {
-                // The masters compare themselves with the volume servers, or fail.
+                // This read makes the masters check for a rollback against the volume servers, or fail.
                 self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
             }
             // While a migration runs, downloads cannot renew their holds.
@@ -298,7 +298,7 @@ impl Catalog for SelectedCatalog {
         self.masters.cluster_id()
     }
 
-    /// The standby gets the log in order, so a commit that waits for it covers those that it depends on.
+    /// The standby receives the WAL in order, so a commit that waits for it makes all earlier ones durable too.
     fn confirm_durable(&self, expect: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
         let rows = vec![(BARRIER_KEY.to_owned(), Some("".into()))];
         let barrier = Commit { expect, rows, ..Commit::default() };

@@ -46,7 +46,7 @@ impl Epoch {
         Ok(Self { value, revision: *revision })
     }
 
-    /// Returns whether it was unchanged, and so is replaced.
+    /// A compare-and-swap. Returns whether it succeeded.
     async fn replace(
         self,
         (catalog, admitted): Admitted<'_>,
@@ -101,7 +101,7 @@ pub(super) async fn advance(masters: Admitted<'_>, database: Admitted<'_>) -> Re
     if before.replace(database, before.value + 1, None).await? {
         return witness(masters, before.value + 1).await;
     }
-    // Another gateway has advanced it during this call, which is as good.
+    // Another gateway advanced it during this call, which gives the same guarantee.
     match compare(masters, database).await?.value {
         epoch if epoch > before.value => witness(masters, epoch).await,
         _ => Err(contended()),

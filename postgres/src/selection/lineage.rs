@@ -77,7 +77,7 @@ impl<'a> Backends<'a> {
         Ok(())
     }
 
-    /// The counters count until the link has its first epoch. Returns whether the link is to be used.
+    /// The epoch counters apply until the link has its first epoch. Returns whether to use the link.
     async fn compare_counters(self) -> Result<bool, Problem> {
         if self.link().is_established().await? {
             return Ok(true);

@@ -8,7 +8,7 @@ use dulse_catalog::{
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
 
-/// More than a back end has local rows.
+/// Exceeds the number of local rows in any back end.
 const MAX_LOCAL_ROWS: usize = 16;
 
 /// A placement row as it was read.
@@ -43,7 +43,7 @@ impl Recorded {
         self.placement.map(|placement| placement.state)
     }
 
-    /// Of the masters' row: the id of the database that has the catalog, unless they have it themselves.
+    /// For the masters' row: the id of the database that holds the catalog; `None` if it is embedded.
     pub(crate) fn database_in_use(self) -> Option<u64> {
         self.placement.filter(|it| !it.state.is_authoritative()).map(|it| it.database)
     }

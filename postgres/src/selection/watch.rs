@@ -13,9 +13,9 @@ use super::{catalog::SelectedCatalog, refusal::REFUSED};
 
 /// A rollback that loses only the unanchored commits of the last interval is not detected.
 const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
-/// Here the verification serves only the report.
+/// For the embedded catalog, verification is needed only for health reporting.
 const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
-/// For the last verification, of commits just before a stop.
+/// The timeout for the final verification, which covers the commits made just before shutdown.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 /// Far longer than a request keeps its receipt.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);

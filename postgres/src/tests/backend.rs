@@ -25,7 +25,7 @@ pub(super) struct Backend {
     pub(super) rows: MemoryCatalog,
     cluster: ClusterId,
     level: AtomicU32,
-    /// Calls that succeed before all fail. The first commit that fails is applied all the same.
+    /// The number of calls that succeed before all fail. The first failing commit is still applied.
     calls_left: Arc<AtomicI64>,
 }
 
@@ -33,7 +33,7 @@ impl Backend {
     fn count_call(&self) -> Result<(), Problem> {
         match self.calls_left.fetch_sub(1, Ordering::Relaxed) {
             1.. => Ok(()),
-            // A code that nobody retries, as if the caller had been killed.
+            // A non-retryable code, to simulate a killed caller.
             _ => Err(Problem::new(Code::BadRequest, "interrupted")),
         }
     }

@@ -70,7 +70,7 @@ impl Schema {
         self.execute("SELECT max(version) FROM dulse_schema").await.unwrap()
     }
 
-    /// As one gateway has it, with its own connections.
+    /// A catalog with its own connection pool, like a separate gateway.
     fn connect(&self) -> PostgresCatalog {
         PostgresCatalog::new(self.url.parse().unwrap()).unwrap()
     }
@@ -87,7 +87,7 @@ impl Schema {
     }
 }
 
-/// Sends each call to the other gateway than the last.
+/// Alternates calls between two gateways.
 struct Alternating<'a> {
     gateways: [&'a PostgresCatalog; 2],
     calls: AtomicUsize,

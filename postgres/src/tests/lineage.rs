@@ -48,7 +48,7 @@ async fn a_clone_that_the_original_has_left_behind_changes_nothing() {
 }
 
 #[tokio::test]
-async fn the_original_deletes_nothing_on_the_word_of_a_clone_and_can_take_its_database_back() {
+async fn the_original_stops_deleting_after_a_clone_writes_and_can_reclaim_its_database() {
     let (original, running) = in_use().await;
     let clone = original.clone_masters().await;
     let staging = clone.with_url();

@@ -1,4 +1,4 @@
-//! Only the cluster's current back end is used, and nothing is deleted on the word of any other.
+//! Only the cluster's current back end is used, and no other can authorize a deletion.
 
 use dulse_catalog::{Catalog, conformance};
 use dulse_shared::wire::{OUTDATED_KEY, S3Status};
