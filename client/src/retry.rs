@@ -1,38 +1,16 @@
-//! The retry policy of client calls.
-//!
-//! It uses exponential backoff with jitter, so that clients that failed together do not retry together.
+//! How often the client repeats a call.
 
 use std::time::Duration;
 
-use dulse_shared::{net::peer::PeerError, wire::Code};
+use dulse_shared::{backoff::Backoff, net::peer::PeerError, wire::Code};
 
 use crate::error::ClientError;
 
-/// A master failover takes under a second, which the backoff between five attempts covers.
-pub(crate) const MAX_ATTEMPTS: u32 = 5;
-/// The first delay, before jitter.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The consecutive progress polls that may fail: enough for a master to restart.
+/// The pauses outlast a failover of the masters, which takes under a second.
+pub(crate) const BACKOFF: Backoff =
+    Backoff::exponential(4, Duration::from_millis(100), Duration::from_secs(1)).with_jitter();
+/// Consecutive requests for progress that may fail. A master restarts in less time.
 const MAX_FAILED_POLLS: u32 = 30;
-
-/// The backoff state of one call.
-#[derive(Debug, Default)]
-pub(crate) struct Backoff {
-    failed: u32,
-}
-
-impl Backoff {
-    /// The delay after a failed attempt; `None` once the attempts are exhausted. `spread` is the
-    /// jitter, a random number from 0 to 1 that shortens the delay by up to half.
-    pub(crate) fn next_pause(&mut self, spread: f64) -> Option<Duration> {
-        self.failed += 1;
-        if self.failed >= MAX_ATTEMPTS {
-            return None;
-        }
-        let longest = FIRST_PAUSE * (1 << (self.failed - 1));
-        Some(longest.mul_f64(1.0 - spread.clamp(0.0, 1.0) / 2.0))
-    }
-}
 
 /// Requests the progress of work that the masters have begun, after `interval`.
 ///

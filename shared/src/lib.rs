@@ -10,6 +10,8 @@
 //! - [`clock`]: the only place that reads a clock.
 
 mod address;
+#[doc(hidden)]
+pub mod backoff;
 pub mod capacity;
 pub mod clock;
 pub mod disk;

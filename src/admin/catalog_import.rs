@@ -11,7 +11,7 @@ use dulse_client::backup::{CatalogRows, Manifest};
 use dulse_s3::backup::{
     RESTORE_KEY, RestorePhase, access_key_range, bucket_range, restore_phase, restored_value,
 };
-use dulse_shared::clock::Clock;
+use dulse_shared::{backoff::Backoff, clock::Clock};
 use serde::{Deserialize, Serialize};
 
 use super::error::failed;
@@ -19,9 +19,8 @@ use crate::process::Exit;
 
 /// Three quarters of what a commit may hold.
 const BATCH_BYTES: usize = 96 << 10;
-/// Attempts at one commit; with their pauses they outlast an election.
-const MAX_ATTEMPTS: usize = 10;
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// For one commit. It outlasts an election.
+const BACKOFF: Backoff = Backoff::constant(10, Duration::from_millis(500));
 const SCAN_ROWS: usize = 1_000;
 
 /// The value of the progress row, and of the row that replaces it at the end.
@@ -193,7 +192,7 @@ impl CatalogImport<'_> {
     /// Commits what `plan` derives from the current state, until that succeeds or nothing is left to do.
     async fn advance(&self, plan: impl Fn(ImportState) -> Option<Commit>) -> Result<(), Exit> {
         let mut cause = String::new();
-        for _ in 0..MAX_ATTEMPTS {
+        for pause in BACKOFF {
             let Some(commit) = plan(self.state().await?) else { return Ok(()) };
             cause = match self.catalog.commit(&commit).await {
                 Ok(CommitOutcome::Committed) => return Ok(()),
@@ -201,7 +200,7 @@ impl CatalogImport<'_> {
                     "it is not empty: start over on empty directories".to_owned()
                 }
                 Ok(CommitOutcome::Unknown(problem)) | Err(problem) => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(pause).await;
                     format!("{problem}; repeat the command to resume")
                 }
             };

@@ -95,6 +95,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "size",
             "plural",
             "version",
+            "backoff",
             "clock",
         ],
     ),

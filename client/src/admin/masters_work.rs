@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{error::ClientError, files::client::Client, retry::Backoff};
+use crate::{error::ClientError, files::client::Client, retry::BACKOFF};
 
 const ROUTE: &str = "/admin/masters";
 /// The list is served from memory.
@@ -89,7 +89,7 @@ impl Client {
                 done => return Ok(done?),
             }
         }
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let masters = self.list_masters().await?;
             let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
@@ -106,8 +106,9 @@ impl Client {
                     Err(error) => return Err(error.into()),
                 }
             }
-            let Some(pause) = backoff.next_pause(rand::random()) else { return Err(last) };
-            tokio::time::sleep(pause).await;
+            if !backoff.pause().await {
+                return Err(last);
+            }
         }
     }
 }

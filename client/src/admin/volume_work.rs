@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 
 use dulse_shared::{
+    backoff::Backoff,
     id::VolumeId,
     wire::{JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum},
 };
@@ -17,9 +18,7 @@ use crate::{error::ClientError, files::client::Client};
 /// Reports are served from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The attempts to poll a server before it counts as unreachable.
-const ATTEMPTS: u32 = 3;
-/// The delay between attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
 
 /// The status of a job on one volume, as its server reports it.
 pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
@@ -187,19 +186,17 @@ impl<W: VolumeWork> Work<W> {
             Some(volume) => format!("{}?volume={volume}", W::ROUTE),
             None => W::ROUTE.to_owned(),
         };
-        let mut attempt = 1;
+        let mut backoff = BACKOFF;
         loop {
             let report = self.client.peers().fetch(&server.cluster_url, &path, REPORT_LIMIT).await;
             match report.map_err(ClientError::from) {
-                Err(error) if attempt < ATTEMPTS && error.is_passing() => {}
+                Err(error) if error.is_passing() && backoff.pause().await => {}
                 report => {
                     let JobReport { volumes } = report?;
                     let is_awaited = |work: &W| server.awaited.contains_key(&work.job().volume);
                     return Ok(volumes.into_iter().filter(is_awaited).collect());
                 }
             }
-            attempt += 1;
-            tokio::time::sleep(PAUSE).await;
         }
     }
 }

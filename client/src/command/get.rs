@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 use tokio::io::{AsyncSeekExt, AsyncWrite};
 
 use super::Outcome;
-use crate::{error::ClientError, files::client::Client, progress_bar::Bar, retry::Backoff};
+use crate::{error::ClientError, files::client::Client, progress_bar::Bar, retry::BACKOFF};
 
 /// The mode of a new file, before the umask is applied.
 const FILE_MODE: u32 = 0o666;
@@ -75,13 +75,11 @@ async fn fetch_to_file(client: &Client, fid: Fid, path: &Path) -> Result<(), Cli
         reopened.set_permissions(replaced.permissions()).map_err(failed)?;
     }
     let mut file = tokio::fs::File::from_std(reopened);
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     while let Err(error) = fetch(client, fid, &name, &mut file).await {
-        let pause = backoff.next_pause(rand::random());
-        let Some(pause) = pause.filter(|_| error.is_passing()) else {
+        if !(error.is_passing() && backoff.pause().await) {
             return Err(error);
-        };
-        tokio::time::sleep(pause).await;
+        }
         file.rewind().await.map_err(failed)?;
         file.set_len(0).await.map_err(failed)?;
     }

@@ -22,7 +22,7 @@ use super::{
     source::Source,
     upload::{Stored, UploadOptions, WHOLE_BYTES},
 };
-use crate::{error::ClientError, retry::Backoff};
+use crate::{error::ClientError, retry::BACKOFF};
 
 /// The chunk size, which is raised if the file would otherwise exceed [`MAX_CHUNKS`].
 const CHUNK_BYTES: u64 = 4 << 20;
@@ -132,21 +132,19 @@ impl Client {
     }
 
     async fn fetch_chunk(&self, chunk: &Chunk) -> Result<Bytes, ClientError> {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let fetched = async { self.open(chunk.fid, "").await?.into_bytes(chunk.size).await };
-            let error = match fetched.await {
+            match fetched.await {
                 Ok(data) if data.len() as u64 == chunk.size => return Ok(data),
                 Ok(_) => {
                     let reason =
                         "the chunk is shorter than its size in the chunk manifest".to_owned();
                     return Err(ClientError::unreadable(&chunk.fid.to_string(), reason));
                 }
-                Err(error) => error,
-            };
-            let pause = backoff.next_pause(rand::random()).filter(|_| error.is_passing());
-            let Some(pause) = pause else { return Err(error) };
-            tokio::time::sleep(pause).await;
+                Err(error) if error.is_passing() && backoff.pause().await => {}
+                Err(error) => return Err(error),
+            }
         }
     }
 }

@@ -30,7 +30,7 @@ use super::{
     location_cache::{LocationCache, Locations},
     masters::Masters,
 };
-use crate::{error::ClientError, retry::Backoff};
+use crate::{error::ClientError, retry::BACKOFF};
 
 /// A master may take up to 10 s if it must create volumes first.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
@@ -312,9 +312,9 @@ impl Client {
                 outcome => return outcome,
             }
         }
-        let (mut backoff, begun) = (Backoff::default(), self.inner.clock.boot());
+        let (mut backoff, begun) = (BACKOFF, self.inner.clock.boot());
         // Waiting for a repair uses up no attempts, because its end can cause another transient error.
-        let mut repair_backoff = Backoff::default();
+        let mut repair_backoff = BACKOFF;
         loop {
             let known = match (self.ask(volume).await, &remembered) {
                 (Err(ClientError::NoMasterAnswers { .. }), Some(known)) => known.clone(),
@@ -326,9 +326,9 @@ impl Client {
             };
             let pause = if error.code() == Some(Code::VolumeReadOnly) {
                 let may_wait = self.inner.clock.since(begun) < REPAIR_LIMIT;
-                repair_backoff.next_pause(rand::random()).or(may_wait.then_some(REPAIR_PAUSE))
+                repair_backoff.next().or(may_wait.then_some(REPAIR_PAUSE))
             } else {
-                backoff.next_pause(rand::random())
+                backoff.next()
             };
             tokio::time::sleep(pause.ok_or(error)?).await;
         }

@@ -19,7 +19,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{error::ClientError, retry::Backoff};
+use crate::{error::ClientError, retry::BACKOFF};
 
 /// Short, because the response is served from memory.
 const STATUS_LIMIT: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ impl Masters {
         path: &str,
         limit: Duration,
     ) -> Result<A, ClientError> {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let mut last_error = ClientError::NoMasters;
             for place in self.places() {
@@ -79,10 +79,9 @@ impl Masters {
                 }
                 self.is_complete.store(false, Ordering::Relaxed);
             }
-            let Some(pause) = backoff.next_pause(rand::random()) else {
+            if !backoff.pause().await {
                 return Err(self.describe(last_error));
-            };
-            tokio::time::sleep(pause).await;
+            }
         }
     }
 

@@ -25,7 +25,7 @@ use super::{
     download::checksum,
     source::{Source, Tally},
 };
-use crate::{error::ClientError, retry::Backoff};
+use crate::{error::ClientError, retry::BACKOFF};
 
 /// A server may queue an upload for a minute before it reports that it is overloaded.
 const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);
@@ -109,19 +109,14 @@ impl Client {
         note: impl Fn(Fid),
     ) -> Result<Stored, ClientError> {
         let assign = AssignOptions { data_bytes: Some(source.len()), ..options.assign.clone() };
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let assigned = self.assign_for(&assign, query).await?;
             note(assigned.fid);
-            let error = match self.put(&assigned, query, source, options).await {
-                Ok(stored) => return Ok(stored),
-                Err(error) => error,
-            };
-            let pause = backoff.next_pause(rand::random());
-            let Some(pause) = pause.filter(|_| error.calls_for_another_fid()) else {
-                return Err(error);
-            };
-            tokio::time::sleep(pause).await;
+            match self.put(&assigned, query, source, options).await {
+                Err(error) if error.calls_for_another_fid() && backoff.pause().await => {}
+                stored => return stored,
+            }
         }
     }
 

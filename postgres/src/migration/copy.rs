@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_catalog::{Catalog, CommitOutcome, Item, Problem, Scan, counter};
-use dulse_shared::wire::Code;
+use dulse_shared::{backoff::Backoff, wire::Code};
 use futures_util::{Stream, TryStreamExt, stream};
 
 use crate::selection::{Recorded, is_local};
@@ -16,8 +16,7 @@ const PAGE_ROWS: usize = 1_000;
 const COMMIT_BYTES: usize = 96 << 10;
 const CONCURRENT_PAGES: usize = 4;
 /// Enough attempts to outlast a leader election.
-const MAX_ATTEMPTS: usize = 10;
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::constant(9, Duration::from_millis(500));
 const END: &str = "\u{10ffff}";
 
 type Write = (String, Option<Arc<str>>);
@@ -151,11 +150,11 @@ async fn with_retries<T, F>(attempt: impl Fn() -> F) -> Result<T, Problem>
 where
     F: Future<Output = Result<T, Problem>>,
 {
-    for _ in 1..MAX_ATTEMPTS {
+    for pause in BACKOFF {
         match attempt().await {
             Err(problem) if problem.code.status() >= 500 && problem.code != Code::Corrupt => {
                 tracing::warn!("{problem}; retrying");
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(pause).await;
             }
             result => return result,
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dulse_shared::backoff::Backoff;
 use http::StatusCode;
 
 use crate::{error::Error, remote::error::RemoteError};
@@ -73,20 +74,19 @@ pub(super) async fn retry<T>(
     retries: u16,
     mut step: impl AsyncFnMut(bool) -> Outcome<T>,
 ) -> Outcome<T> {
-    let (mut repetitions, mut pause) = (0, FIRST_PAUSE);
+    let mut backoff = Backoff::exponential(retries.into(), FIRST_PAUSE, MAX_PAUSE);
+    let mut is_repeated = false;
     loop {
         // Boxed, because steps nest and their futures are large.
-        match Box::pin(step(repetitions > 0)).await {
+        match Box::pin(step(is_repeated)).await {
             Err(failure) if failure.is_transient() => {
-                if repetitions == retries {
+                tracing::debug!("a step of the import failed: {failure}");
+                if !backoff.pause().await {
                     return Err(Failure::Lasting(Box::new(failure)));
                 }
-                tracing::debug!("the import will retry: {failure}");
             }
             outcome => return outcome,
         }
-        tokio::time::sleep(pause).await;
-        repetitions += 1;
-        pause = MAX_PAUSE.min(pause * 2);
+        is_repeated = true;
     }
 }

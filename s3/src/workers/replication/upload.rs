@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use dulse_shared::backoff::Backoff;
 use futures_util::future::OptionFuture;
 
 use super::{
@@ -26,7 +27,7 @@ use crate::{
 };
 
 /// After these, the whole upload begins again.
-const PART_RETRY_SECS: [u64; 4] = [1, 2, 4, 8];
+const PART_BACKOFF: Backoff = Backoff::exponential(4, Duration::from_secs(1), Duration::MAX);
 
 pub(super) struct Upload<'a> {
     pub(super) storage: &'a Storage,
@@ -103,13 +104,11 @@ impl Upload<'_> {
 
     async fn send_part(&self, upload: &str, number: u32, span: &Span) -> Result<String, Failure> {
         let _turn = OptionFuture::from(self.throttle.map(|it| it.admit())).await;
-        let mut pauses = PART_RETRY_SECS.into_iter().map(Duration::from_secs);
+        let mut backoff = PART_BACKOFF;
         loop {
-            match (self.to.put_part(upload, number, self.read(span).await?).await, pauses.next()) {
-                (Err(error), Some(pause)) if error.is_transient() => {
-                    tokio::time::sleep(pause).await
-                }
-                (result, _) => return Ok(result?),
+            match self.to.put_part(upload, number, self.read(span).await?).await {
+                Err(error) if error.is_transient() && backoff.pause().await => {}
+                result => return Ok(result?),
             }
         }
     }
