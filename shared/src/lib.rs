@@ -19,6 +19,8 @@ pub mod history;
 pub mod id;
 pub mod memory;
 pub mod net;
+#[doc(hidden)]
+pub mod pacer;
 pub mod plural;
 mod runtime;
 pub mod size;

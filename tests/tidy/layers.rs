@@ -96,6 +96,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "plural",
             "version",
             "backoff",
+            "pacer",
             "clock",
         ],
     ),

@@ -5,6 +5,7 @@ use std::{io, sync::Arc};
 use dulse_shared::{
     id::{ClusterId, VolumeId},
     net::tasks::Tasks,
+    pacer::Pacer,
     wire::{
         Code, Coding, CodingOrder, CodingPoll, CodingReport, CodingTask, GenerationId, Problem,
     },
@@ -25,7 +26,7 @@ use crate::{
         volume::Volume,
     },
     erasure::ShardAccess,
-    io::{blocking::on_blocking_pool, pacer::Pacer},
+    io::blocking::on_blocking_pool,
     maintenance::presence::repeat,
     replication::Replicator,
     store::{Store, connect_stubs},

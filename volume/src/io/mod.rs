@@ -5,7 +5,7 @@
 //! - Reads: `reader` locates and verifies a needle, and `large_needle` streams a long one. Both read through
 //!   `file_read` into a `read_buffer`, which `response_memory` accounts for. `gunzip` decompresses.
 //! - `recent`: a small cache for what ranges of one needle have in common.
-//! - `blocking`: runs blocking calls off the runtime. `pacer`: rate limits for background work.
+//! - `blocking`: runs blocking calls off the runtime.
 
 pub(crate) mod blocking;
 pub(crate) mod collector;
@@ -13,7 +13,6 @@ pub(crate) mod file_read;
 pub(crate) mod gunzip;
 mod large_buffer;
 pub mod large_needle;
-pub(crate) mod pacer;
 mod read_buffer;
 pub mod reader;
 pub(crate) mod recent;

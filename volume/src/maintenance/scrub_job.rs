@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
+    pacer::Pacer,
     wire::JobKind,
 };
 
@@ -13,12 +14,9 @@ use super::{
     scrub_schedule::{Candidate, due},
     worker::{Job, Worker},
 };
-use crate::{
-    engine::{
-        scrub::{ScrubEnd, ScrubFindings},
-        volume::Volume,
-    },
-    io::pacer::Pacer,
+use crate::engine::{
+    scrub::{ScrubEnd, ScrubFindings},
+    volume::Volume,
 };
 
 impl Worker {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use dulse_shared::{
     id::LogIndex,
     net::{peer::PeerClient, tasks::Tasks},
+    pacer::Pacer,
     wire::{Epoch, Neighbour},
 };
 use futures_util::{StreamExt, future::join_all, stream};
@@ -26,7 +27,7 @@ use crate::{
         volume::Volume,
     },
     format::CURRENT_VERSION,
-    io::{blocking::on_blocking_pool, pacer::Pacer},
+    io::blocking::on_blocking_pool,
     replica::{Message, MessageBody, Segment},
     store::Store,
 };

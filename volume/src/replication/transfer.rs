@@ -15,6 +15,7 @@ use bytes::Bytes;
 use dulse_shared::{
     capacity::Work,
     id::{ServerId, VolumeId},
+    pacer::Pacer,
     wire::{VolumeConfig, VolumeState},
 };
 use futures_util::stream;
@@ -32,7 +33,7 @@ use crate::{
         space::{claim_for_repair, release_repair_claim},
         volume::Volume,
     },
-    io::{blocking::on_blocking_pool, pacer::Pacer},
+    io::blocking::on_blocking_pool,
 };
 
 /// The delay after a failed transfer.

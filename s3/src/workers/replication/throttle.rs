@@ -4,30 +4,25 @@ use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use bytes::Bytes;
+use dulse_shared::{clock::Clock, pacer::Pacer};
 use futures_util::{TryStreamExt, stream};
-use parking_lot::Mutex;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, sleep_until},
-};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Bytes per second that each upload gets at least: servers close connections that only trickle.
 pub(super) const MIN_RATE: u64 = 64 << 10;
 const CHUNK_BYTES: usize = 32 << 10;
-/// Time that was not used is made up for this long, because timers are coarse.
+/// An upload may be this far ahead of the rate, because timers are coarse.
 const BURST: Duration = Duration::from_millis(50);
 
 pub(super) struct Throttle {
-    rate: NonZeroU64,
+    pacer: Pacer,
     uploads: Semaphore,
-    /// When the bytes so far will have had their time.
-    paid_until: Mutex<Instant>,
 }
 
 impl Throttle {
     pub(super) fn new(rate: NonZeroU64) -> Arc<Self> {
         let uploads = Semaphore::new((rate.get() / MIN_RATE).clamp(1, u16::MAX.into()) as usize);
-        Arc::new(Self { rate, uploads, paid_until: Mutex::new(Instant::now()) })
+        Arc::new(Self { pacer: Pacer::new(rate), uploads })
     }
 
     /// Waits until the rate suffices for one more upload.
@@ -43,35 +38,14 @@ impl Throttle {
             }))
         };
         let delayed = move |chunk: Bytes| {
-            let due = self.reserve(chunk.len(), Instant::now());
+            let wait = self.pacer.wait(chunk.len() as u64, Clock::System.boot());
             async move {
-                if due > Instant::now() {
-                    sleep_until(due).await;
+                if wait > BURST {
+                    tokio::time::sleep(wait - BURST).await;
                 }
                 Ok(chunk)
             }
         };
         Body::from_stream(body.into_data_stream().map_ok(chunks).try_flatten().and_then(delayed))
-    }
-
-    /// When so many more bytes may be sent.
-    fn reserve(&self, bytes: usize, now: Instant) -> Instant {
-        let mut paid_until = self.paid_until.lock();
-        let start = now.checked_sub(BURST).unwrap_or(now).max(*paid_until);
-        *paid_until = start + Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.rate);
-        *paid_until
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn uploads_share_the_rate_and_save_up_only_one_burst() {
-        let throttle = Throttle::new(NonZeroU64::new(1_000).unwrap());
-        let now = Instant::now() + Duration::from_secs(3_600);
-        let waits = [500, 500, 2_000].map(|bytes| (throttle.reserve(bytes, now) - now).as_millis());
-        assert_eq!(waits, [450, 950, 2_950]);
     }
 }

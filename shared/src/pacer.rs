@@ -2,23 +2,24 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
+
+use crate::clock::{BootTime, Clock};
 
 /// A rate that all its users share.
 #[derive(Debug)]
-pub(crate) struct Pacer {
+pub struct Pacer {
     bytes_per_sec: NonZeroU64,
     next_at: Mutex<BootTime>,
 }
 
 impl Pacer {
-    pub(crate) fn new(bytes_per_sec: NonZeroU64) -> Self {
+    pub fn new(bytes_per_sec: NonZeroU64) -> Self {
         Self { bytes_per_sec, next_at: Mutex::default() }
     }
 
     /// Reserves `bytes`, and returns how long to wait from `now`. Unused time earns no credit.
-    pub(crate) fn wait(&self, bytes: u64, now: BootTime) -> Duration {
+    pub fn wait(&self, bytes: u64, now: BootTime) -> Duration {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_sec.get());
         let length = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
         let mut next_at = self.next_at.lock();
@@ -28,7 +29,7 @@ impl Pacer {
     }
 
     /// Waits until `bytes` more are allowed.
-    pub(crate) async fn take(&self, bytes: u64) {
+    pub async fn take(&self, bytes: u64) {
         tokio::time::sleep(self.wait(bytes, Clock::System.boot())).await;
     }
 }
@@ -38,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_evenly_and_what_was_slow_is_not_made_good() {
+    fn bytes_are_spread_evenly_and_idle_time_earns_no_credit() {
         let pacer = Pacer::new(NonZeroU64::new(1000).unwrap());
         let start = BootTime::default();
         let secs = Duration::from_secs;
