@@ -20,16 +20,8 @@ impl Bar {
         if !is_long || !std::io::stderr().is_terminal() {
             return Self(None);
         }
-        let bar = match total {
-            Some(total) => ProgressBar::new(total),
-            None => ProgressBar::new_spinner(),
-        };
         let template = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
-        if let Ok(style) = ProgressStyle::with_template(template) {
-            bar.set_style(style);
-        }
-        bar.set_message(name.to_owned());
-        Self(Some(Arc::new(bar)))
+        Self(Some(Arc::new(styled(name, total, template))))
     }
 
     /// Sets the number of bytes transferred so far.
@@ -51,4 +43,12 @@ impl Bar {
             bar.finish_and_clear();
         }
     }
+}
+
+pub(crate) fn styled(name: &str, total: Option<u64>, template: &str) -> ProgressBar {
+    let bar = total.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
+    }
+    bar.with_message(name.to_owned())
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use dulse_shared::{
     id::VolumeId,
+    plural::listed,
     wire::{FindingCode, Severity},
 };
 use serde::{Deserialize, Serialize};
@@ -149,12 +150,8 @@ pub(crate) fn move_aside(path: &str) -> String {
 
 pub(crate) fn named(mut ids: Vec<VolumeId>) -> String {
     ids.sort_unstable();
-    let listed: Vec<String> = ids.iter().take(MAX_NAMED).map(ToString::to_string).collect();
     let noun = if ids.len() == 1 { "volume" } else { "volumes" };
-    match ids.len().checked_sub(MAX_NAMED) {
-        Some(more) if more > 0 => format!("{noun} {} and {more} more", listed.join(", ")),
-        _ => format!("{noun} {}", listed.join(", ")),
-    }
+    format!("{noun} {}", listed(&ids, MAX_NAMED, ", "))
 }
 
 #[cfg(test)]

@@ -17,6 +17,17 @@ pub fn fsync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Replaces a file durably, through `PATH.tmp`. After a crash it has either its old or its new contents.
+#[doc(hidden)]
+pub fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let staged = path.with_added_extension("tmp");
+    let mut file = File::create(&staged)?;
+    io::Write::write_all(&mut file, contents)?;
+    file.sync_all()?;
+    fs::rename(staged, path)?;
+    fsync_dir(parent(path))
+}
+
 /// Like `mkdir -p`, but syncs the parent of each new directory, so that it survives a crash.
 pub fn create_dir(path: &Path) -> io::Result<()> {
     if path.is_dir() {

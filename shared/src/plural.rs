@@ -8,3 +8,13 @@ pub fn counted(count: impl Display, noun: &str) -> String {
     let ending = if count == "1" { "" } else { "s" };
     format!("{count} {noun}{ending}")
 }
+
+/// `a, b and 3 more`, with at most `limit` items spelled out.
+#[doc(hidden)]
+pub fn listed(items: &[impl Display], limit: usize, separator: &str) -> String {
+    let first: Vec<String> = items.iter().take(limit).map(ToString::to_string).collect();
+    match items.len() - first.len() {
+        0 => first.join(separator),
+        more => format!("{} and {more} more", first.join(separator)),
+    }
+}

@@ -11,12 +11,12 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read, Write},
+    io::{self, Read},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-use dulse_shared::disk;
+use dulse_shared::disk::{self, replace_file};
 
 use super::{
     Decisions, Manifest, VolumeEntry,
@@ -157,7 +157,7 @@ impl BackupDir {
 
     fn publish_from(&self, staging: &Path, manifest: &str) -> io::Result<()> {
         disk::fsync_dir(staging)?;
-        write_atomically(&staging.join(MANIFEST), manifest.as_bytes())?;
+        replace_file(&staging.join(MANIFEST), manifest.as_bytes())?;
         self.promote(staging)
     }
 
@@ -234,15 +234,6 @@ impl BackupDir {
         fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
         disk::fsync_dir(path)
     }
-}
-
-pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_added_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
-    disk::fsync_dir(disk::parent(path))
 }
 
 /// Removes a file or a directory, if it exists.

@@ -9,6 +9,7 @@ use axum::{
     http::{Request, header::CONTENT_TYPE},
 };
 use dulse_shared::{
+    disk::replace_file,
     id::{LogIndex, VolumeId},
     net::peer::PeerError,
     wire::{
@@ -27,7 +28,6 @@ use tokio_util::io::StreamReader;
 use super::{
     FileEntry, VolumeEntry,
     digest::{self, BUFFER_BYTES},
-    directory::write_atomically,
     manifest::at,
 };
 use crate::{files::client::Client, progress_bar::Bar};
@@ -120,7 +120,7 @@ impl Download {
         let (dat, idx) = (dat?, self.append_to(&idx_path, empty, idx_len, drop).await?);
         // The index alone does not tell the width of its offsets while records are being written.
         let width = if is_large { 5 } else { 4 };
-        write_atomically(&vif_path, format!("{{\"bytesOffset\": {width}}}\n").as_bytes())?;
+        replace_file(&vif_path, format!("{{\"bytesOffset\": {width}}}\n").as_bytes())?;
         Ok([dat, idx, digest::of_file(&vif_path)?].map(FileEntry::from))
     }
 

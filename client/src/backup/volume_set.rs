@@ -14,6 +14,7 @@ use std::{
 use dulse_shared::{
     clock::Clock,
     disk,
+    disk::replace_file,
     id::{Ttl, VolumeId},
     size::ByteSize,
     wire::mirror::{ENDING_BYTES, KnownCopy, TailCursor},
@@ -23,7 +24,7 @@ use tokio::task::spawn_blocking;
 use super::{
     BackupDir, FileEntry, Manifest, VolumeEntry,
     append::{Appender, IndexTail},
-    directory::{remove, write_atomically},
+    directory::remove,
     download::SnapshotHeader,
     manifest::Cursors,
 };
@@ -135,7 +136,7 @@ impl VolumeSet {
             fs::rename(from, to)?;
         }
         disk::fsync_dir(&staging)?;
-        write_atomically(&receipt, &serde_json::to_vec(&(&self.cluster, &entry, cursor))?)?;
+        replace_file(&receipt, &serde_json::to_vec(&(&self.cluster, &entry, cursor))?)?;
         self.insert_staged(entry, cursor);
         Ok(())
     }

@@ -11,6 +11,7 @@ use dulse_catalog::Export;
 use dulse_shared::{
     clock::Clock,
     disk,
+    disk::replace_file,
     id::VolumeId,
     wire::{FeatureLevel, Inventory, VolumeSpec},
 };
@@ -20,7 +21,7 @@ use super::{
     catalog_file::{self, CATALOG},
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
-    directory::{REMOVAL, STAGING, VERSION_GUARD, remove, write_atomically},
+    directory::{REMOVAL, STAGING, VERSION_GUARD, remove},
     manifest::{Annex, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
 };
@@ -362,7 +363,7 @@ impl BackupWriter {
             }
         }
         if self.next.catalog.is_some_and(|catalog| catalog.references > 0) {
-            write_atomically(&staging.join(VERSION_GUARD), GUARD_TEXT)?;
+            replace_file(&staging.join(VERSION_GUARD), GUARD_TEXT)?;
         }
         Ok(())
     }

@@ -1,6 +1,8 @@
 //! A progress bar that counts requests, shown when stderr is a terminal.
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
+
+use crate::progress_bar::styled;
 
 /// Counts completed requests on stderr. It draws nothing unless stderr is a terminal.
 #[derive(Debug)]
@@ -9,17 +11,11 @@ pub struct RequestBar(ProgressBar);
 impl RequestBar {
     /// A bar with the label `name`, for `total` requests if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
-        let (bar, template) = match total {
-            Some(total) => {
-                (ProgressBar::new(total), "{msg} {wide_bar} {pos}/{len} {per_sec} {eta}")
-            }
-            None => (ProgressBar::new_spinner(), "{msg} {spinner} {pos} {per_sec} {elapsed}"),
+        let template = match total {
+            Some(_) => "{msg} {wide_bar} {pos}/{len} {per_sec} {eta}",
+            None => "{msg} {spinner} {pos} {per_sec} {elapsed}",
         };
-        if let Ok(style) = ProgressStyle::with_template(template) {
-            bar.set_style(style);
-        }
-        bar.set_message(name.to_owned());
-        Self(bar)
+        Self(styled(name, total, template))
     }
 
     /// Counts one request.

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, feature_level::fetch_levels, peer::PeerClient},
+    plural::listed,
     wire::{
         Code, FeatureLevel, FinalizedUpgrade, FindingCode, Problem, ServerLevels, VolumeConfig,
     },
@@ -147,12 +148,8 @@ async fn below(
             Err(error) => Some(format!("{name} is unreachable ({error})")),
         }
     }));
-    let mut found: Vec<String> = responses.await.into_iter().flatten().collect();
-    if found.len() > MAX_NAMED {
-        let more = found.split_off(MAX_NAMED).len();
-        found.push(format!("and {more} more"));
-    }
-    (!found.is_empty()).then(|| found.join("; "))
+    let found: Vec<String> = responses.await.into_iter().flatten().collect();
+    (!found.is_empty()).then(|| listed(&found, MAX_NAMED, "; "))
 }
 
 fn other_masters(cluster: &Cluster) -> Vec<Participant> {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dulse_shared::{net::pages::in_words, wire::FindingCode};
+use dulse_shared::{net::pages::in_words, plural::listed, wire::FindingCode};
 use serde::Serialize;
 
 use super::Report;
@@ -58,7 +58,7 @@ pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64)
     }
     let remedy = "replace the files of --tls-cert-file and --tls-key-file, and send SIGHUP";
     for (secs, servers) in by_expiry.range(..now_secs + WARNING_SECS) {
-        let subject = format!("the TLS certificate of {}", named(servers));
+        let subject = format!("the TLS certificate of {}", listed(servers, MAX_NAMED, ", "));
         if let Some(left_secs) = secs.checked_sub(now_secs) {
             let sentence = format!("{subject} expires in {}: {remedy}", in_words(left_secs));
             report.find(FindingCode::CertificateExpiring, sentence);
@@ -66,13 +66,6 @@ pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64)
             let sentence = format!("{subject} has expired, so clients cannot connect: {remedy}");
             report.find(FindingCode::CertificateExpired, sentence);
         }
-    }
-}
-
-fn named(servers: &[String]) -> String {
-    match servers.split_at(servers.len().min(MAX_NAMED)) {
-        (all, []) => all.join(", "),
-        (first, more) => format!("{} and {} more", first.join(", "), more.len()),
     }
 }
 

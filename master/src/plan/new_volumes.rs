@@ -124,9 +124,5 @@ impl Growth<'_> {
 /// Addresses for a message, up to a limit.
 pub(crate) fn listed(mut urls: Vec<String>) -> String {
     urls.sort_unstable();
-    if urls.len() > MAX_NAMED {
-        let more = urls.split_off(MAX_NAMED).len();
-        return format!("{} and {more} more", urls.join(", "));
-    }
-    urls.join(", ")
+    dulse_shared::plural::listed(&urls, MAX_NAMED, ", ")
 }

@@ -3,14 +3,11 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File, TryLockError},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
-use dulse_shared::{
-    disk::{fsync_dir, parent},
-    id::VolumeId,
-};
+use dulse_shared::{disk::replace_file, id::VolumeId};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
@@ -46,12 +43,7 @@ impl CursorFile {
 
     pub(super) fn save(&mut self, cursors: &Cursors) -> io::Result<()> {
         let stored = Stored { format: FORMAT, cursors: cursors.clone().into_iter().collect() };
-        let staged = self.path.with_added_extension("new");
-        let mut file = File::create(&staged)?;
-        file.write_all(&serde_json::to_vec(&stored)?)?;
-        file.sync_all()?;
-        fs::rename(staged, &self.path)?;
-        fsync_dir(parent(&self.path))?;
+        replace_file(&self.path, &serde_json::to_vec(&stored)?)?;
         self.saved.clone_from(cursors);
         Ok(())
     }
