@@ -49,6 +49,8 @@ pub use metadata::{
     permissions::{Permission, Permission as Right},
     rows::Quota,
 };
+#[doc(hidden)]
+pub use remote::request::signed_request;
 pub use target_admin::{TargetAdmin, TargetInfo};
 pub use workers::{
     backup,

@@ -1,7 +1,10 @@
-//! A request to another store, in path style, and its signature. Pure.
+//! A request to another store, in path style, and its signature.
+
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use dulse_shared::clock::Clock;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use percent_encoding::utf8_percent_encode;
 use ring::hmac;
@@ -128,6 +131,22 @@ impl Request {
         *request.headers_mut() = headers;
         Ok(request)
     }
+}
+
+/// A request for `dulse benchmark`. Its payload is unsigned, so that hashing does not limit the throughput.
+#[doc(hidden)]
+pub fn signed_request(
+    keys: &Keys,
+    method: Method,
+    authority: &str,
+    path: &str,
+    body: Bytes,
+) -> Result<http::Request<Body>, String> {
+    let [scheme, authority, region] = ["http", authority, "us-east-1"].map(str::to_owned);
+    let signer = Signer { scheme, authority, region, keys: keys.clone() };
+    let (size, now) = (body.len() as u64, Duration::from_secs(Clock::System.wall_secs()));
+    let request = Request::bucket(method, path.trim_start_matches('/')).stream(body.into(), size);
+    request.sign(&signer, OffsetDateTime::UNIX_EPOCH + now).map_err(|error| error.to_string())
 }
 
 /// The list of their names, and their lines.

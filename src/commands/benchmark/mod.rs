@@ -11,7 +11,6 @@ mod histogram;
 mod payload;
 mod report;
 mod s3_target;
-mod sigv4;
 mod statistics;
 mod target;
 mod workload;

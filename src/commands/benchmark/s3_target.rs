@@ -7,19 +7,17 @@ use std::{
 };
 
 use axum::body::{Body, Bytes, to_bytes};
-use dulse_s3::Keys;
+use dulse_s3::{Keys, signed_request};
 use dulse_shared::{
-    clock::Clock,
     net::peer::{CallError, PeerClient, PeerError},
     wire::bounded_sentence,
 };
 use futures_util::StreamExt;
-use http::{Method, StatusCode, Uri, header::CONTENT_LENGTH};
+use http::{Method, StatusCode, Uri};
 use tokio::time::timeout;
 
 use super::{
     payload::Verifier,
-    sigv4::signed_request,
     target::{Deletion, ObjectLocation, Target},
 };
 use crate::process::one_line;
@@ -102,11 +100,8 @@ impl S3Target {
         limit: Duration,
     ) -> Result<Body, RequestError> {
         let unreachable = |source| PeerError::Unreachable { url: self.host.clone(), source };
-        let request =
-            signed_request(&self.keys, &method, &self.host, path, Clock::System.wall_secs())
-                .header(CONTENT_LENGTH, body.len())
-                .body(Body::from(body))
-                .map_err(|error| unreachable(CallError::Request(error.to_string())))?;
+        let request = signed_request(&self.keys, method.clone(), &self.host, path, body)
+            .map_err(|cause| unreachable(CallError::Request(cause)))?;
         let exchange = async {
             let response = self.http.forward(&self.host, request).await?;
             let (status, body) = (response.status(), Body::new(response.into_body()));
