@@ -20,7 +20,7 @@ use super::{
     ready::ReadyText,
 };
 use crate::{
-    admin::InPlaceRestore,
+    backup::InPlaceRestore,
     flags::{CatalogArgs, FidApiArgs, ListenArgs, StoreArgs, VolumeDir, VolumeServerArgs},
     process::{Exit, one_line},
 };

@@ -11,7 +11,7 @@ use crate::{
 /// Each crate's source directory and its top-level modules, top layer first. `lib.rs` or `main.rs` is
 /// above them all.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("src/", &["cli", "commands", "roles", "admin", "flags", "process"]),
+    ("src/", &["cli", "commands", "roles", "backup", "admin", "flags", "process"]),
     (
         "master/src/",
         &[

@@ -8,12 +8,9 @@ use dulse_client::{
     command::{Outcome, report_backup},
 };
 
-use super::{
-    needles::verify_volume,
-    round::{LossArgs, OUTDATED, Rounds, remind_of_master_key},
-};
 use crate::{
     admin::failed,
+    backup::{LossArgs, OUTDATED, Rounds, remind_of_master_key, verify_volume},
     flags::S3AdminArgs,
     process::{Exit, restrict_file_permissions},
 };

@@ -28,9 +28,9 @@ use dulse_shared::{
 };
 use tokio::time::sleep;
 
-use super::round::{LossArgs, Published, Rounds, remind_of_master_key};
 use crate::{
     admin::failed,
+    backup::{LossArgs, Published, Rounds, remind_of_master_key},
     flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval},
     process::{Exit, restrict_file_permissions},
 };

@@ -1,14 +1,9 @@
-//! Backup, mirror, verification and restore: where the backup format, the S3 catalog and the volume engine meet.
+//! The commands that back up, mirror, verify and restore.
 
 mod create;
-mod hold;
 mod mirror;
-mod needles;
-mod references;
 mod restore;
 mod restore_volume;
-mod round;
-mod tail;
 mod verify;
 
 pub(crate) use create::BackupArgs;

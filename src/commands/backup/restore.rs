@@ -13,7 +13,8 @@ use super::{
     verify::open_backup,
 };
 use crate::{
-    admin::{Contents, ImportState, Restore, await_served, damaged, failed, quarantine_orphans},
+    admin::{damaged, failed, quarantine_orphans},
+    backup::{Contents, ImportState, Restore, await_served},
     flags::{S3AdminArgs, TokenArgs, parse_replication},
     process::Exit,
 };

@@ -15,9 +15,10 @@ use dulse_shared::{
 };
 use tokio::task::spawn_blocking;
 
-use super::{needles::open_files, verify::open_backup};
+use super::verify::open_backup;
 use crate::{
-    admin::{await_served, damaged, descends_from, failed, require_inventory},
+    admin::{damaged, failed},
+    backup::{await_served, descends_from, open_files, require_inventory},
     flags::S3AdminArgs,
     process::Exit,
 };

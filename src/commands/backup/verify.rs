@@ -13,8 +13,12 @@ use dulse_client::{
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
-use super::{needles::ScannedNeedles, references::ReferenceCheck};
-use crate::{admin::failed, flags::OutputArgs, process::Exit};
+use crate::{
+    admin::failed,
+    backup::{ReferenceCheck, ScannedNeedles},
+    flags::OutputArgs,
+    process::Exit,
+};
 
 /// Verify a backup offline: every file's checksum, every needle, and every reference of the S3 catalog.
 ///

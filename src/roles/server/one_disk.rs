@@ -20,7 +20,7 @@ use super::{
     storage::{BoundPorts, Storage},
 };
 use crate::{
-    admin::InPlaceRestore,
+    backup::InPlaceRestore,
     process::Exit,
     roles::{
         lifetime::Running,

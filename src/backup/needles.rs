@@ -22,7 +22,7 @@ use dulse_volume::{
 use crate::process::one_line;
 
 /// Opens a volume's files for reading.
-pub(super) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
+pub(crate) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let name = VolumeName { collection: volume.collection.clone(), id: volume.id };
     Files::open(&disk, dir, &name, OffsetWidth::default(), OpenMode::Read).map_err(io::Error::other)
@@ -36,16 +36,16 @@ fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
 }
 
 /// Returns the first corruption in a volume.
-pub(super) fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
+pub(crate) fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
     let scanned = ScannedNeedles::read(volume, dir).map_err(|error| one_line(&error))?;
     scanned.damage.first().map_or(Ok(()), |damage| Err(damage.to_string()))
 }
 
 /// The needles that a volume's index names. The index of a snapshot may lack its last records.
-pub(super) struct IndexedNeedles(NeedleMap);
+pub(crate) struct IndexedNeedles(NeedleMap);
 
 impl IndexedNeedles {
-    pub(super) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+    pub(crate) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
         let (files, mut loader) = (open_files(volume, dir)?, Loader::default());
         load_rows(
             &*files.idx,
@@ -59,27 +59,27 @@ impl IndexedNeedles {
     }
 
     /// Equal to that of a replica with the same live needles.
-    pub(super) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let mut counters = Counters::default();
         self.0.iter().for_each(|(key, entry)| counters.moved(key, None, entry, CURRENT_VERSION));
         counters.digest
     }
 
-    pub(super) fn contains(&self, fid: Fid) -> bool {
+    pub(crate) fn contains(&self, fid: Fid) -> bool {
         live(&self.0, fid.key).is_some()
     }
 }
 
 /// The needles of a volume whose every record was read and verified.
-pub(super) struct ScannedNeedles {
+pub(crate) struct ScannedNeedles {
     files: Files,
     map: NeedleMap,
-    pub(super) count: u64,
-    pub(super) damage: Vec<Finding>,
+    pub(crate) count: u64,
+    pub(crate) damage: Vec<Finding>,
 }
 
 impl ScannedNeedles {
-    pub(super) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+    pub(crate) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
         let files = open_files(volume, dir)?;
         let checked = check_files(&files.subject(facts_of(volume)), &mut drop)?;
         let mut damage = checked.findings.as_slice().to_vec();
@@ -89,7 +89,7 @@ impl ScannedNeedles {
     }
 
     /// Whether the needle is live, not among the corrupt ones, and has the fid's cookie.
-    pub(super) fn contains(&self, fid: Fid) -> io::Result<bool> {
+    pub(crate) fn contains(&self, fid: Fid) -> io::Result<bool> {
         let Some(entry) = live(&self.map, fid.key) else { return Ok(false) };
         let mut header = [0; HEADER_LEN];
         read_exact_at(&*self.files.dat, &mut header, entry.offset.as_bytes())?;

@@ -13,7 +13,7 @@ const MAX_EXAMPLES: usize = 5;
 /// The manifest lists them.
 const MAX_ACCEPTED: u64 = 1_000_000;
 
-pub(super) struct ReferenceCheck {
+pub(crate) struct ReferenceCheck {
     spool: ReferenceSpool,
     unchecked: BTreeSet<VolumeId>,
     accepted: NeedleSet,
@@ -22,20 +22,20 @@ pub(super) struct ReferenceCheck {
 }
 
 #[derive(Default)]
-pub(super) struct ReferenceReport {
-    pub(super) references: u64,
-    pub(super) missing: u64,
+pub(crate) struct ReferenceReport {
+    pub(crate) references: u64,
+    pub(crate) missing: u64,
     /// Those of them whose loss had not been accepted before.
-    pub(super) newly_missing: u64,
+    pub(crate) newly_missing: u64,
     /// Those whose loss is accepted from now on.
-    pub(super) accepted: NeedleSet,
-    pub(super) master_keys: Vec<KeyVersion>,
+    pub(crate) accepted: NeedleSet,
+    pub(crate) master_keys: Vec<KeyVersion>,
     examples: Vec<String>,
 }
 
 impl ReferenceCheck {
     /// Collects the references of an export, in a temporary file in `scratch`.
-    pub(super) fn new(rows: CatalogRows, scratch: &Path, accepted: NeedleSet) -> io::Result<Self> {
+    pub(crate) fn new(rows: CatalogRows, scratch: &Path, accepted: NeedleSet) -> io::Result<Self> {
         let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
         for row in rows {
             let (key, value) = row?;
@@ -55,12 +55,12 @@ impl ReferenceCheck {
         })
     }
 
-    pub(super) fn accept_all_missing(&mut self) {
+    pub(crate) fn accept_all_missing(&mut self) {
         self.accepts_more = true;
     }
 
     /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.
-    pub(super) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
+    pub(crate) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
         if !self.unchecked.contains(&volume.id) {
             return Ok(());
         }
@@ -78,7 +78,7 @@ impl ReferenceCheck {
             .try_fold(true, |all, fids| Ok(all && fids?.into_iter().all(|fid| index.contains(fid))))
     }
 
-    pub(super) fn check(
+    pub(crate) fn check(
         &mut self,
         volume: VolumeId,
         contains: impl Fn(Fid) -> io::Result<bool>,
@@ -108,7 +108,7 @@ impl ReferenceCheck {
     }
 
     /// The needles of volumes that were not checked are missing.
-    pub(super) fn finish(mut self) -> io::Result<ReferenceReport> {
+    pub(crate) fn finish(mut self) -> io::Result<ReferenceReport> {
         while let Some(volume) = self.unchecked.pop_first() {
             self.check(volume, |_| Ok(false))?;
         }

@@ -12,11 +12,10 @@ use tokio::time::sleep;
 
 use super::{
     contents::Contents,
-    error::failed,
     restore::{Restore, await_served},
-    s3_data::quarantine_orphans,
 };
 use crate::{
+    admin::{failed, quarantine_orphans},
     flags::{AdminArgs, CatalogArgs, ListenArgs, S3AdminArgs, TokenArgs},
     process::Exit,
 };

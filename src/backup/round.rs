@@ -17,22 +17,20 @@ use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
 use tokio::task::spawn_blocking;
 
 use super::{
+    catalog_import::refuse_unfinished_restore,
     hold::{release_abandoned, while_held},
     needles::verify_volume,
     references::{ReferenceCheck, ReferenceReport},
     tail::index_tail,
 };
-use crate::{
-    admin::{failed, refuse_unfinished_restore},
-    process::Exit,
-};
+use crate::{admin::failed, process::Exit};
 
-pub(super) const OUTDATED: &str =
+pub(crate) const OUTDATED: &str =
     "the S3 catalog is older than the volumes: run `dulse s3 rebuild --replace`";
 
 /// The losses of the cluster that a round may pass on to the backup.
 #[derive(Debug, Args)]
-pub(super) struct LossArgs {
+pub(crate) struct LossArgs {
     /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
     #[arg(long)]
     allow_missing: bool,
@@ -62,11 +60,11 @@ impl FromStr for Accepted {
 }
 
 impl LossArgs {
-    pub(super) fn drops_volumes(&self) -> bool {
+    pub(crate) fn drops_volumes(&self) -> bool {
         self.prune || !self.accept.is_empty()
     }
 
-    pub(super) fn copy_options(&self) -> CopyOptions {
+    pub(crate) fn copy_options(&self) -> CopyOptions {
         let mut options = CopyOptions::default();
         options.index_tail = Some(index_tail);
         options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
@@ -79,7 +77,7 @@ impl LossArgs {
 }
 
 /// What the rounds of one command share.
-pub(super) struct Rounds {
+pub(crate) struct Rounds {
     catalog: Arc<dyn Catalog>,
     options: CopyOptions,
     allow_missing: bool,
@@ -92,18 +90,18 @@ pub(super) struct Rounds {
     /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
     new_series: Series,
     /// How long the last round paused garbage collection.
-    pub(super) held: Duration,
+    pub(crate) held: Duration,
 }
 
-pub(super) struct Published {
-    pub(super) manifest: Manifest,
-    pub(super) summary: CopySummary,
-    pub(super) is_outdated: bool,
+pub(crate) struct Published {
+    pub(crate) manifest: Manifest,
+    pub(crate) summary: CopySummary,
+    pub(crate) is_outdated: bool,
     report: ReferenceReport,
 }
 
 impl Rounds {
-    pub(super) fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs, is_attended: bool) -> Self {
+    pub(crate) fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs, is_attended: bool) -> Self {
         Self {
             catalog,
             options: losses.copy_options(),
@@ -116,7 +114,7 @@ impl Rounds {
         }
     }
 
-    pub(super) async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+    pub(crate) async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.set_options(self.options.clone());
         refuse_unfinished_restore(&*self.catalog).await?;
         release_abandoned(&*self.catalog, &writer.staging()).await?;
@@ -125,13 +123,13 @@ impl Rounds {
     }
 
     /// Copies the volumes without a hold, so that little is left to copy with one.
-    pub(super) async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+    pub(crate) async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
         // That may have taken days, and a rollback to any of them must be noticed.
         self.continue_series(writer).await
     }
 
-    pub(super) async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
+    pub(crate) async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
         let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
         let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await;
         self.held = Clock::System.since(begun);
@@ -199,12 +197,12 @@ impl Rounds {
 
 impl Published {
     /// The versions of master keys that a restore needs.
-    pub(super) fn master_keys(&self) -> &[KeyVersion] {
+    pub(crate) fn master_keys(&self) -> &[KeyVersion] {
         &self.report.master_keys
     }
 
     /// What it lacks of the writes that were acknowledged before the round.
-    pub(super) fn shortfall(&self) -> Option<String> {
+    pub(crate) fn shortfall(&self) -> Option<String> {
         if let Some(first) = self.manifest.failed_volumes.first() {
             let volumes = counted(self.summary.failed, "volume");
             Some(format!(
@@ -218,7 +216,7 @@ impl Published {
     }
 }
 
-pub(super) fn remind_of_master_key(version: &KeyVersion) {
+pub(crate) fn remind_of_master_key(version: &KeyVersion) {
     eprintln!("note: the backup does not contain {version}; keep the key file for a restore");
 }
 

@@ -22,9 +22,8 @@ use tokio::time::sleep;
 use super::{
     catalog_import::{CatalogImport, ImportState},
     contents::Contents,
-    error::failed,
 };
-use crate::{flags::S3AdminArgs, process::Exit};
+use crate::{admin::failed, flags::S3AdminArgs, process::Exit};
 
 /// A volume is admitted within a few heartbeats.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(60);

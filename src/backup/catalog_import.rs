@@ -14,8 +14,7 @@ use dulse_s3::backup::{
 use dulse_shared::{backoff::Backoff, clock::Clock};
 use serde::{Deserialize, Serialize};
 
-use super::error::failed;
-use crate::process::Exit;
+use crate::{admin::failed, process::Exit};
 
 /// Three quarters of what a commit may hold.
 const BATCH_BYTES: usize = 96 << 10;
