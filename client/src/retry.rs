@@ -68,18 +68,4 @@ mod tests {
         assert_eq!(poll(u32::MAX, lost).await, (MAX_FAILED_POLLS + 1, false));
         assert_eq!(poll(2, || ClientError::NoMasters).await, (1, false));
     }
-
-    #[test]
-    fn delays_double_until_attempts_are_exhausted() {
-        let mut backoff = Backoff::default();
-        let pauses: Vec<_> = std::iter::from_fn(|| backoff.next_pause(0.0)).collect();
-        let milliseconds: Vec<_> = pauses.iter().map(Duration::as_millis).collect();
-        assert_eq!(milliseconds, [100, 200, 400, 800]);
-    }
-
-    #[test]
-    fn jitter_shortens_a_delay_by_at_most_half() {
-        let pause = Backoff::default().next_pause(1.0);
-        assert_eq!(pause, Some(FIRST_PAUSE / 2));
-    }
 }

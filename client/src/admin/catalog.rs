@@ -10,7 +10,9 @@ use dulse_catalog::{
 use dulse_shared::{
     id::{ClusterId, Collection, NeedleKey, VolumeId},
     net::peer::PeerError,
-    wire::{Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan},
+    wire::{
+        Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan, route,
+    },
 };
 use futures_util::future::BoxFuture;
 
@@ -76,7 +78,7 @@ impl S3Catalog {
             if server.state != "alive" {
                 continue;
             }
-            let (address, path) = (server.cluster_url, "/admin/volumes");
+            let (address, path) = (server.cluster_url, route::VOLUMES);
             let volumes: HeldVolumes = self.0.peers().fetch(&address, path, LIST_LIMIT).await?;
             for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
                 let replica = Replica { address: address.clone(), server: volumes.server, config };

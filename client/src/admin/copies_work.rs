@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     net::peer::PeerError,
-    wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles},
+    wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles, route},
 };
 
 use crate::{error::ClientError, files::client::Client};
@@ -41,7 +41,7 @@ struct Reading {
 impl Client {
     /// Sends an admin operation on replicas, volumes or servers to the leader.
     pub async fn change_copies(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
-        self.post_to_the_leader("/admin/copies", change, CHANGE_LIMIT).await
+        self.post_to_the_leader(route::CHANGE_REPLICAS, change, CHANGE_LIMIT).await
     }
 
     /// Sends a change of the cluster's servers or its replication to the leader.

@@ -9,14 +9,13 @@ use dulse_shared::{
     net::{address::ServerAddress, peer::PeerError},
     wire::{
         ChangeMasters, Code, MasterReport, MasterRole, Masters, RecoveryOutcome, RecoveryReport,
-        StartRecovery,
+        StartRecovery, route,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{error::ClientError, files::client::Client, retry::BACKOFF};
 
-const ROUTE: &str = "/admin/masters";
 /// The list is served from memory.
 const LIST_LIMIT: Duration = Duration::from_secs(5);
 /// A new master must first receive the whole state.
@@ -30,7 +29,7 @@ impl Client {
         let named: Vec<String> = self.masters().cluster_addresses().collect();
         let mut last = ClientError::NoMasters;
         for address in &named {
-            match self.peers().fetch::<Masters>(address, ROUTE, LIST_LIMIT).await {
+            match self.peers().fetch::<Masters>(address, route::MASTERS, LIST_LIMIT).await {
                 Ok(answer) => return Ok(answer.masters),
                 Err(PeerError::Unreachable { source, .. }) => {
                     let (tried, reason) = (named.join(", "), source.to_string());
@@ -47,7 +46,7 @@ impl Client {
         &self,
         change: &ChangeMasters,
     ) -> Result<Vec<MasterReport>, ClientError> {
-        let answer = self.post_to_the_leader(ROUTE, change, CHANGE_LIMIT).await;
+        let answer = self.post_to_the_leader(route::MASTERS, change, CHANGE_LIMIT).await;
         answer.map(|Masters { masters }| masters)
     }
 
@@ -61,7 +60,7 @@ impl Client {
         &self,
         asked: &StartRecovery,
     ) -> Result<RecoveryOutcome, ClientError> {
-        self.post_to_the_leader("/admin/recover", asked, RECOVERY_LIMIT).await
+        self.post_to_the_leader(route::RECOVER, asked, RECOVERY_LIMIT).await
     }
 
     /// Posts to the leader, and retries with backoff while there is none.

@@ -8,7 +8,9 @@ use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
-    wire::{JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum},
+    wire::{
+        JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum, route,
+    },
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -41,7 +43,7 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
 }
 
 impl VolumeWork for VolumeScrub {
-    const ROUTE: &'static str = "/admin/scrub";
+    const ROUTE: &'static str = route::SCRUB;
     const WORD: &'static str = "scrub";
     const OUTCOME: &'static str = "sound";
 
@@ -51,7 +53,7 @@ impl VolumeWork for VolumeScrub {
 }
 
 impl VolumeWork for VolumeVacuum {
-    const ROUTE: &'static str = "/admin/vacuum";
+    const ROUTE: &'static str = route::VACUUM;
     const WORD: &'static str = "vacuum";
     const OUTCOME: &'static str = "done";
 

@@ -8,7 +8,7 @@ use dulse_shared::{
     net::peer::PeerError,
     wire::{
         ClusterIntent, HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume,
-        RestoredSetting, VolumeSpec, VolumeUpload, mirror::MirrorReport,
+        RestoredSetting, VolumeSpec, VolumeUpload, mirror::MirrorReport, route,
     },
 };
 use futures_util::TryStreamExt;
@@ -28,7 +28,7 @@ const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// The cluster's settings and volumes; none if the leader's version cannot report them.
 pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError> {
-    match client.post_to_the_leader("/admin/inventory", &(), CALL_LIMIT).await {
+    match client.post_to_the_leader(route::INVENTORY, &(), CALL_LIMIT).await {
         Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
         response => response.map(Some),
     }
@@ -39,7 +39,7 @@ pub(super) async fn intent(
     client: &Client,
     retained: Vec<VolumeId>,
 ) -> Result<ClusterIntent, ClientError> {
-    client.post_to_the_leader("/admin/intent", &retained, CALL_LIMIT).await
+    client.post_to_the_leader(route::INTENT, &retained, CALL_LIMIT).await
 }
 
 /// Makes a backup's settings what the cluster converges to. It can be repeated.
@@ -48,7 +48,7 @@ pub async fn restore_settings(
     settings: &[RestoredSetting],
 ) -> Result<(), ClientError> {
     for batch in settings.chunks(RestoredSetting::MAX_PER_REQUEST) {
-        let () = client.post_to_the_leader("/admin/restore-settings", &batch, CALL_LIMIT).await?;
+        let () = client.post_to_the_leader(route::RESTORE_SETTINGS, &batch, CALL_LIMIT).await?;
     }
     Ok(())
 }
@@ -62,7 +62,7 @@ pub(super) async fn volumes_of_servers(
     for server in health.servers.iter().filter(|server| server.state == "alive") {
         match client
             .peers()
-            .fetch::<HeldVolumes>(&server.cluster_url, "/admin/volumes", CALL_LIMIT)
+            .fetch::<HeldVolumes>(&server.cluster_url, route::VOLUMES, CALL_LIMIT)
             .await
         {
             Ok(held) => {
@@ -78,13 +78,13 @@ pub(super) async fn volumes_of_servers(
 
 /// Keeps the cluster from handing out lower ids.
 pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
-    client.post_to_the_leader("/admin/reserve-ids", &ids, CALL_LIMIT).await
+    client.post_to_the_leader(route::RESERVE_IDS, &ids, CALL_LIMIT).await
 }
 
 /// Updates a mirror's entry in the cluster's status.
 #[doc(hidden)]
 pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
-    client.post_to_the_leader("/admin/mirror", report, CALL_LIMIT).await
+    client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
 }
 
 /// Has the leader choose a server for a volume, unless one has a replica.
@@ -92,7 +92,7 @@ pub async fn assign_volume(
     client: &Client,
     request: &RestoreVolume,
 ) -> Result<RestoreTarget, ClientError> {
-    client.post_to_the_leader("/admin/restore-volume", request, CALL_LIMIT).await
+    client.post_to_the_leader(route::RESTORE_VOLUME, request, CALL_LIMIT).await
 }
 
 /// Sends a volume's files to the server that it was assigned to.
@@ -120,7 +120,7 @@ pub async fn upload_volume(
         }
     };
     let response =
-        client.peers().stream(cluster_url, "/replica/restore", Body::from_stream(chunks));
+        client.peers().stream(cluster_url, route::RESTORE_REPLICA, Body::from_stream(chunks));
     let uploaded = tokio::select! {
         response = response => response.map_err(io::Error::other),
         () = stalled => Err(io::ErrorKind::TimedOut.into()),

@@ -15,6 +15,7 @@ use dulse_shared::{
     wire::{
         Code, Epoch, FileDigest,
         mirror::{TailCursor, TailHeader, TailRequest},
+        route,
     },
 };
 use futures_util::TryStreamExt;
@@ -72,7 +73,7 @@ impl Download {
         cluster_url: &str,
         request: &TailRequest,
     ) -> io::Result<Option<(TailHeader, Self)>> {
-        let post = Request::post("/replica/tail").header(CONTENT_TYPE, "application/json");
+        let post = Request::post(route::REPLICA_TAIL).header(CONTENT_TYPE, "application/json");
         let post = post.body(serde_json::to_vec(request)?.into());
         let body = match client.peers().send(cluster_url, post, IDLE_LIMIT).await {
             Err(PeerError::Refused { status: 404, code, .. })

@@ -7,7 +7,7 @@ use dulse_shared::{
     net::peer::PeerClient,
     wire::{
         Code, Configure, CopyReport, Discard, Epoch, LEASE, Member, Problem, VolumeConfig,
-        VolumeState,
+        VolumeState, route,
     },
 };
 
@@ -82,7 +82,8 @@ pub(super) async fn keep_replica(
         }
         let discard = Discard { cluster: own, volume: id, epoch: Epoch(epoch.0 + 1) };
         for (_, address) in &others {
-            let response = peers.post(address, "/replica/discard", &discard, DISCARD_LIMIT).await;
+            let response =
+                peers.post(address, route::DISCARD_REPLICA, &discard, DISCARD_LIMIT).await;
             if let Err::<(), _>(error) = response {
                 obstacle = format!(
                     "the replica on {address} could not be discarded ({error}); stop that server, \
@@ -123,7 +124,7 @@ async fn has_replica(
     let Some((address, request)) = request else { return false };
     let epoch = request.volumes.first().map(|config| config.epoch);
     let reports: Result<Vec<CopyReport>, _> =
-        peers.post(&address, "/replica/configure", &request, DISCARD_LIMIT).await;
+        peers.post(&address, route::CONFIGURE_REPLICA, &request, DISCARD_LIMIT).await;
     let is_there = |replica: &CopyReport| replica.id == id && Some(replica.log.epoch) == epoch;
     reports.is_ok_and(|reports| reports.iter().any(is_there))
 }

@@ -20,7 +20,7 @@ use dulse_shared::{
         peer::{CallError, PeerClient, PeerError},
         tasks::Tasks,
     },
-    wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport},
+    wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport, route},
 };
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
@@ -398,7 +398,7 @@ impl Provisioner {
         let config = creation.config.clone();
         let servers = self.cluster.read(|_, topology| neighbours(&config, topology).collect());
         let body = CreateVolume { cluster, config, servers };
-        let (address, path) = (&creation.cluster_url, "/admin/volume/create");
+        let (address, path) = (&creation.cluster_url, route::CREATE_VOLUME);
         let mut left = JOIN_ATTEMPTS;
         loop {
             let response = self.peers.post(address, path, &body, CREATE_LIMIT).await;

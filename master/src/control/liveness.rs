@@ -17,7 +17,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
-    wire::{Code, Incarnation, Problem, ServerIdentity, Watch, WatchAnswer},
+    wire::{Code, Incarnation, Problem, ServerIdentity, Watch, WatchAnswer, route},
 };
 use tokio::{sync::Semaphore, time::Instant};
 
@@ -137,7 +137,7 @@ impl Watches {
             if left.is_zero() {
                 return Liveness::Unclear;
             }
-            let found = self.peers.fetch(address, "/admin/identity", left).await;
+            let found = self.peers.fetch(address, route::IDENTITY, left).await;
             let liveness = classify(&found, watched);
             if liveness != Liveness::Unclear {
                 return liveness;

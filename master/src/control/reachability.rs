@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
     net::{peer::PeerClient, tasks::Tasks},
-    wire::{Heartbeat, Member, ServerIdentity},
+    wire::{Heartbeat, Member, ServerIdentity, route},
 };
 use futures_util::{StreamExt, future::join, stream};
 use tokio::{net::TcpStream, time::timeout};
@@ -94,7 +94,7 @@ async fn probe(
 ) -> Option<Unreachable> {
     let expected = ServerIdentity { server: member.server, incarnation: member.run };
     let cluster_port = async {
-        match peers.fetch::<ServerIdentity>(cluster_url, "/admin/identity", limit).await {
+        match peers.fetch::<ServerIdentity>(cluster_url, route::IDENTITY, limit).await {
             Ok(found) if found == expected => None,
             Ok(_) => Some(format!("another server responds at its cluster port {cluster_url}")),
             Err(error) => Some(error.to_string()),

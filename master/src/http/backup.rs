@@ -8,11 +8,11 @@ use axum::{
     extract::{State, rejection::JsonRejection},
     routing::post,
 };
-use dulse_shared::id::VolumeId;
 use dulse_shared::wire::{
     ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget,
     RestoreVolume, RestoredSetting, mirror::MirrorReport,
 };
+use dulse_shared::{id::VolumeId, wire::route};
 
 use super::{cluster::parsed, state::HttpState};
 use crate::{
@@ -24,12 +24,12 @@ use crate::{
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
-        .route("/admin/intent", post(intent))
-        .route("/admin/inventory", post(inventory))
-        .route("/admin/mirror", post(report_mirror))
-        .route("/admin/reserve-ids", post(reserve_ids))
-        .route("/admin/restore-settings", post(restore_settings))
-        .route("/admin/restore-volume", post(restore_volume))
+        .route(route::INTENT, post(intent))
+        .route(route::INVENTORY, post(inventory))
+        .route(route::MIRROR, post(report_mirror))
+        .route(route::RESERVE_IDS, post(reserve_ids))
+        .route(route::RESTORE_SETTINGS, post(restore_settings))
+        .route(route::RESTORE_VOLUME, post(restore_volume))
 }
 
 async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Problem> {

@@ -15,7 +15,7 @@ use dulse_shared::{
     wire::{
         ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
         CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Masters,
-        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Watch, WatchAnswer,
+        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Watch, WatchAnswer, route,
     },
 };
 
@@ -61,9 +61,9 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(COLOCATIONS, get(colocations))
         .route(ASSESSMENT_ROUTE, post(assessment))
         .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
-        .route("/admin/recover", post(recover))
-        .route("/admin/masters", get(masters).post(change_masters))
-        .route("/admin/copies", post(change_replicas))
+        .route(route::RECOVER, post(recover))
+        .route(route::MASTERS, get(masters).post(change_masters))
+        .route(route::CHANGE_REPLICAS, post(change_replicas))
         .route(ChangeCluster::ROUTE, post(change_cluster))
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(ServerLevels::ROUTE, get(levels))
@@ -72,7 +72,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(GatewayReport::ROUTE, post(gateway_report))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup_for_peer))
-        .route("/volume-servers", get(lookup::volume_servers))
+        .route(route::VOLUME_SERVERS, get(lookup::volume_servers))
         .merge(super::backup::routes())
         .merge(super::restart::cluster_routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))

@@ -9,7 +9,7 @@ use axum::{
 };
 use dulse_shared::{
     id::Collection,
-    wire::{ChangeCopies, CopiesChanged, Problem},
+    wire::{ChangeCopies, CopiesChanged, Problem, route},
 };
 use serde_json::json;
 
@@ -46,7 +46,8 @@ pub(super) async fn delete(
     let (cluster, peers) = (&state.cluster, &state.peers);
     let here = || dispatch::change(cluster, peers, &asked);
     let call = || asked.clone();
-    let done: CopiesChanged = at_leader(cluster, peers, "/admin/copies", call, LIMIT, here).await?;
+    let done: CopiesChanged =
+        at_leader(cluster, peers, route::CHANGE_REPLICAS, call, LIMIT, here).await?;
     render::json(StatusCode::OK, &params, &done)
 }
 

@@ -11,7 +11,7 @@ use axum::{
 };
 use dulse_shared::{
     net::peer::PeerError,
-    wire::{Code, JobPhase, Problem, StartVacuum, VacuumReport, VolumeJob},
+    wire::{Code, JobPhase, Problem, StartVacuum, VacuumReport, VolumeJob, route},
 };
 use futures_util::future::join_all;
 
@@ -21,8 +21,6 @@ use super::{
     status::dir_status,
 };
 
-/// The route on a volume server.
-const ROUTE: &str = "/admin/vacuum";
 /// Reports come from a server's memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The poll interval.
@@ -75,10 +73,10 @@ async fn vacuum_server(
     request: StartVacuum,
 ) -> Result<(), String> {
     let refused = |error: PeerError| format!("did not confirm completion: {error}");
-    let started = state.peers.post(cluster_url, ROUTE, &request, REPORT_LIMIT).await;
+    let started = state.peers.post(cluster_url, route::VACUUM, &request, REPORT_LIMIT).await;
     let started: VacuumReport = started.map_err(refused)?;
     for VolumeJob { volume, completed, .. } in started.volumes.into_iter().map(|of| of.job) {
-        let path = format!("{ROUTE}?volume={volume}");
+        let path = format!("{}?volume={volume}", route::VACUUM);
         loop {
             let report = state.peers.fetch(cluster_url, &path, REPORT_LIMIT).await;
             let report: VacuumReport = report.map_err(refused)?;

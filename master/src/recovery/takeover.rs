@@ -19,7 +19,7 @@ use dulse_shared::{
     },
     wire::{
         AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryOutcome, RecoveryReport,
-        ServerLevels, StartRecovery, Timeline, VolumeConfig, WithSettings,
+        ServerLevels, StartRecovery, Timeline, VolumeConfig, WithSettings, route,
     },
 };
 use futures_util::future::{try_join, try_join_all};
@@ -178,7 +178,7 @@ async fn held_by(
     let address = parsed
         .map_err(|error| Problem::new(Code::BadRequest, format!("invalid --from: {error}")))?;
     let address = address.cluster();
-    let held = peers.fetch(&address, "/admin/volumes", HELD_LIMIT);
+    let held = peers.fetch(&address, route::VOLUMES, HELD_LIMIT);
     try_join(held, fetch_levels(peers, &address)).await.map_err(|error: PeerError| {
         let message = format!(
             "nothing was recovered: cannot list the volumes of server {given}: {error}. Start it, \

@@ -27,6 +27,8 @@ mod recovery;
 mod replica;
 mod restart;
 mod roster;
+#[doc(hidden)]
+pub mod route;
 mod s3_status;
 mod scrub;
 mod timeline;

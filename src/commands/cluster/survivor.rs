@@ -9,7 +9,7 @@ use dulse_shared::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
     },
-    wire::Masters,
+    wire::{Masters, route},
 };
 
 use crate::process::Exit;
@@ -82,7 +82,7 @@ pub(crate) async fn continue_alone(
 
 /// False if it is unreachable. An error if it has state, or refuses to say.
 async fn is_empty(peers: &PeerClient, master: &ServerAddress) -> Result<bool, Exit> {
-    let why = match peers.fetch(&master.cluster(), "/admin/masters", PROBE_LIMIT).await {
+    let why = match peers.fetch(&master.cluster(), route::MASTERS, PROBE_LIMIT).await {
         Ok(Masters { masters }) if masters.is_empty() => {
             eprintln!("master {master} is empty");
             return Ok(true);

@@ -14,7 +14,7 @@ use dulse_shared::{
     wire::{
         Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
         Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,
-        VolumeReport, WithSettings,
+        VolumeReport, WithSettings, route,
     },
 };
 use serde::Deserialize;
@@ -35,19 +35,18 @@ pub(crate) fn cluster_routes(
 ) -> Router {
     let store = replicator.store.clone();
     let jobs = Router::new()
-        .route("/admin/scrub", get(scrub_report).post(start_scrub))
-        .route("/admin/vacuum", get(vacuum_report).post(start_vacuum))
+        .route(route::SCRUB, get(scrub_report).post(start_scrub))
+        .route(route::VACUUM, get(vacuum_report).post(start_vacuum))
         .with_state(maintenance);
     let identity = ServerIdentity { server: store.server(), incarnation };
     let replication_routes = replication::routes(replicator);
-    let held = Router::new()
-        .route("/admin/volumes", get(held_volumes))
-        .with_state((store.clone(), masters));
+    let held =
+        Router::new().route(route::VOLUMES, get(held_volumes)).with_state((store.clone(), masters));
     Router::new()
-        .route("/admin/identity", get(async move || Json(identity)))
+        .route(route::IDENTITY, get(async move || Json(identity)))
         .route(ServerLevels::ROUTE, get(levels))
         .route(LineageOffer::ROUTE, post(store_lineage))
-        .route("/admin/volume/create", post(create_volume))
+        .route(route::CREATE_VOLUME, post(create_volume))
         .with_state(store)
         .merge(jobs)
         .merge(held)

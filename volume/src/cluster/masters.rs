@@ -15,7 +15,7 @@ use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
     net::{address::ServerAddress, peer::PeerClient},
-    wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning},
+    wire::{self, Code, HeartbeatAnswer, MasterReport, Problem, Warning, route},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -110,7 +110,7 @@ impl Masters {
     /// Asks a master for the others. Its refusal lists none, and the status names a refused server only if the
     /// leader hears from it.
     pub(crate) async fn learn_from(&self, master: &ServerAddress, peers: &PeerClient) {
-        let listed = peers.fetch(&master.cluster(), "/admin/masters", LIST_LIMIT).await;
+        let listed = peers.fetch(&master.cluster(), route::MASTERS, LIST_LIMIT).await;
         if let Ok(wire::Masters { masters }) = listed {
             let mut list = self.list.lock();
             list.learn(master, &masters, false);

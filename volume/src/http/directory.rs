@@ -3,12 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_shared::{net::gateway::ServerPorts, wire::Neighbour};
+use dulse_shared::{
+    net::gateway::ServerPorts,
+    wire::{Neighbour, route},
+};
 use parking_lot::Mutex;
 
 use super::state::{HttpSettings, PublicPort};
 
-const ROUTE: &str = "/volume-servers";
 const FETCH_LIMIT: Duration = Duration::from_secs(3);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// So that the masters of a cluster of any size get at most 20 such requests per second.
@@ -54,7 +56,10 @@ impl PublicPort {
 async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
     for master in settings.masters.reachable() {
         let peers = &settings.links.peers;
-        match peers.fetch::<Vec<Neighbour>>(&master.cluster(), ROUTE, FETCH_LIMIT).await {
+        match peers
+            .fetch::<Vec<Neighbour>>(&master.cluster(), route::VOLUME_SERVERS, FETCH_LIMIT)
+            .await
+        {
             Ok(servers) => {
                 let others = servers.into_iter().filter(|server| server.url != settings.url);
                 return Some(others.map(super::forward::neighbour_ports).collect());

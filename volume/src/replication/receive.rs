@@ -19,7 +19,9 @@ use axum::{
 };
 use dulse_shared::{
     id::{Fid, NeedleKey, ServerId, VolumeId},
-    wire::{Code, Configure, CopyNeedles, CopyReport, DescribedNeedles, Discard, Epoch, Problem},
+    wire::{
+        Code, Configure, CopyNeedles, CopyReport, DescribedNeedles, Discard, Epoch, Problem, route,
+    },
 };
 use futures_util::StreamExt;
 use serde::Deserialize;
@@ -51,16 +53,16 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(crate) fn routes(replicator: Replicator) -> Router {
     Router::new()
         .route("/replica/log", post(receive_log))
-        .route("/replica/configure", post(configure))
+        .route(route::CONFIGURE_REPLICA, post(configure))
         .route("/replica/epoch", get(epoch))
         .route("/replica/file", get(send_file))
         .route("/replica/needle", get(send_record))
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
-        .route("/replica/discard", post(discard))
+        .route(route::DISCARD_REPLICA, post(discard))
         .route(exhausted::ROUTE, post(exhausted::pause_uploads))
-        .route("/replica/tail", post(super::backup::send_tail))
-        .route("/replica/restore", post(super::restore::restore))
+        .route(route::REPLICA_TAIL, post(super::backup::send_tail))
+        .route(route::RESTORE_REPLICA, post(super::restore::restore))
         .with_state(replicator)
 }
 

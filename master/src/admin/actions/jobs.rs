@@ -9,6 +9,7 @@ use dulse_shared::{
     size::ByteSize,
     wire::{
         Code, JobPhase, JobReport, Problem, VolumeJob, VolumeReport, VolumeScrub, VolumeVacuum,
+        route,
     },
 };
 use futures_util::future::{join_all, try_join_all};
@@ -34,7 +35,7 @@ pub(super) trait Job: DeserializeOwned + Send {
 }
 
 impl Job for VolumeScrub {
-    const ROUTE: &'static str = "/admin/scrub";
+    const ROUTE: &'static str = route::SCRUB;
 
     fn job(&self) -> &VolumeJob {
         &self.job
@@ -54,7 +55,7 @@ impl Job for VolumeScrub {
 }
 
 impl Job for VolumeVacuum {
-    const ROUTE: &'static str = "/admin/vacuum";
+    const ROUTE: &'static str = route::VACUUM;
 
     fn job(&self) -> &VolumeJob {
         &self.job

@@ -17,7 +17,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
-    wire::CopyReport,
+    wire::{CopyReport, route},
 };
 use tokio::{task::JoinSet, time::timeout};
 
@@ -108,7 +108,7 @@ impl ReplicationController {
                 let volumes = request.volumes.iter().map(|config| config.id).collect();
                 self.responses.spawn(async move {
                     let response =
-                        peers.post(&address, "/replica/configure", &request, LIMIT).await;
+                        peers.post(&address, route::CONFIGURE_REPLICA, &request, LIMIT).await;
                     (server, volumes, response)
                 });
             }

@@ -7,7 +7,7 @@ use dulse_shared::{
     clock::BootTime,
     id::ServerId,
     net::{peer::PeerClient, tasks::Tasks},
-    wire::{Code, CopiesChanged, HeldVolumes, Incarnation, LEASE, Problem, WithSettings},
+    wire::{Code, CopiesChanged, HeldVolumes, Incarnation, LEASE, Problem, WithSettings, route},
 };
 use futures_util::future::join_all;
 
@@ -81,7 +81,7 @@ impl Controller {
             topology.alive().map(|it| (it.url.clone(), it.cluster_url.clone())).collect()
         });
         let asked = servers.into_iter().map(|(url, address)| async move {
-            let held = self.peers.fetch(&address, "/admin/volumes", HELD_LIMIT).await;
+            let held = self.peers.fetch(&address, route::VOLUMES, HELD_LIMIT).await;
             let why = match held {
                 Ok(WithSettings { message, timeline: stored, .. }) if stored == timeline => {
                     return Ok((url, message));

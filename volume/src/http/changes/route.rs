@@ -13,7 +13,7 @@ use axum::{
 use dulse_shared::{
     id::VolumeId,
     net::gateway::fid_api_closed,
-    wire::{Code, Inventory, Problem},
+    wire::{Code, Inventory, Problem, route},
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -90,8 +90,7 @@ fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
 async fn list_volumes(state: &PublicPort) -> Result<Response, Problem> {
     let peers = &state.settings.links.peers;
     for master in state.settings.masters.reachable() {
-        let response =
-            peers.post(&master.cluster(), "/admin/inventory", &(), INVENTORY_LIMIT).await;
+        let response = peers.post(&master.cluster(), route::INVENTORY, &(), INVENTORY_LIMIT).await;
         let Ok(Inventory { volumes, unknown, .. }) = response else { continue };
         if !unknown.is_empty() {
             let message =
