@@ -56,7 +56,7 @@ pub(crate) enum Error {
     #[error("{1}")]
     Account(AccountFault, String),
     #[error(
-        "master key {0} does not exist: add it with `dulse s3 add-master-key`, and start the gateways with --s3-key-file"
+        "master key {0} does not exist: add it with `dulse s3 master-key add`, and start the gateways with --s3-key-file"
     )]
     NoSuchMasterKey(String),
     #[error("{0}")]

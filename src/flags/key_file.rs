@@ -9,7 +9,7 @@ use crate::process::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyFileArgs {
-    /// File with the master keys of server-side encryption; see `dulse s3 add-master-key`.
+    /// File with the master keys of server-side encryption; see `dulse s3 master-key add`.
     #[arg(long, value_name = "PATH", env = "DULSE_S3_KEY_FILE", value_parser = parse_path)]
     s3_key_file: Option<PathBuf>,
 }

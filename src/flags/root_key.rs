@@ -15,7 +15,7 @@ use crate::process::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct RootKeyArgs {
-    /// An access key with full permissions, in addition to those of `dulse s3 keys`; its secret comes from
+    /// An access key with full permissions, in addition to those of `dulse s3 key list`; its secret comes from
     /// DULSE_S3_SECRET_KEY or --s3-secret-key-file [default: MINIO_ROOT_USER with MINIO_ROOT_PASSWORD].
     #[arg(long, value_name = "KEY", env = "DULSE_S3_ACCESS_KEY")]
     s3_access_key: Option<String>,

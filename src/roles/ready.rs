@@ -19,7 +19,7 @@ impl ReadyText {
 
     /// The S3 endpoint.
     pub(crate) fn s3(&mut self, url: &str) {
-        self.line("S3", &format!("{url}   keys: dulse s3 keys"));
+        self.line("S3", &format!("{url}   keys: dulse s3 key list"));
     }
 
     /// Where a master keeps the cluster's state.

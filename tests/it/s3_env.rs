@@ -24,5 +24,5 @@ fn env_never_prints_the_secret_of_a_named_user() {
 
     ok(&["delete-key", &shared.access_key]);
     let (is_success, output) = s3(&server, &["env"]);
-    assert!(!is_success && output.contains("dulse s3 add-key"), "{output}");
+    assert!(!is_success && output.contains("dulse s3 key add"), "{output}");
 }

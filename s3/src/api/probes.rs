@@ -87,7 +87,8 @@ async fn readiness(gateway: &Gateway) -> Response {
         Ok(active) if active.iter().all(is_usable) => StatusCode::OK.into_response(),
         // The route is public, so only the log names the key.
         Ok(_) => {
-            let reason = "this gateway lacks the default master key: see `dulse s3 master-keys`\n";
+            let reason =
+                "this gateway lacks the default master key: see `dulse s3 master-key list`\n";
             (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
         }
         Err(cause) => {

@@ -70,7 +70,7 @@ changesToken:
   # With the key changes.token, for --changes-token-file.
   existingSecret: ""
 encryption:
-  # With the key master.keys, from `dulse s3 add-master-key`.
+  # With the key master.keys, from `dulse s3 master-key add`.
   existingSecret: ""
 catalog:
   # With a PostgreSQL URL. If empty, the masters hold the S3 catalog.

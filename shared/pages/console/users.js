@@ -16,7 +16,7 @@ export function showUsers() {
     const users = await listUsers();
     for (const user of users) addUser(view.querySelector('tbody'), user);
     view.querySelector('.scroll').hidden = !users.length;
-    return users.length ? '' : 'No users yet. Access keys without a user are listed by "dulse s3 keys".';
+    return users.length ? '' : 'No users yet. Access keys without a user are listed by "dulse s3 key list".';
   });
 }
 

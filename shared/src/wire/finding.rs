@@ -249,7 +249,7 @@ finding_codes! {
     S3KeyFileInvalid = "S3_KEY_FILE_INVALID", AtRisk,
         "Restore the file before that gateway restarts";
     S3MasterKeyMissing = "S3_MASTER_KEY_MISSING", AtRisk,
-        "Copy the complete key file to the gateways that `dulse s3 master-keys` names, or \
+        "Copy the complete key file to the gateways that `dulse s3 master-key list` names, or \
          replace a lost key";
     S3RestoreUnfinished = "S3_RESTORE_UNFINISHED", AtRisk,
         "Wait, or run it again";

@@ -66,7 +66,7 @@ impl RestoreArgs {
         let own_keys = restore.import().complete().await?;
         if own_keys > 0 {
             println!(
-                "the backup's access keys replace {own_keys} of this cluster: see `dulse s3 keys`"
+                "the backup's access keys replace {own_keys} of this cluster: see `dulse s3 key list`"
             );
         }
         if restore.manifest.catalog.is_some() {

@@ -13,10 +13,11 @@ use super::{
     import::ImportArgs,
     keys::{self, KeyCommand},
     maintenance::{DataArgs, RebuildArgs},
-    master_keys::{AddMasterKeyArgs, MasterKeysArgs},
+    master_keys::MasterKeyCommand,
     output::print_line,
     replication::{self, ReplicationCommand},
     targets::{self, TargetCommand},
+    ungrouped::UngroupedCommand,
     usage::{self, UsageCommand},
     users::{self, UserCommand},
 };
@@ -39,7 +40,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 #[command(
     before_help = "Examples:\n  \
         dulse s3 env\n  \
-        dulse s3 keys\n  \
+        dulse s3 key list\n  \
         dulse s3 --master 10.0.0.1:9333,10.0.0.2:9333 --ip 10.0.0.9",
     args_conflicts_with_subcommands = true
 )]
@@ -68,14 +69,17 @@ pub(crate) enum S3Command {
     },
     Apply(ApplyArgs),
     Import(Box<ImportArgs>),
-    #[command(flatten)]
-    Keys(KeyCommand),
-    #[command(flatten)]
-    Users(UserCommand),
+    #[command(subcommand)]
+    Key(KeyCommand),
+    #[command(subcommand)]
+    User(UserCommand),
+    CanI(users::CanIArgs),
     #[command(flatten)]
     Usage(UsageCommand),
-    AddMasterKey(AddMasterKeyArgs),
-    MasterKeys(MasterKeysArgs),
+    #[command(subcommand)]
+    MasterKey(MasterKeyCommand),
+    #[command(flatten)]
+    Ungrouped(UngroupedCommand),
     #[command(subcommand)]
     Catalog(CatalogCommand),
     #[command(subcommand)]
@@ -138,11 +142,13 @@ impl S3Command {
             }
             S3Command::Apply(args) => args.run().await?,
             S3Command::Import(args) => Box::pin(args.run()).await?,
-            S3Command::Keys(command) => keys::run(command).await?,
-            S3Command::Users(command) => users::run(command).await?,
+            S3Command::Key(command) => keys::run(command).await?,
+            S3Command::User(command) => users::run(command).await?,
+            S3Command::CanI(args) => users::can_i(args).await?,
             S3Command::Usage(command) => usage::run(command).await?,
-            S3Command::AddMasterKey(args) => args.run()?,
-            S3Command::MasterKeys(args) => args.run().await?,
+            S3Command::MasterKey(MasterKeyCommand::List(args)) => args.run().await?,
+            S3Command::MasterKey(MasterKeyCommand::Add(args)) => args.run()?,
+            S3Command::Ungrouped(command) => Box::pin(command.grouped().run()).await?,
             S3Command::Catalog(command) => catalog::run(command).await?,
             S3Command::Target(command) => targets::run(command).await?,
             S3Command::Replication(command) => replication::run(command).await?,
@@ -225,7 +231,7 @@ pub(crate) async fn find_full_access_key(
     });
     let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
         let text = "no access key without a user has full permissions: create one with `dulse s3 \
-                    add-key --bucket '*' --right all`";
+                    key add --bucket '*' --right all`";
         return Err(Exit::Failed(text.to_owned()));
     };
     let Some(secret_key) = secret_key else {

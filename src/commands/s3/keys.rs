@@ -14,65 +14,78 @@ use crate::{
     process::Exit,
 };
 
+/// List, create, rotate or delete access keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
-    /// List the access keys and their permissions.
-    Keys {
-        #[command(flatten)]
-        key_file: KeyFileArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
-    #[command(before_help = "Examples:\n  \
-        dulse s3 add-key\n  \
-        dulse s3 add-key --bucket photos --bucket films --right read\n  \
-        dulse s3 add-key --bucket '*' --right all\n  \
-        dulse s3 add-key --user backup --expires-in 90d")]
-    AddKey {
-        #[command(flatten)]
-        rights: PermissionArgs,
-        /// An existing user, whose permissions the key has.
-        #[arg(long, value_name = "NAME", conflicts_with_all = ["bucket", "right"])]
-        user: Option<String>,
-        /// How long the key works [default: until it is deleted].
-        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
-        expires_in: Option<Duration>,
-        #[command(flatten)]
-        key_file: KeyFileArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Replace an access key by a new one with the same permissions and buckets.
-    #[command(before_help = "Example:\n  dulse s3 rotate-key DULSE0123456789ABCDE --grace 1h")]
-    RotateKey {
-        #[arg(value_name = "ACCESS KEY")]
-        access_key: String,
-        /// How long the old key keeps working.
-        #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
-        grace: Duration,
-        /// How long the new key works; required if the old one expires [default: until it is deleted].
-        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
-        expires_in: Option<Duration>,
-        #[command(flatten)]
-        key_file: KeyFileArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Delete an access key. Its buckets are kept.
-    #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
-    DeleteKey {
-        #[arg(value_name = "ACCESS KEY")]
-        access_key: String,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
+    List(KeysArgs),
+    Add(AddKeyArgs),
+    Rotate(RotateKeyArgs),
+    Delete(DeleteKeyArgs),
+}
+
+/// List the access keys and their permissions.
+#[derive(Debug, Args)]
+pub(crate) struct KeysArgs {
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 key add\n  \
+    dulse s3 key add --bucket photos --bucket films --right read\n  \
+    dulse s3 key add --bucket '*' --right all\n  \
+    dulse s3 key add --user backup --expires-in 90d")]
+pub(crate) struct AddKeyArgs {
+    #[command(flatten)]
+    rights: PermissionArgs,
+    /// An existing user, whose permissions the key has.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["bucket", "right"])]
+    user: Option<String>,
+    /// How long the key works [default: until it is deleted].
+    #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+    expires_in: Option<Duration>,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Replace an access key by a new one with the same permissions and buckets.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 key rotate DULSE0123456789ABCDE --grace 1h")]
+pub(crate) struct RotateKeyArgs {
+    #[arg(value_name = "ACCESS KEY")]
+    access_key: String,
+    /// How long the old key keeps working.
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    grace: Duration,
+    /// How long the new key works; required if the old one expires [default: until it is deleted].
+    #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+    expires_in: Option<Duration>,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Delete an access key. Its buckets are kept.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 key delete DULSE0123456789ABCDE")]
+pub(crate) struct DeleteKeyArgs {
+    #[arg(value_name = "ACCESS KEY")]
+    access_key: String,
+    #[command(flatten)]
+    admin: S3AdminArgs,
 }
 
 /// Built-in permissions.
@@ -126,14 +139,14 @@ fn connect_with(admin: &S3AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdm
 
 pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
     match command {
-        KeyCommand::Keys { key_file, output, admin } => {
+        KeyCommand::List(KeysArgs { key_file, output, admin }) => {
             let keys = connect_with(&admin, &key_file)?.keys().await.map_err(request_failed)?;
             keys.iter().for_each(|key| print_key(key, output.json));
             if keys.iter().any(|key| key.secret_key.is_none()) {
                 eprintln!("secrets are encrypted: pass the complete key file with --s3-key-file");
             }
         }
-        KeyCommand::AddKey { rights, user, expires_in, key_file, output, admin } => {
+        KeyCommand::Add(AddKeyArgs { rights, user, expires_in, key_file, output, admin }) => {
             let key = match user {
                 Some(user) => {
                     connect_with(&admin, &key_file)?.create_user_key(&user, expires_in).await
@@ -144,16 +157,23 @@ pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
             };
             print_key(&key.map_err(request_failed)?, output.json);
         }
-        KeyCommand::RotateKey { access_key, grace, expires_in, key_file, output, admin } => {
+        KeyCommand::Rotate(RotateKeyArgs {
+            access_key,
+            grace,
+            expires_in,
+            key_file,
+            output,
+            admin,
+        }) => {
             let key =
                 connect_with(&admin, &key_file)?.rotate_key(&access_key, grace, expires_in).await;
             print_key(&key.map_err(request_failed)?, output.json);
         }
-        KeyCommand::DeleteKey { access_key, admin } => {
+        KeyCommand::Delete(DeleteKeyArgs { access_key, admin }) => {
             let catalog = admin.catalog()?;
             if !delete_access_key(&*catalog, &access_key).await.map_err(request_failed)? {
                 return Err(Exit::Failed(format!(
-                    "access key {access_key} not found: see `dulse s3 keys`"
+                    "access key {access_key} not found: see `dulse s3 key list`"
                 )));
             }
         }

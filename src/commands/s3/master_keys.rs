@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
     replace_master_key,
@@ -16,13 +16,20 @@ use crate::{
     process::Exit,
 };
 
+/// Add or list the master keys of server-side encryption.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MasterKeyCommand {
+    List(MasterKeysArgs),
+    Add(AddMasterKeyArgs),
+}
+
 /// Add a master key for server-side encryption to a key file, or a new version of one.
 ///
 /// It needs no server. New writes use the version once every gateway has it.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse s3 add-master-key --key-file /etc/dulse/keys\n  \
-    dulse s3 add-master-key --key-file /etc/dulse/keys payroll")]
+    dulse s3 master-key add --key-file /etc/dulse/keys\n  \
+    dulse s3 master-key add --key-file /etc/dulse/keys payroll")]
 pub(crate) struct AddMasterKeyArgs {
     /// The key file; it is created if needed.
     #[arg(long, alias = "s3-key-file", value_name = "PATH", env = "DULSE_S3_KEY_FILE")]
@@ -50,7 +57,7 @@ impl AddMasterKeyArgs {
 
 /// List the versions of the master keys, and the gateways that lack one.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse s3 master-keys")]
+#[command(before_help = "Example:\n  dulse s3 master-key list")]
 pub(crate) struct MasterKeysArgs {
     /// Confirm that an active version is lost, so that the gateways' newest of that name takes its place.
     #[arg(long, value_name = "FINGERPRINT")]

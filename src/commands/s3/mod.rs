@@ -10,6 +10,7 @@ mod master_keys;
 mod output;
 mod replication;
 mod targets;
+mod ungrouped;
 mod usage;
 mod users;
 

@@ -19,69 +19,84 @@ use crate::{
 
 const DEFAULT_POLICY: &str = "default";
 
+/// List, create or delete users, and set their policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// List the users and their policies.
-    Users {
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Create a user. It may do nothing but what --bucket and its policies allow.
-    #[command(before_help = "Examples:\n  \
-        dulse s3 add-user backup --bucket backups --right write\n  \
-        dulse s3 add-user app --policy app.json\n  \
-        dulse s3 add-key --user app")]
-    AddUser {
-        name: String,
-        #[command(flatten)]
-        rights: PermissionArgs,
-        /// A policy in AWS's JSON, which gets the name `default`.
-        #[arg(long, value_name = "FILE")]
-        policy: Option<PathBuf>,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Delete a user with its access keys and policies. Its buckets are kept.
-    #[command(before_help = "Example:\n  dulse s3 delete-user app")]
-    DeleteUser {
-        name: String,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Add or replace a policy of a user, or of an access key that has no user.
-    #[command(before_help = "Example:\n  dulse s3 set-policy app app.json")]
-    SetPolicy {
-        user: String,
-        /// The policy, in AWS's JSON.
-        file: PathBuf,
-        /// The policy's name.
-        #[arg(long, default_value = DEFAULT_POLICY)]
-        name: String,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Delete a policy of a user.
-    #[command(before_help = "Example:\n  dulse s3 delete-policy app")]
-    DeletePolicy {
-        user: String,
-        /// The policy's name.
-        #[arg(long, default_value = DEFAULT_POLICY)]
-        name: String,
-        #[command(flatten)]
-        admin: S3AdminArgs,
-    },
-    /// Show whether a request would be allowed, and which statement decides.
-    ///
-    /// Exit code 1 if it would be denied.
-    #[command(before_help = "Examples:\n  \
-        dulse s3 can-i s3:GetObject photos/public/cat.jpg\n  \
-        dulse s3 can-i --user app s3:ListBucket photos/app/ --context aws:SourceIp=10.0.0.7")]
-    CanI(CanIArgs),
+    List(UsersArgs),
+    Add(AddUserArgs),
+    Delete(DeleteUserArgs),
+    SetPolicy(SetPolicyArgs),
+    DeletePolicy(DeletePolicyArgs),
 }
 
+/// List the users and their policies.
 #[derive(Debug, Args)]
+pub(crate) struct UsersArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Create a user. It may do nothing but what --bucket and its policies allow.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 user add backup --bucket backups --right write\n  \
+    dulse s3 user add app --policy app.json\n  \
+    dulse s3 key add --user app")]
+pub(crate) struct AddUserArgs {
+    name: String,
+    #[command(flatten)]
+    rights: PermissionArgs,
+    /// A policy in AWS's JSON, which gets the name `default`.
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Delete a user with its access keys and policies. Its buckets are kept.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 user delete app")]
+pub(crate) struct DeleteUserArgs {
+    name: String,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Add or replace a policy of a user, or of an access key that has no user.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 user set-policy app app.json")]
+pub(crate) struct SetPolicyArgs {
+    user: String,
+    /// The policy, in AWS's JSON.
+    file: PathBuf,
+    /// The policy's name.
+    #[arg(long, default_value = DEFAULT_POLICY)]
+    name: String,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Delete a policy of a user.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 user delete-policy app")]
+pub(crate) struct DeletePolicyArgs {
+    user: String,
+    /// The policy's name.
+    #[arg(long, default_value = DEFAULT_POLICY)]
+    name: String,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Show whether a request would be allowed, and which statement decides.
+///
+/// Exit code 1 if it would be denied.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 can-i s3:GetObject photos/public/cat.jpg\n  \
+    dulse s3 can-i --user app s3:ListBucket photos/app/ --context aws:SourceIp=10.0.0.7")]
 pub(crate) struct CanIArgs {
     /// An action as in a policy.
     action: String,
@@ -105,32 +120,31 @@ pub(crate) struct CanIArgs {
 
 pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
     match command {
-        UserCommand::Users { output, admin } => {
+        UserCommand::List(UsersArgs { output, admin }) => {
             let users = connect(&admin)?.users().await.map_err(request_failed)?;
             users.iter().for_each(|user| print_user(user, output.json));
             Ok(())
         }
-        UserCommand::AddUser { name, rights, policy, admin } => {
+        UserCommand::Add(AddUserArgs { name, rights, policy, admin }) => {
             let text = policy.as_deref().map(read_policy).transpose()?;
             let policy = text.as_deref().map(|text| (DEFAULT_POLICY, text));
             let rights = Some(rights.read()).filter(|rights| !rights.is_empty());
             connect(&admin)?.create_user(&name, rights, policy).await.map_err(request_failed)
         }
-        UserCommand::DeleteUser { name, admin } => {
+        UserCommand::Delete(DeleteUserArgs { name, admin }) => {
             connect(&admin)?.delete_user(&name).await.map_err(request_failed)
         }
-        UserCommand::SetPolicy { user, file, name, admin } => {
+        UserCommand::SetPolicy(SetPolicyArgs { user, file, name, admin }) => {
             let text = read_policy(&file)?;
             connect(&admin)?.put_policy(&user, &name, &text).await.map_err(request_failed)
         }
-        UserCommand::DeletePolicy { user, name, admin } => {
+        UserCommand::DeletePolicy(DeletePolicyArgs { user, name, admin }) => {
             connect(&admin)?.delete_policy(&user, &name).await.map_err(request_failed)
         }
-        UserCommand::CanI(args) => can_i(args).await,
     }
 }
 
-async fn can_i(args: CanIArgs) -> Result<(), Exit> {
+pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
     let mut question = Question::default();
     question.session_policy = args.session_policy.as_deref().map(read_policy).transpose()?;
     (question.caller, question.context) = (args.user, args.context);

@@ -6,9 +6,15 @@ use crate::harness::{dulse, run};
 /// Every command inherits these, so they are recorded once.
 const GLOBAL_FLAGS: [&str; 4] = ["--config", "--log-format", "--help", "-h"];
 
-pub(super) fn names() -> Names {
+/// Help does not list hidden commands, so those in `recorded` are asked for by name.
+pub(super) fn names(recorded: &Names) -> Names {
     let mut names = Names::new();
     visit("dulse", &mut names);
+    for name in recorded {
+        if let Some(command) = name.strip_prefix("command ").filter(|_| !names.contains(name)) {
+            visit(command, &mut names);
+        }
+    }
     names
 }
 

@@ -48,7 +48,7 @@ fn promised() -> Names {
 
 /// What the program offers. Gauges appear with a delay, so those in `expected` are waited for.
 fn offered(expected: &Names) -> Names {
-    let mut names = command_line::names();
+    let mut names = command_line::names(expected);
     names.extend(responses::names(&names, expected));
     names.extend(codes::names());
     names

@@ -96,7 +96,7 @@ impl Activations {
     fn replace(&mut self, fingerprint: &str, gateways: &[Registration]) -> Result<()> {
         let active = self.active.iter().find(|version| version.fingerprint == fingerprint);
         let lost = active.cloned().ok_or(Error::InvalidRequest(
-            "no active version has this fingerprint: see `dulse s3 master-keys`",
+            "no active version has this fingerprint: see `dulse s3 master-key list`",
         ))?;
         if !is_lost(&lost, gateways) {
             return Err(Error::InvalidRequest(
@@ -257,7 +257,7 @@ pub async fn forget_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Resu
         let count = activations.retired.len();
         activations.retired.retain(|version| version.fingerprint != fingerprint);
         if activations.retired.len() == count {
-            let text = "no retired version has this fingerprint: see `dulse s3 master-keys`, and \
+            let text = "no retired version has this fingerprint: see `dulse s3 master-key list`, and \
                         replace an active one with --replace first";
             return Err(Error::InvalidRequest(text).into());
         }

@@ -57,7 +57,7 @@ impl KeyFile {
         }
         let keys = parse(&text_file::read(path)?)?;
         if keys.is_empty() {
-            return Err(io::Error::other("it has no key: add one with `dulse s3 add-master-key`"));
+            return Err(io::Error::other("it has no key: add one with `dulse s3 master-key add`"));
         }
         // A key that is not yet durable must encrypt nothing. Read-only file systems refuse this.
         match File::open(path)?.sync_all() {
