@@ -108,7 +108,7 @@ impl ClientError {
     }
 
     /// Whether to retry the upload with a new fid.
-    pub(crate) fn calls_for_another_fid(&self) -> bool {
+    pub(crate) fn needs_new_fid(&self) -> bool {
         self.is_passing() || self.code() == Some(Code::CookieMismatch)
     }
 

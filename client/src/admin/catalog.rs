@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 
 use super::{
     complete_replicas::{Replica, complete_replicas},
-    masters_work::is_for_another,
+    masters_work::missed_leader,
 };
 use crate::{error::ClientError, files::client::Client};
 
@@ -62,7 +62,7 @@ impl S3Catalog {
         let (peers, path) = (self.0.peers(), protocol::COMMIT);
         let post =
             |address: String| async move { peers.post(&address, path, commit, COMMIT_LIMIT).await };
-        self.0.call_leader(post, |error| is_for_another(error) && !may_be_applied(error)).await
+        self.0.call_leader(post, |error| missed_leader(error) && !may_be_applied(error)).await
     }
 
     /// Puts a damaged catalog back into service with the rows that verify, if no master has a healthy
@@ -135,7 +135,7 @@ impl Catalog for S3Catalog {
         Box::pin(async {
             let (peers, path) = (self.0.peers(), protocol::EXPORT);
             let download = |address: String| async move { peers.download(&address, path).await };
-            let body = self.0.call_leader(download, is_for_another).await.map_err(|error| {
+            let body = self.0.call_leader(download, missed_leader).await.map_err(|error| {
                 let outdated = "the leader is too old to export the catalog: upgrade the masters";
                 if is_no_route(&error) {
                     Problem::new(Code::NoRoute, outdated)

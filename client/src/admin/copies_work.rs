@@ -75,7 +75,7 @@ impl Client {
                 next: NeedleKey::new(1),
                 condition: Condition::default(),
             };
-            if server.state == "alive" && self.read_on(volume, &mut reading).await? {
+            if server.state == "alive" && self.fetch_page(volume, &mut reading).await? {
                 found.copies.push((server.url, reading.condition, 0));
                 readings.push(reading);
             }
@@ -83,7 +83,7 @@ impl Client {
         while readings.iter().any(|reading| !reading.read.is_empty() || reading.next.is_some()) {
             found.compare(&mut readings);
             for reading in readings.iter_mut().filter(|reading| reading.read.is_empty()) {
-                if !self.read_on(volume, reading).await? {
+                if !self.fetch_page(volume, reading).await? {
                     let what = format!("the replica comparison of volume {volume}");
                     return Err(ClientError::Interrupted { what });
                 }
@@ -93,7 +93,7 @@ impl Client {
     }
 
     /// Fetches the next page. Returns `false` if the server has no replica of the volume.
-    async fn read_on(&self, volume: VolumeId, copy: &mut Reading) -> Result<bool, ClientError> {
+    async fn fetch_page(&self, volume: VolumeId, copy: &mut Reading) -> Result<bool, ClientError> {
         let Some(first) = copy.next else { return Ok(true) };
         let path = format!("/replica/needles?volume={volume}&first={}", first.as_u64());
         let answer = self.peers().fetch::<CopyNeedles>(&copy.cluster_url, &path, LIST_LIMIT).await;

@@ -72,7 +72,7 @@ impl Client {
     ) -> Result<A, ClientError> {
         let post =
             |address: String| async move { self.peers().post(&address, route, body, limit).await };
-        self.call_leader(post, is_for_another).await
+        self.call_leader(post, missed_leader).await
     }
 
     /// Calls the leader's cluster address, and looks for another leader after a retryable error.
@@ -113,7 +113,7 @@ impl Client {
 }
 
 /// Whether the call did not reach a leader.
-pub(crate) fn is_for_another(error: &PeerError) -> bool {
+pub(crate) fn missed_leader(error: &PeerError) -> bool {
     match error {
         PeerError::Unreachable { source, .. } => source.is_connect(),
         PeerError::Distrust { .. } => true,

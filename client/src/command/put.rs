@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Concurrent uploads. A small one spends most of its time waiting for a disk.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 /// The arguments of `dulse put`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, Clien
     let mut failed = Vec::new();
     let put = async |file: PathBuf| (put_file(client, request, &file).await, file);
     let files = request.files.iter().flat_map(|file| found(file, request.recursive));
-    let mut stored = pin!(stream::iter(files).map(put).buffer_unordered(AT_ONCE));
+    let mut stored = pin!(stream::iter(files).map(put).buffer_unordered(CONCURRENCY));
     while let Some((stored, file)) = stored.next().await {
         match stored {
             Ok(stored) => print(&stored, &file, request.json)?,

@@ -30,7 +30,7 @@ const MAX_CHUNKS: u64 = 10_000;
 /// The servers' size limit for a chunk manifest.
 const MAX_LIST_BYTES: u64 = 1 << 20;
 /// Concurrent chunk requests.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 /// The timeout for cleanup. An orphaned chunk only wastes space.
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
 
@@ -43,7 +43,7 @@ struct Parts<'a> {
 
 impl Drop for Parts<'_> {
     fn drop(&mut self) {
-        self.client.leftovers().lock().append(self.fids.get_mut());
+        self.client.orphaned_chunks().lock().append(self.fids.get_mut());
     }
 }
 
@@ -69,14 +69,14 @@ impl Client {
     /// Deletes the orphaned chunks of failed or cancelled uploads. Returns the fids that could not
     /// be deleted, which the next call retries.
     pub async fn delete_leftovers(&self) -> Vec<Fid> {
-        let fids = std::mem::take(&mut *self.leftovers().lock());
+        let fids = std::mem::take(&mut *self.orphaned_chunks().lock());
         let left = Parts { client: self, fids: Mutex::new(fids.clone()) };
         let delete = async |fid| {
             if matches!(self.delete(fid).await, Ok(_) | Err(ClientError::NotFound(_))) {
                 left.fids.lock().retain(|other| *other != fid);
             }
         };
-        let deletes = stream::iter(fids).map(delete).buffer_unordered(AT_ONCE);
+        let deletes = stream::iter(fids).map(delete).buffer_unordered(CONCURRENCY);
         let _ = timeout(DELETE_LIMIT, deletes.collect::<()>()).await;
         left.fids.lock().clone()
     }
@@ -103,7 +103,7 @@ impl Client {
             name: Some(options.name.clone().unwrap_or_default()),
             mime: Some(options.mime.clone().unwrap_or_default()),
             size: source.len(),
-            chunks: Some(chunks.buffered(AT_ONCE).try_collect().await?),
+            chunks: Some(chunks.buffered(CONCURRENCY).try_collect().await?),
         };
         let list = serde_json::to_vec(&list).map_err(|error| source.failed(error.to_string()))?;
         let named = UploadOptions { progress: None, ..options.clone() };
@@ -127,7 +127,7 @@ impl Client {
             let client = client.clone();
             async move { client.fetch_chunk(&chunk).await }
         };
-        let data = Body::from_stream(stream::iter(chunks).map(fetch).buffered(AT_ONCE));
+        let data = Body::from_stream(stream::iter(chunks).map(fetch).buffered(CONCURRENCY));
         Ok(Some(Download::of_chunks(fid, len, data)))
     }
 

@@ -41,7 +41,7 @@ const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
 /// The leader asks every server before and after it raises the level.
 const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
 /// The response to a delete contains only a size.
-const MAX_ANSWER_BYTES: usize = 4 << 10;
+const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// How long to wait for the repair of a read-only volume, retrying every [`REPAIR_PAUSE`].
 const REPAIR_LIMIT: Duration = Duration::from_secs(30);
@@ -70,7 +70,7 @@ struct Inner {
     /// Held for single operations on the map, never across an await.
     locations: Mutex<LocationCache>,
     /// Orphaned chunks that await deletion.
-    leftovers: Mutex<Vec<Fid>>,
+    orphaned_chunks: Mutex<Vec<Fid>>,
     clock: Clock,
 }
 
@@ -114,7 +114,7 @@ impl Client {
             peers: PeerClient::new(identity),
             leader: Mutex::default(),
             locations: Mutex::default(),
-            leftovers: Mutex::default(),
+            orphaned_chunks: Mutex::default(),
             clock: Clock::System,
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -141,8 +141,8 @@ impl Client {
         &self.inner.leader
     }
 
-    pub(crate) fn leftovers(&self) -> &Mutex<Vec<Fid>> {
-        &self.inner.leftovers
+    pub(crate) fn orphaned_chunks(&self) -> &Mutex<Vec<Fid>> {
+        &self.inner.orphaned_chunks
     }
 
     /// Reserves a fid. A fid that is never written uses no space.
@@ -168,12 +168,12 @@ impl Client {
 
     /// The volume servers that hold a volume, from the cache or from a master; never empty.
     pub async fn lookup(&self, volume: VolumeId) -> Result<Vec<Location>, ClientError> {
-        let known = self.recall(volume);
+        let known = self.cached_lookup(volume);
         let known = if let Some(known) = known { known } else { self.ask(volume).await? };
         Ok(known.to_vec())
     }
 
-    fn recall(&self, volume: VolumeId) -> Option<Locations> {
+    fn cached_lookup(&self, volume: VolumeId) -> Option<Locations> {
         let now = self.inner.clock.boot();
         self.inner.locations.lock().find(volume, now)
     }
@@ -232,7 +232,7 @@ impl Client {
                 error => error.code() == Some(Code::WriteUnknown),
             });
             lost.fetch_or(outcome_is_unknown, std::sync::atomic::Ordering::Relaxed);
-            let body = to_bytes(answer?.into_body(), MAX_ANSWER_BYTES).await;
+            let body = to_bytes(answer?.into_body(), MAX_RESPONSE_BYTES).await;
             let deleted = body.ok().and_then(|body| serde_json::from_slice(&body).ok());
             Ok(deleted.map_or(0, |DeleteResponse { size }| size))
         });
@@ -305,7 +305,7 @@ impl Client {
         volume: VolumeId,
         attempt: impl Fn(String) -> F,
     ) -> Result<T, ClientError> {
-        let remembered = self.recall(volume);
+        let remembered = self.cached_lookup(volume);
         if let Some(known) = &remembered {
             match try_each(self, volume, known, &attempt).await {
                 Err(error) if error.is_passing() => {}

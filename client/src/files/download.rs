@@ -40,11 +40,11 @@ pub struct Download {
     body: BodyDataStream,
     idle_limit: Duration,
     arrived_crc: u32,
-    unpacker: Option<Unpacker>,
+    unpacker: Option<Decompressor>,
 }
 
 #[derive(Debug)]
-struct Unpacker {
+struct Decompressor {
     decoder: MultiGzDecoder<Vec<u8>>,
     /// Received, but not yet decompressed.
     packed: Bytes,
@@ -59,8 +59,10 @@ impl Download {
         let crc = checksum(headers).filter(|_| !is_in_chunks).map(|(_, crc)| crc);
         let size = response.body().size_hint().exact().filter(|_| !is_packed);
         let info = NeedleInfo::new(headers, size, crc);
-        let unpacker = is_packed
-            .then(|| Unpacker { decoder: MultiGzDecoder::new(Vec::new()), packed: Bytes::new() });
+        let unpacker = is_packed.then(|| Decompressor {
+            decoder: MultiGzDecoder::new(Vec::new()),
+            packed: Bytes::new(),
+        });
         let (body, idle_limit) = (response.into_body().into_data_stream(), IDLE_LIMIT);
         Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }

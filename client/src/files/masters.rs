@@ -68,7 +68,7 @@ impl Masters {
             for place in self.places() {
                 match self.http.fetch(&place, path, limit).await.map_err(ClientError::from) {
                     Ok(answer) => {
-                        self.learn_from(&place).await;
+                        self.discover(&place).await;
                         return Ok(answer);
                     }
                     Err(error) if !is_worth_repeating(&error) => return Err(error),
@@ -86,7 +86,7 @@ impl Masters {
     }
 
     /// Refreshes the list after a failure or on first use, with the responding master first.
-    async fn learn_from(&self, place: &str) {
+    async fn discover(&self, place: &str) {
         if self.is_complete.swap(true, Ordering::Relaxed) {
             return;
         }

@@ -80,22 +80,22 @@ impl Source {
         self.len == 0
     }
 
-    /// Streams exactly [`Source::len`] bytes, and records their checksum and progress in `tally`.
+    /// Streams exactly [`Source::len`] bytes, and records their checksum and progress in `attempt_state`.
     pub(crate) fn stream(
         &self,
-        tally: Arc<Tally>,
+        attempt_state: Arc<AttemptState>,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
         let source = self.clone();
         stream::try_unfold(0, move |offset| {
-            let (source, tally) = (source.clone(), tally.clone());
+            let (source, attempt_state) = (source.clone(), attempt_state.clone());
             async move {
                 if offset >= source.len {
                     return Ok(None);
                 }
                 let chunk = source.read_chunk(offset).await.inspect_err(|error| {
-                    tally.fail(error);
+                    attempt_state.fail(error);
                 })?;
-                tally.add(&chunk);
+                attempt_state.add(&chunk);
                 let next = offset + chunk.len() as u64;
                 Ok(Some((chunk, next)))
             }
@@ -153,14 +153,14 @@ impl From<Vec<u8>> for Source {
 
 /// The state of one upload attempt: its running checksum, its progress, and any read error.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct AttemptState {
     crc: AtomicU32,
     sent: std::sync::atomic::AtomicU64,
     failure: std::sync::OnceLock<String>,
     progress: Option<crate::files::upload::Progress>,
 }
 
-impl Tally {
+impl AttemptState {
     pub(crate) fn new(progress: Option<crate::files::upload::Progress>) -> Self {
         Self { progress, ..Self::default() }
     }
@@ -213,8 +213,8 @@ mod tests {
 
     use super::*;
 
-    async fn read_all(source: &Source, tally: Arc<Tally>) -> io::Result<Vec<u8>> {
-        let stream = source.stream(tally);
+    async fn read_all(source: &Source, attempt_state: Arc<AttemptState>) -> io::Result<Vec<u8>> {
+        let stream = source.stream(attempt_state);
         let gather = |mut all: Vec<u8>, chunk: Bytes| async move {
             all.extend_from_slice(&chunk);
             Ok(all)
@@ -229,9 +229,9 @@ mod tests {
         std::fs::write(file.path(), &content).unwrap();
         let source = Source::open(file.path()).unwrap();
         for _ in 0..2 {
-            let tally = Arc::new(Tally::default());
-            assert_eq!(read_all(&source, tally.clone()).await.unwrap(), content);
-            assert_eq!(tally.crc(), crc32c::crc32c(&content));
+            let attempt_state = Arc::new(AttemptState::default());
+            assert_eq!(read_all(&source, attempt_state.clone()).await.unwrap(), content);
+            assert_eq!(attempt_state.crc(), crc32c::crc32c(&content));
         }
     }
 
@@ -241,9 +241,9 @@ mod tests {
         std::fs::write(file.path(), "twelve bytes").unwrap();
         let source = Source::open(file.path()).unwrap();
         file.as_file().set_len(5).unwrap();
-        let tally = Arc::new(Tally::default());
-        assert!(read_all(&source, tally.clone()).await.is_err());
-        assert!(tally.failure().unwrap().contains("was truncated"));
+        let attempt_state = Arc::new(AttemptState::default());
+        assert!(read_all(&source, attempt_state.clone()).await.is_err());
+        assert!(attempt_state.failure().unwrap().contains("was truncated"));
     }
 
     #[test]
@@ -255,17 +255,17 @@ mod tests {
 
     #[tokio::test]
     async fn an_upload_has_stalled_only_once_it_sends_nothing() {
-        let (tally, limit) = (Tally::new(None), Duration::from_millis(100));
+        let (attempt_state, limit) = (AttemptState::new(None), Duration::from_millis(100));
         let sending = async {
             for _ in 0..12 {
-                tally.add(b"x");
+                attempt_state.add(b"x");
                 tokio::time::sleep(limit / 4).await;
             }
         };
         tokio::select! {
             () = sending => {}
-            () = tally.stalled(limit) => panic!("it was still sending"),
+            () = attempt_state.stalled(limit) => panic!("it was still sending"),
         }
-        tokio::time::timeout(limit * 600, tally.stalled(limit)).await.unwrap();
+        tokio::time::timeout(limit * 600, attempt_state.stalled(limit)).await.unwrap();
     }
 }

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::{
     client::{AssignOptions, Client},
     download::checksum,
-    source::{Source, Tally},
+    source::{AttemptState, Source},
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
@@ -114,7 +114,7 @@ impl Client {
             let assigned = self.assign_for(&assign, query).await?;
             note(assigned.fid);
             match self.put(&assigned, query, source, options).await {
-                Err(error) if error.calls_for_another_fid() && backoff.pause().await => {}
+                Err(error) if error.needs_new_fid() && backoff.pause().await => {}
                 stored => return stored,
             }
         }
@@ -129,7 +129,7 @@ impl Client {
         options: &UploadOptions,
     ) -> Result<Stored, ClientError> {
         let AssignResponse { fid, public_url: server, auth, .. } = assigned;
-        let tally = Arc::new(Tally::new(options.progress.clone()));
+        let attempt_state = Arc::new(AttemptState::new(options.progress.clone()));
         let limit = UPLOAD_BASE_LIMIT + Duration::from_secs(source.len() / SLOWEST_LINK);
         let mut request =
             Request::put(format!("/{fid}?{query}")).header(header::CONTENT_LENGTH, source.len());
@@ -142,14 +142,14 @@ impl Client {
         if let Some(name) = &options.name {
             request = request.header(header::CONTENT_DISPOSITION, disposition(name));
         }
-        let request = request.body(Body::from_stream(source.stream(tally.clone())));
+        let request = request.body(Body::from_stream(source.stream(attempt_state.clone())));
         let response = tokio::select! {
             response = self.http().send(server, request, Duration::MAX) => response,
-            () = tally.stalled(limit) => {
+            () = attempt_state.stalled(limit) => {
                 Err(PeerError::Unreachable { url: server.clone(), source: CallError::Slow(limit) })
             }
         };
-        if let Some(reason) = tally.failure() {
+        if let Some(reason) = attempt_state.failure() {
             return Err(source.failed(reason));
         }
         let url = self.url_of(server, *fid);
@@ -157,8 +157,8 @@ impl Client {
             return Err(ClientError::unreadable(&url, "no checksum in the ETag header".to_owned()));
         };
         // The ETag is the checksum of what the server stored, so a mismatch means corruption in transit.
-        if arrived != tally.crc() {
-            return Err(ClientError::Damaged { fid: *fid, stored: tally.crc(), arrived });
+        if arrived != attempt_state.crc() {
+            return Err(ClientError::Damaged { fid: *fid, stored: attempt_state.crc(), arrived });
         }
         let name = options.name.clone().unwrap_or_default();
         Ok(Stored { fid: *fid, url, name, size: source.len(), etag })

@@ -22,7 +22,7 @@ use super::{
     connector::Reload,
     engine::Engine,
     failure::{Failure, Retries, unavailable},
-    pool::{NO_RESPONSE, Pool, in_time},
+    pool::{NO_RESPONSE, Pool, with_timeout},
     protocol::Protocol,
     read, schema,
     url::DatabaseUrl,
@@ -125,7 +125,7 @@ impl PostgresCatalog {
             return Ok(());
         }
         let lease = self.pool.lease().await?;
-        let upgraded = in_time(schema::upgrade(&lease)).await;
+        let upgraded = with_timeout(schema::upgrade(&lease)).await;
         match lease.finish(upgraded) {
             Ok(()) => tracing::info!("S3: the catalog's database now has schema version 2"),
             // Another process upgraded it first.
@@ -224,7 +224,7 @@ impl Database for PostgresCatalog {
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async {
             let (connection, mut retries) = (self.pool.connect().await?, Retries::default());
-            while let Err(failure) = in_time(schema::create(&connection)).await {
+            while let Err(failure) = with_timeout(schema::create(&connection)).await {
                 retries.after(failure).await?;
             }
             Ok(())

@@ -14,7 +14,7 @@ use super::{
     batch::{Batch, Columns, Found, Reads},
     failure::{Failure, Retries, describe, unavailable},
     locked_write,
-    pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, in_time},
+    pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, with_timeout},
     protocol::Protocol,
     read::in_transaction,
     session::{Parameter, Session, Unlogged},
@@ -121,7 +121,7 @@ async fn attempt_serializable(
     holds: &mut Vec<bool>,
 ) -> Result<(), Failure> {
     let reads = batch.reads();
-    let found = in_time(begin_and_find(session, &reads)).await?;
+    let found = with_timeout(begin_and_find(session, &reads)).await?;
     let writes;
     (*holds, writes) = batch.decide(&reads, &found);
     match durably(session, write_and_commit(session, &batch.columns(&writes))).await {

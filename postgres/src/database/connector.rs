@@ -13,7 +13,7 @@ use tokio_postgres::{config::LoadBalanceHosts, error::SqlState};
 use super::{
     connection::Connection,
     failure::{Failure, describe, unavailable},
-    pool::{NO_RESPONSE, in_time},
+    pool::{NO_RESPONSE, with_timeout},
     session::Session,
     url::{self, DatabaseUrl},
 };
@@ -105,7 +105,7 @@ impl managed::Manager for Connector {
     type Error = Failure;
 
     async fn create(&self) -> Result<Session, Failure> {
-        in_time(Session::start(self.connect().await?)).await
+        with_timeout(Session::start(self.connect().await?)).await
     }
 
     async fn recycle(&self, session: &mut Session, _: &Metrics) -> RecycleResult<Failure> {

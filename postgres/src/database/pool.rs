@@ -153,7 +153,7 @@ impl Resize {
     async fn run(&self) -> Result<(), Failure> {
         let pool = &self.0;
         let mut lease = pool.wait_for_session().await?;
-        let free = in_time(lease.free_connections()).await;
+        let free = with_timeout(lease.free_connections()).await;
         match free {
             Ok(Some(..=0)) if pool.has_several_connections() => {
                 drop(lease.permit.take().map(|permit| pool.shrink(permit)));
@@ -222,7 +222,7 @@ impl Deref for Lease {
 }
 
 /// Applies [`RESPONSE_LIMIT`]. Only for statements that are safe to retry, because a timeout is reported as retryable.
-pub(super) async fn in_time<T>(
+pub(super) async fn with_timeout<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let result = timeout(RESPONSE_LIMIT, work).await;

@@ -12,7 +12,7 @@ use futures_util::{StreamExt, TryStreamExt, future::join3, stream};
 use super::{
     engine::Engine,
     failure::{Failure, Retries},
-    pool::{Lease, Pool, in_time},
+    pool::{Lease, Pool, with_timeout},
     protocol::Protocol,
     session::{Rows, Session},
     stored::{self, SHARDS},
@@ -42,7 +42,7 @@ pub(super) async fn in_transaction<T>(
     read: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let (client, begin) = (&session.client, session.begin(session.protocol.read_mode()));
-    in_time(async {
+    with_timeout(async {
         let (began, result, ended) =
             join3(client.batch_execute(&begin), read, client.batch_execute("COMMIT")).await;
         began?;
@@ -171,11 +171,12 @@ pub(super) async fn export(pool: &Pool) -> Result<Export, Problem> {
     let chunks = stream::try_unfold(Some((lease, first)), |state| async move {
         let Some((lease, Chunk { rows, is_last })) = state else { return Ok(None) };
         let Some((last, _)) = rows.last().filter(|_| !is_last) else {
-            let ended = in_time(async { Ok(lease.client.batch_execute("COMMIT").await?) }).await;
+            let ended =
+                with_timeout(async { Ok(lease.client.batch_execute("COMMIT").await?) }).await;
             return lease.finish(ended).map(|()| Some((rows, None)));
         };
         let from = format!("{last}\0");
-        let next = in_time(chunk(&lease, (&from, END), EXPORT_ROWS, None, false)).await?;
+        let next = with_timeout(chunk(&lease, (&from, END), EXPORT_ROWS, None, false)).await?;
         Ok(Some((rows, Some((lease, next)))))
     });
     let chunks = chunks.map_err(Problem::from);
@@ -191,7 +192,7 @@ async fn begin_export(pool: &Pool) -> Result<(Lease, Chunk), Failure> {
         (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
         (protocol, _) => protocol.read_mode(),
     };
-    let first = in_time(async {
+    let first = with_timeout(async {
         lease.client.batch_execute(&(lease.begin(mode) + ALLOW_PAUSES)).await?;
         chunk(&lease, ("", END), EXPORT_ROWS, None, false).await
     });

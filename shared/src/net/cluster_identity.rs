@@ -38,8 +38,8 @@ const LAST_YEAR: i32 = 9999;
 /// The TLS credentials of a cluster member. Cheap to clone; clones share the certificate.
 #[derive(Clone)]
 pub struct ClusterIdentity {
-    calling: Arc<ClientConfig>,
-    answering: Arc<ServerConfig>,
+    client_config: Arc<ClientConfig>,
+    server_config: Arc<ServerConfig>,
     name: ServerName<'static>,
     fingerprint: Arc<str>,
 }
@@ -63,13 +63,13 @@ impl ClusterIdentity {
         secret: &ClusterSecret,
         others: &[ClusterSecret],
     ) -> Result<Self, IdentityError> {
-        let mut minted = Minted::new(secret).map_err(failed)?;
+        let mut minted = Credentials::new(secret).map_err(failed)?;
         for other in others {
-            minted.authorities.extend(Minted::new(other).map_err(failed)?.authorities);
+            minted.authorities.extend(Credentials::new(other).map_err(failed)?.authorities);
         }
         Ok(Self {
-            calling: Arc::new(minted.calling().map_err(failed)?),
-            answering: Arc::new(minted.answering()?),
+            client_config: Arc::new(minted.client_config().map_err(failed)?),
+            server_config: Arc::new(minted.server_config()?),
             name: ServerName::try_from(MEMBER_NAME).map_err(failed)?,
             fingerprint: secret.fingerprint().into(),
         })
@@ -81,11 +81,11 @@ impl ClusterIdentity {
     }
 
     pub(super) fn connector(&self) -> TlsConnector {
-        self.calling.clone().into()
+        self.client_config.clone().into()
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.answering.clone().into()
+        self.server_config.clone().into()
     }
 
     /// The server name to verify, whatever address is called.
@@ -104,29 +104,30 @@ impl fmt::Debug for ClusterIdentity {
 impl ClusterIdentity {
     /// A client that trusts one cluster's CA, but presents a certificate of another.
     pub(super) fn of_another_cluster(trusted: &ClusterSecret, own: &ClusterSecret) -> Self {
-        let authorities = Minted::new(trusted).unwrap().authorities;
-        let config = Minted { authorities, ..Minted::new(own).unwrap() }.calling().unwrap();
-        Self { calling: Arc::new(config), ..Self::new(own).unwrap() }
+        let authorities = Credentials::new(trusted).unwrap().authorities;
+        let config =
+            Credentials { authorities, ..Credentials::new(own).unwrap() }.client_config().unwrap();
+        Self { client_config: Arc::new(config), ..Self::new(own).unwrap() }
     }
 
     /// A client that trusts a cluster's CA, but presents no certificate.
     pub(super) fn without_certificate(trusted: &ClusterSecret) -> Self {
-        let roots = Minted::new(trusted).unwrap().roots().unwrap();
+        let roots = Credentials::new(trusted).unwrap().roots().unwrap();
         let builder = ClientConfig::builder_with_details(provider(), Arc::new(NoClock));
         let builder = builder.with_protocol_versions(&[&TLS13]).unwrap();
         let config = builder.with_root_certificates(roots).with_no_client_auth();
-        Self { calling: Arc::new(config), ..Self::new(trusted).unwrap() }
+        Self { client_config: Arc::new(config), ..Self::new(trusted).unwrap() }
     }
 }
 
 /// The certificates of the trusted CAs, a member's, and the member's key.
-struct Minted {
+struct Credentials {
     authorities: Vec<CertificateDer<'static>>,
     member: CertificateDer<'static>,
     member_key: PrivatePkcs8KeyDer<'static>,
 }
 
-impl Minted {
+impl Credentials {
     fn new(secret: &ClusterSecret) -> Result<Self, rcgen::Error> {
         let seed = secret.authority_seed();
         let pkcs8 = PrivatePkcs8KeyDer::from([&PKCS8_BEFORE_SEED[..], &seed].concat());
@@ -142,7 +143,7 @@ impl Minted {
         })
     }
 
-    fn calling(&self) -> Result<ClientConfig, rustls::Error> {
+    fn client_config(&self) -> Result<ClientConfig, rustls::Error> {
         let builder = ClientConfig::builder_with_details(provider(), Arc::new(NoClock));
         let mut config = builder
             .with_protocol_versions(&[&TLS13])?
@@ -153,7 +154,7 @@ impl Minted {
         Ok(config)
     }
 
-    fn answering(&self) -> Result<ServerConfig, IdentityError> {
+    fn server_config(&self) -> Result<ServerConfig, IdentityError> {
         let roots = Arc::new(self.roots().map_err(failed)?);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
         let builder = ServerConfig::builder_with_details(provider(), Arc::new(NoClock));
@@ -189,7 +190,7 @@ fn authority_params(fingerprint: &str) -> Result<CertificateParams, rcgen::Error
     params.distinguished_name = named(&format!("dulse cluster {fingerprint}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    Ok(of_all_times(params))
+    Ok(with_unlimited_validity(params))
 }
 
 fn member_params() -> Result<CertificateParams, rcgen::Error> {
@@ -198,7 +199,7 @@ fn member_params() -> Result<CertificateParams, rcgen::Error> {
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(of_all_times(params))
+    Ok(with_unlimited_validity(params))
 }
 
 fn named(name: &str) -> DistinguishedName {
@@ -207,7 +208,7 @@ fn named(name: &str) -> DistinguishedName {
     distinguished
 }
 
-fn of_all_times(mut params: CertificateParams) -> CertificateParams {
+fn with_unlimited_validity(mut params: CertificateParams) -> CertificateParams {
     params.not_before = date_time_ymd(FIRST_YEAR, 1, 1);
     params.not_after = date_time_ymd(LAST_YEAR, 12, 31);
     params

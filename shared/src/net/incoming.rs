@@ -36,12 +36,12 @@ const DISCARD: Duration = Duration::from_secs(10);
 pub struct Incoming {
     body: Body,
     /// The client sent `Expect`, and has not received `100 Continue` yet.
-    is_held_back: bool,
+    awaits_continue: bool,
 }
 
 impl Incoming {
     pub fn new(headers: &HeaderMap, body: Body) -> Self {
-        Self { body, is_held_back: headers.contains_key(header::EXPECT) }
+        Self { body, awaits_continue: headers.contains_key(header::EXPECT) }
     }
 
     /// The declared length of the body, if any. Valid only before the first chunk is read.
@@ -59,7 +59,7 @@ impl Incoming {
 
     /// Whether the client may still be sending, and so would miss an early response.
     pub fn is_being_sent(&self) -> bool {
-        !self.is_held_back && !self.body.is_end_stream()
+        !self.awaits_continue && !self.body.is_end_stream()
     }
 }
 
@@ -86,7 +86,7 @@ impl Stream for Incoming {
     type Item = Result<Bytes, axum::Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.is_held_back = false;
+        self.awaits_continue = false;
         loop {
             let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)) else {
                 return Poll::Ready(None);
@@ -245,7 +245,7 @@ mod tests {
         let mut body = long();
         body.discard().await;
         assert!(body.next().await.is_none(), "all of it was read");
-        let mut asking = Incoming { is_held_back: true, ..long() };
+        let mut asking = Incoming { awaits_continue: true, ..long() };
         asking.discard().await;
         assert!(asking.next().await.is_some(), "nothing was read");
         asking.discard().await;

@@ -25,14 +25,14 @@ pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Prob
 
 /// Rejects cross-origin requests.
 pub async fn refuse_other_pages(request: Request, next: Next) -> Result<Response, Problem> {
-    if is_of_other_page(request.headers()) {
+    if is_cross_origin(request.headers()) {
         let text = "cross-origin uploads from web pages are forbidden; nothing was stored";
         return Err(Problem::new(Code::Forbidden, text));
     }
     Ok(next.run(request).await)
 }
 
-fn is_of_other_page(headers: &HeaderMap) -> bool {
+fn is_cross_origin(headers: &HeaderMap) -> bool {
     let Some(origin) = text(headers, &header::ORIGIN) else { return false };
     let is_same = origin.split_once("://").map(|(_scheme, host)| host)
         == text(headers, &header::HOST)
@@ -97,7 +97,7 @@ mod tests {
             let given = all
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, HeaderValue::from_static(value?))));
-            assert_eq!(is_of_other_page(&given.collect()), expected, "{origin:?} {site:?}");
+            assert_eq!(is_cross_origin(&given.collect()), expected, "{origin:?} {site:?}");
         }
     }
 

@@ -41,7 +41,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 const HEAD_LIMIT: Duration = Duration::from_secs(60);
 
 /// Bounds the memory for a buffered response. No valid response is larger.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// What a connection buffers in each direction: 128 KiB under a small memory limit, and at most 320 KiB.
 fn buffer_bytes() -> usize {
@@ -296,7 +296,7 @@ async fn within<T>(
 
 fn read_body(address: &str, answer: Response<Incoming>) -> BoxFuture<'_, Result<Bytes, PeerError>> {
     Box::pin(async move {
-        let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
+        let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await;
         body.map(Collected::to_bytes).map_err(|error| {
             match error.downcast_ref::<LengthLimitError>() {
                 Some(error) => unreadable(address, error),

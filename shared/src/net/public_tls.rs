@@ -26,7 +26,7 @@ use crate::text_file;
 #[derive(Clone, Debug)]
 pub struct PublicTls {
     certificate: Arc<Certificate>,
-    answering: Arc<ServerConfig>,
+    server_config: Arc<ServerConfig>,
     /// The CAs that issue the certificates of all servers.
     pub authorities: Authorities,
 }
@@ -72,12 +72,12 @@ impl PublicTls {
         let expires_at_secs = RwLock::new(first_expiry(&current.read().cert));
         let certificate =
             Arc::new(Certificate { chain_file, key_file, name, current, expires_at_secs });
-        let answering = ServerConfig::builder_with_provider(provider())
+        let server_config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| unusable(&certificate.chain_file, &error))?
             .with_no_client_auth()
             .with_cert_resolver(certificate.clone());
-        Ok(Self { certificate, answering: Arc::new(answering), authorities })
+        Ok(Self { certificate, server_config: Arc::new(server_config), authorities })
     }
 
     /// Reloads the certificate and key for new connections. On an error, the current ones stay in use.
@@ -96,7 +96,7 @@ impl PublicTls {
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.answering.clone().into()
+        self.server_config.clone().into()
     }
 }
 
@@ -133,7 +133,7 @@ fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateEr
 #[derive(Clone, Debug)]
 pub struct Authorities {
     verifier: Arc<WebPkiServerVerifier>,
-    calling: Arc<ClientConfig>,
+    client_config: Arc<ClientConfig>,
 }
 
 impl Authorities {
@@ -148,8 +148,8 @@ impl Authorities {
         let config = ClientConfig::builder_with_provider(provider());
         let config = config.with_protocol_versions(&[&TLS13, &TLS12]);
         let config = config.map_err(|error| unusable(path, &error))?;
-        let calling = config.with_webpki_verifier(verifier.clone()).with_no_client_auth();
-        Ok(Self { verifier, calling: Arc::new(calling) })
+        let client_config = config.with_webpki_verifier(verifier.clone()).with_no_client_auth();
+        Ok(Self { verifier, client_config: Arc::new(client_config) })
     }
 
     fn read_certificate(
@@ -176,7 +176,7 @@ impl Authorities {
     }
 
     pub(super) fn connector(&self) -> TlsConnector {
-        self.calling.clone().into()
+        self.client_config.clone().into()
     }
 }
 

@@ -223,13 +223,16 @@ async fn serve_connection(
     // A child token, because polling the shared one would contend on its lock.
     let stopping = tasks.stopping();
     match &shared.secure {
-        None => talk(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &stopping).await,
+        None => {
+            serve_http(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &stopping)
+                .await
+        }
         // Boxed, so that the TLS state does not enlarge the futures of plaintext connections.
         Some(secure) => {
             Box::pin(async {
                 let opening = secure.open(stream, shared.write_limit);
                 if let Some(Some(stream)) = stopping.run_until_cancelled(opening).await {
-                    talk(stream, peer, &shared, &stopping).await;
+                    serve_http(stream, peer, &shared, &stopping).await;
                 }
             })
             .await;
@@ -239,7 +242,7 @@ async fn serve_connection(
 }
 
 /// Serves requests until the peer disconnects or the server stops.
-async fn talk(
+async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     peer: Option<SocketAddr>,
     shared: &Arc<Shared>,

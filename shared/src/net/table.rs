@@ -25,7 +25,7 @@ pub struct Column<R: 'static> {
 /// The query parameters of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct TableQuery {
     /// The filter: a row must contain all of these words.
     q: String,
     /// A column title. A leading minus reverses the order.
@@ -49,7 +49,7 @@ pub struct Head {
 #[derive(Debug)]
 pub struct Table<R: 'static> {
     columns: &'static [Column<R>],
-    asked: Asked,
+    asked: TableQuery,
     /// The number of rows before filtering.
     pub all: usize,
     /// The number of rows that match the filter.
@@ -66,7 +66,8 @@ impl<R> Table<R> {
         uri: &Uri,
         text: impl Fn(&R) -> String,
     ) -> Self {
-        let mut asked = Query::<Asked>::try_from_uri(uri).map(|query| query.0).unwrap_or_default();
+        let mut asked =
+            Query::<TableQuery>::try_from_uri(uri).map(|query| query.0).unwrap_or_default();
         let all = rows.len();
         if !asked.q.is_empty() {
             rows.retain(|row| has_words(&text(row), &asked.q));

@@ -22,7 +22,7 @@ const MAX_BLOCKING_THREADS: usize = 512;
 /// The minimum per connection thread, even if the total then exceeds the maximum.
 const MIN_BLOCKING_THREADS: usize = 8;
 /// How long a stopping thread waits for its blocking tasks.
-const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// After this many consecutive requests, a connection counts as its thread's only busy one.
 const ALONE_AFTER: u32 = 16;
@@ -136,7 +136,7 @@ impl ConnectionThreads {
 fn run(runtime: Runtime, ending: &CancellationToken) {
     LAST.set(Some((0, 0)));
     runtime.block_on(ending.cancelled());
-    runtime.shutdown_timeout(LEFTOVER_LIMIT);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
 }
 
 #[cfg(test)]

@@ -35,9 +35,9 @@ use crate::net::{
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The TCP keepalive interval. A member that acknowledges nothing for three intervals is unreachable.
-const SILENCE: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// `TCP_USER_TIMEOUT` for public ports, which may apply backpressure to an upload for a minute.
-const PUBLIC_SILENCE: Duration = Duration::from_secs(75);
+const PUBLIC_USER_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The most that is encrypted for one write to a member. rustls's default of 64 KiB wakes the receiver
 /// of a large needle four times as often.
@@ -65,12 +65,12 @@ impl Connector {
         let expected = identity.map_or(Expected::Any, |identity| {
             Expected::Member(identity.connector(), identity.expected_name())
         });
-        Self::new(expected, 3 * SILENCE)
+        Self::new(expected, 3 * KEEPALIVE_INTERVAL)
     }
 
     pub(super) fn to_public(authorities: Option<&Authorities>) -> Self {
         let expected = authorities.map_or(Expected::Any, |a| Expected::Named(a.connector()));
-        Self::new(expected, PUBLIC_SILENCE)
+        Self::new(expected, PUBLIC_USER_TIMEOUT)
     }
 
     fn new(expected: Expected, most_unread: Duration) -> Self {
@@ -79,8 +79,8 @@ impl Connector {
         // The timeout is divided among a name's addresses, so an unresponsive one leaves time for the others.
         tcp.set_connect_timeout(Some(CONNECT_LIMIT));
         // A peer that loses power sends no reset, so without keepalives a download would hang forever.
-        tcp.set_keepalive(Some(SILENCE));
-        tcp.set_keepalive_interval(Some(SILENCE));
+        tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+        tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
         tcp.set_keepalive_retries(Some(2));
         // Keepalives are not sent while data is waiting to be acknowledged.
         tcp.set_tcp_user_timeout(Some(most_unread));
@@ -119,7 +119,7 @@ impl Service<Uri> for Connector {
                     }
                     Expected::Named(tls) => {
                         let shaken = async { tls.connect(name_of(&host)?, stream).await }.await;
-                        shaken.map_err(|error| no_trust(&address, &error))?
+                        shaken.map_err(|error| tls_error(&address, &error))?
                     }
                 };
                 Ok(Box::new(secure) as _)
@@ -155,7 +155,7 @@ fn no_handshake(address: &str, error: &io::Error) -> PeerError {
     }
 }
 
-fn no_trust(address: &str, error: &io::Error) -> PeerError {
+fn tls_error(address: &str, error: &io::Error) -> PeerError {
     unreachable(address, CallError::Connect(explain(error)))
 }
 
