@@ -473,6 +473,9 @@ fn the_desired_state_of_level_4_keeps_its_format() {
     let stored = include_str!("../../../../tests/fixtures/desired-state-4.json").trim_end();
     assert_eq!(serde_json::to_string(&state.desired).unwrap(), stored);
     assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
+    let forked = stored.replace(r#""generation":8}"#, r#""generation":8,"rival_generation":3}"#);
+    let reread = serde_json::from_str::<DesiredState>(&forked).unwrap();
+    assert!(reread != *state.desired && serde_json::to_string(&reread).unwrap() == forked);
     apply(&mut state, r#"{"do":"release_inherited"}"#);
     assert_eq!(state.desired.last_inherited, None);
 
