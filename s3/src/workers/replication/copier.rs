@@ -4,7 +4,7 @@
 //! before the next is sent, and none follows a newer one.
 
 use super::{
-    comparison::Gap,
+    comparison::{Gap, is_copy},
     destination::{Added, CopyError, Destination, Found},
     reconcile::{Outcome, reconcile},
 };
@@ -156,7 +156,7 @@ async fn update(
     if !is_durable(key, version).await? {
         return Ok(());
     }
-    let replica = match destination.find(key.path.key, Some(copy)).await? {
+    let replica = match find_copy(key, version, copy, destination).await? {
         Found::Version(replica) => replica,
         Found::Marker(_) | Found::Absent => return Ok(key.record(version, Pending, None).await?),
         Found::Unknown => {
@@ -165,7 +165,7 @@ async fn update(
         }
     };
     let gap = Gap::of(&version.value, &replica, key.store.now().await?.latest_ms());
-    let mut refusal = gap.is_lasting().then(|| gap.to_string());
+    let (copy, mut refusal) = (&replica.version_id, gap.is_lasting().then(|| gap.to_string()));
     for edit in gap.edits {
         match destination.edit(key.path.key, copy, edit).await {
             Err(error) if error.is_rejection => refusal = Some(error.cause),
@@ -173,6 +173,23 @@ async fn update(
         }
     }
     conclude(key, version, copy, refusal).await
+}
+
+/// A version whose record was delayed is sent twice. Readers then get a later copy than the `recorded` one.
+async fn find_copy(
+    key: ReplicatedKey<'_>,
+    version: &StoredVersion,
+    recorded: &str,
+    destination: &impl Destination,
+) -> Result<Found, CopyError> {
+    if let Found::Version(current) = destination.find(key.path.key, None).await?
+        && is_copy(&version.value, recorded, &current)
+        // Otherwise it could be the copy of a newer version with the same bytes.
+        && key.newest().await?.is_some_and(|newest| newest.value.stamp == version.value.stamp)
+    {
+        return Ok(Found::Version(current));
+    }
+    destination.find(key.path.key, Some(recorded)).await
 }
 
 async fn conclude(
