@@ -25,6 +25,7 @@ from catalog_deployment import CatalogDeployment
 from entry import run_check
 from postgres import Postgres
 from process import ScriptError
+from s3_bulk import receive_head
 from s3_client import S3
 from s3_sample import call, set_versioning
 from tcp_proxy import TcpProxy, chunks
@@ -79,10 +80,8 @@ class Uploads:
         for connection in in_flight:
             connection.sendall(next(requests))
         while in_flight:
-            connection, response = in_flight.popleft(), b""
-            while b"\r\n\r\n" not in response and (chunk := connection.recv(4096)):
-                response += chunk
-            if not response.startswith(b"HTTP/1.1 200"):
+            connection = in_flight.popleft()
+            if not (response := receive_head(connection)).startswith(b"HTTP/1.1 200"):
                 raise ScriptError(f"a PUT failed: {response[:600]!r}")
             acknowledged.append(time.monotonic())
             if not is_over():

@@ -1,6 +1,6 @@
 """Upgrades three servers and a volume server in turn under load, and watches their disks for volumes that move.
 
-    scripts/check rolling-upgrade [--before OLD_BINARY] [--scenario NAME] [--watch 15]
+    scripts/check rolling-upgrade [--before OLD_BINARY] [--scenario NAME] [--watch 15] [--requests 60]
 
 It follows docs/upgrades.md, while clients upload, read and delete through /submit and S3. Machines are loopback
 addresses. The old binary is by default RELEASED_DULSE, or a build of the last release that is made once.
@@ -39,7 +39,6 @@ VOLUME_PORT = 8081
 SERVER_FLAGS = ["--shard-repair-delay=1s"]
 FILES_PER_API, FILE_BYTES = 15, 20_000
 LOAD_PAUSE_S, SCAN_PAUSE_S = 0.02, 0.1
-REQUESTS_PER_STEP = 60
 SUPERBLOCK_BYTES, RECORD_HEADER_BYTES = 8, 16
 
 
@@ -100,8 +99,8 @@ def names(hosts: set[Dulse]) -> list[str]:
 class Upgrade:
     """One cluster, from its first start with the old binary to the verdict of the new one."""
 
-    def __init__(self, cluster: Deployment, shares_machine: bool) -> None:
-        self.cluster, self.shares_machine = cluster, shares_machine
+    def __init__(self, cluster: Deployment, shares_machine: bool, requests_per_step: int) -> None:
+        self.cluster, self.shares_machine, self.requests_per_step = cluster, shares_machine, requests_per_step
         self.ledger = Ledger()
         for server in cluster.servers:
             server.flags += SERVER_FLAGS
@@ -174,7 +173,7 @@ class Upgrade:
 
     def _begin(self, step: str, *loads: BackgroundLoad) -> None:
         """Ends the previous step, once each load has made progress in the state that it left."""
-        goals = {load: len(load.succeeded) + REQUESTS_PER_STEP for load in loads}
+        goals = {load: len(load.succeeded) + self.requests_per_step for load in loads}
 
         def has_progressed() -> bool:
             for load in loads:
@@ -217,6 +216,7 @@ def main() -> None:
     parser.add_argument("--before", type=os.path.realpath, help="the binary to upgrade from")
     parser.add_argument("--scenario", choices=scenarios)
     parser.add_argument("--watch", type=float, default=15, help="seconds to watch for moves after finalizing")
+    parser.add_argument("--requests", type=int, default=60, help="of each load between two steps")
     options = parser.parse_args()
     old = options.before or released_binary()
     for scenario in [options.scenario] if options.scenario else scenarios:
@@ -224,7 +224,7 @@ def main() -> None:
         directory = Path(os.environ["SCRATCH"], scenario)
         directory.mkdir()
         with Deployment(old, directory=directory) as cluster:
-            Upgrade(cluster, scenario == "shared-machine").run(os.environ["DULSE"], options.watch)
+            Upgrade(cluster, scenario == "shared-machine", options.requests).run(os.environ["DULSE"], options.watch)
 
 
 if __name__ == "__main__":

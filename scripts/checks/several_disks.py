@@ -1,13 +1,14 @@
 """Destroys and replaces each disk of a `dulse server` in turn, under S3 load.
 
-    scripts/check several-disks [--disks 4] [--machines 1] [--objects 200] [--rounds 1] [--replace N] [SERVER FLAGS...]
+    scripts/check several-disks [--disks 4] [--machines 1] [--objects 200] [--rounds 1] [--replace N]
+                                [--refill-mib 2] [SERVER FLAGS...]
 
 Each disk is an ext4 on a loop device. It is shut down while the server writes to it, unmounted, and formatted
 anew. While every second one is missing, the server is also killed and started again. With --machines 3, three
 servers run with --peers, and the disks of the first are destroyed. --objects of up to 2 MiB are stored for each
 machine beforehand. --replace stops after N disks. Other flags go to `dulse server`.
 
-Exit 1 unless every object stays readable and writes go on at the same address, each replacement is refilled
+Exit 1 unless every object stays readable and writes go on at the same address, each replacement gets --refill-mib
 without a command, and no acknowledged write is lost. Needs root, util-linux, iproute2 and e2fsprogs.
 """
 
@@ -84,7 +85,7 @@ def data_bytes(disk: CutDisk) -> int:
     return sum(file.stat().st_size for file in Path(disk.mount_point).iterdir() if file.is_file())
 
 
-def replace(machines: list[Machine], number: int, load: Load, objects: Ledger) -> None:
+def replace(machines: list[Machine], number: int, load: Load, objects: Ledger, refill_bytes: int) -> None:
     machine, is_restarted = machines[0], number % 2 == 1
     disk = machine.disks[number]
     had_bytes, had_master = data_bytes(disk), Path(disk.mount_point, "master").exists()
@@ -109,7 +110,7 @@ def replace(machines: list[Machine], number: int, load: Load, objects: Ledger) -
     wait_until("the replacement is refilled", lambda: is_refilled(disk), REPAIR_LIMIT_S)
     servers = len(machines) * len(machine.disks)
     wait_until("the cluster is healthy", lambda: all(each.is_whole(servers) for each in machines), REPAIR_LIMIT_S)
-    if (has_bytes := data_bytes(disk)) < MAX_OBJECT_BYTES:
+    if (has_bytes := data_bytes(disk)) < refill_bytes:
         raise ScriptError(f"the replacement of disk {number + 1} holds only {has_bytes} bytes")
     say(
         f"disk {number + 1} ({had_bytes >> 20} MiB{' and a master' if had_master else ''}) destroyed: unmounted after "
@@ -144,7 +145,7 @@ def run(machines: list[Machine], options: argparse.Namespace, flags: list[str]) 
     numbers = ([*range(options.disks)] * options.rounds)[: options.replace]
     with Load([machine.s3 for machine in machines], "load") as load:
         for number in numbers:
-            replace(machines, number, load, objects)
+            replace(machines, number, load, objects, options.refill_mib << 20)
         load.wait_for_writes(WRITES_PER_STEP)
     load.verify()
     objects.read_all()
@@ -162,6 +163,7 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=200)
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--replace", type=int)
+    parser.add_argument("--refill-mib", type=int, default=2)
     options, flags = parser.parse_known_args()
     isolate(Path(os.environ["SCRATCH"]))
     with ExitStack() as cleanup:

@@ -49,7 +49,7 @@ def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS) -
             nonlocal retries
             connection, request = in_flight.popleft()
             for attempt in range(MAX_ATTEMPTS):
-                response = _receive(connection)
+                response = receive_head(connection)
                 if response.startswith(b"HTTP/1.1 200"):
                     return connection
                 retries += 1
@@ -72,7 +72,7 @@ def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS) -
     say(f"stored {count} objects in {time.monotonic() - began:.1f} s, with {retries} retries")
 
 
-def _receive(connection: socket.socket) -> bytes:
+def receive_head(connection: socket.socket) -> bytes:
     """The head of a response, which is all that a successful PUT has. Empty if the connection broke."""
     received = b""
     with contextlib.suppress(ConnectionError):

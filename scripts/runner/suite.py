@@ -65,13 +65,15 @@ class _Run:
 
     def result(self, limit_s: float) -> tuple[str, str] | None:
         """The outcome and its detail. None while the check runs within its limit."""
+        # A child's CPU time is added to this process's counters when it is reaped.
+        cpu_before_s = sum(os.times()[2:4])
         code, seconds = self.process.poll(), time.monotonic() - self.began
         if code is None and seconds < limit_s:
             return None
         self.end()
         if code == 0:
             self.mark.touch()
-            return "passed", f"{seconds:.0f} s"
+            return "passed", f"{seconds:.0f} s, {sum(os.times()[2:4]) - cpu_before_s:.0f} s of CPU"
         print(*self.log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:], sep="\n")
         return "FAILED", f"{'no end' if code is None else f'exit status {code}'} after {seconds:.0f} s: see {self.log}"
 

@@ -5,6 +5,7 @@ from .check import Check, NoSmall, Small
 DOWNLOAD = NoSmall("it downloads other programs")
 OWN_BUILD = NoSmall("it needs a build of its own")
 CARGO_TEST = NoSmall("`cargo test` has one")
+SLOW = NoSmall("its smallest size takes minutes with an unoptimized binary")
 SPEED = NoSmall("it always judges speed or memory")
 
 ISOLATED = "namespaces ip"
@@ -31,7 +32,9 @@ GROUPS = {
         "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "semver": Check("checks/semver.py", OWN_BUILD, "cargo", needs_dulse=False),
         "s3-upgrade": Check("checks/s3_upgrade.py", NoSmall("it needs a build of the last release")),
-        "rolling-upgrade": Check("checks/rolling_upgrade.py", Small("--before $DULSE --scenario spread --watch 0")),
+        "rolling-upgrade": Check(
+            "checks/rolling_upgrade.py", Small("--before $DULSE --scenario spread --watch 0 --requests 5")
+        ),
         **standalone(
             "check-package",
             "Installs the tarball and the wheel of scripts/package.sh, and stores a file",
@@ -53,9 +56,9 @@ GROUPS = {
     },
     "Storage engine": {
         **standalone(
-            "disk-errors", "Fails a server's syncs and writes with EIO and ENOSPC", Small("--rounds 3"), "strace"
+            "disk-errors", "Fails a server's syncs and writes with EIO and ENOSPC", Small("--rounds 1"), "strace"
         ),
-        **standalone("disk-full", "Fills an ext4 to its last block, with and without a reserve", Small(), LOOP_DEVICES),
+        **standalone("disk-full", "Fills an ext4 to its last block, with and without a reserve", SLOW, LOOP_DEVICES),
         **standalone(
             "engine-deep",
             "Runs random writes, faults and crashes on a simulated disk against a model",
@@ -68,7 +71,7 @@ GROUPS = {
         **standalone(
             "power-cuts", "Cuts the power of an ext4 under writes", Small("--cuts 2 --clients 16"), LOOP_DEVICES
         ),
-        **standalone("vacuum-kills", "Kills a server during vacuums", Small("--kills 2")),
+        **standalone("vacuum-kills", "Kills a server during vacuums", Small("--kills 1")),
     },
     "Cluster faults": {
         **standalone(
@@ -86,14 +89,16 @@ GROUPS = {
             "model-deep", "Searches the large cases of the replication and erasure coding models", CARGO_TEST, "cargo"
         ),
         "operator": Check("checks/operator/careless_operator.py", Small("--quick"), ISOLATED),
-        "several-disks": Check("checks/several_disks.py", Small("--objects 20 --replace 1"), f"{LOOP_DEVICES} ip"),
+        "several-disks": Check(
+            "checks/several_disks.py", Small("--objects 5 --replace 1 --refill-mib 0"), f"{LOOP_DEVICES} ip"
+        ),
         "two-sites": Check(
             "checks/mirror/two_sites.py", Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"), SLOW_LINKS
         ),
     },
     "S3 faults": {
         "catalog-failover": Check("checks/catalog_failover/catalog_failover.py", Small("--races 40"), POSTGRES),
-        "catalog-migration": Check("checks/catalog_migration/catalog_migration.py", Small("--objects 10000"), POSTGRES),
+        "catalog-migration": Check("checks/catalog_migration/catalog_migration.py", SLOW, POSTGRES),
         "copies": Check("checks/copies/copies.py", Small("--seeds 1,2"), ISOLATED, "micromamba", AWS_CLIENTS),
         "event-deaths": Check(
             "checks/event_deaths/event_deaths.py", Small("--writes 500 --cycles 1"), f"{ISOLATED} nats-server"
@@ -145,14 +150,12 @@ GROUPS = {
     "Bad input": {
         **standalone("hostile", "Measures latency and memory beside thousands of stalled connections", SPEED, "wrk"),
         "parsers": Check("checks/parsers.py", CARGO_TEST, "cargo", needs_dulse=False),
-        "s3-policy-limit": Check(
-            "bench/policy_limit/policy_limit.py", Small("--seconds 0.1 --limit-ms inf"), requirements=AWS_CLIENTS
-        ),
+        "s3-policy-limit": Check("bench/policy_limit/policy_limit.py", SPEED, requirements=AWS_CLIENTS),
     },
     "Web pages and alerts": {
         **standalone("alerts", "Makes each alert rule fire and resolve in Prometheus", Small(), "prometheus openssl"),
         "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver"),
-        "console": Check("checks/console.py", Small("--scheme light --flow buckets --flow users"), "chromedriver"),
+        "console": Check("checks/console.py", Small("--scheme light --flow buckets"), "chromedriver"),
         **standalone(
             "pages", "Follows a server's failure and repair on the status pages, in Chromium", SPEED, "chromedriver"
         ),

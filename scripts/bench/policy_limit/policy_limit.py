@@ -1,6 +1,6 @@
 """Searches over policies and headers for the S3 request that costs the most CPU.
 
-    scripts/check s3-policy-limit [--seconds N] [--seed N] [--limit-ms 20]
+    scripts/check s3-policy-limit [--seconds N] [--seed N]
 
     --seconds N  length of the search (default 40)
     --seed N     of its mutations (default 1)
@@ -11,7 +11,7 @@ CPU time of the whole server for the first request under them, which also parses
 no commit. The costliest candidates are measured again, and the median counts.
 
 The same request under policies of one statement shows what is not due to policies. The check fails if a request
-costs --limit-ms, or if no request reaches the work limit.
+costs 20 ms, or if no request reaches the work limit.
 
 Needs Linux. The server listens on free ports of loopback.
 """
@@ -31,14 +31,13 @@ from dulse_process import Dulse
 from entry import positive, run_check
 from process import ScriptError
 
-FINALISTS, REPEATS = 3, 5
+TARGET_MS, FINALISTS, REPEATS = 20, 3, 5
 
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/check s3-policy-limit")
     parser.add_argument("--seconds", type=positive(float), default=40)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--limit-ms", type=float, default=20)
     return parser.parse_args()
 
 
@@ -62,20 +61,20 @@ def run(subject: Subject, options: argparse.Namespace) -> None:
     random, notes, most_ms = Random(options.seed), [], 0.0
     if not subject.measure(Workload.GET, SEEDS[0]).is_over_limit:
         raise ScriptError("the first candidate does not reach the work limit")
-    print(f"| Request | Candidates | Most CPU, ms | Under small policies, ms | Below {options.limit_ms:g} ms |")
+    print(f"| Request | Candidates | Most CPU, ms | Under small policies, ms | Below {TARGET_MS} ms |")
     print("|---|---|---|---|---|")
     for workload in Workload:
         ranked = search(subject, workload, random, options.seconds / len(Workload))
         costs = {candidate: median_ms(subject, workload, candidate) for candidate in ranked[:FINALISTS]}
         worst = max(costs, key=costs.__getitem__)
         total_ms, base_ms = costs[worst], median_ms(subject, workload, worst, has_policies=False)
-        verdict = "met" if total_ms < options.limit_ms else "missed"
+        verdict = "met" if total_ms < TARGET_MS else "missed"
         print(f"| {workload} | {len(ranked)} | {total_ms:.1f} | {base_ms:.1f} | {verdict} |", flush=True)
         notes.append(f"{workload}: {worst}")
         most_ms = max(most_ms, total_ms)
     print("", *notes, f"\nThe costliest request takes {most_ms:.1f} ms.", sep="\n")
-    if most_ms >= options.limit_ms:
-        raise ScriptError(f"a request must cost less than {options.limit_ms:g} ms")
+    if most_ms >= TARGET_MS:
+        raise ScriptError(f"a request must cost less than {TARGET_MS} ms")
 
 
 def main() -> None:
