@@ -112,6 +112,18 @@ async fn an_edit_reaches_the_later_copy_of_a_version_that_was_sent_twice() {
 }
 
 #[tokio::test]
+async fn an_edit_whose_copy_is_gone_spares_an_older_copy_with_the_same_bytes() {
+    let (cluster, copies) = Cluster::replicated().await;
+    for _ in 0..2 {
+        cluster.as_root("PUT /bucket/a", "1").await;
+    }
+    cluster.replicate_all(&copies).await;
+    copies.copies.lock().pop();
+    cluster.as_root("PUT /bucket/a?tagging", &tagging("k", "x")).await;
+    assert_eq!(cluster.replicate_all(&copies).await, "a1 a1x");
+}
+
+#[tokio::test]
 async fn a_destination_that_cannot_be_read_gets_each_version_once_and_counts_as_unverified() {
     let (cluster, copies) = Cluster::replicated().await;
     copies.is_write_only.store(true, Ordering::Relaxed);

@@ -69,11 +69,10 @@ pub(super) fn compare<'a>(
     Comparison::Copy { version_id: replica.version_id, gap }
 }
 
-/// Whether `replica` is the `recorded` copy of `version`, or differs from it only in what edits change.
-pub(super) fn is_copy(version: &Object, recorded: &str, replica: &Replica) -> bool {
-    let differences = || Description::of_object(version).differences(&replica.description);
-    recorded == replica.version_id
-        || (version.etag == replica.description.etag && differences().into_iter().all(is_editable))
+/// Whether `replica` differs from `version` only in what edits change.
+pub(super) fn is_duplicate(version: &Object, replica: &Replica) -> bool {
+    let differences = Description::of_object(version).differences(&replica.description);
+    version.etag == replica.description.etag && differences.into_iter().all(is_editable)
 }
 
 fn stale(cause: &str) -> Comparison<'static> {

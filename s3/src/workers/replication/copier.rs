@@ -4,8 +4,8 @@
 //! before the next is sent, and none follows a newer one.
 
 use super::{
-    comparison::{Gap, is_copy},
-    destination::{Added, CopyError, Destination, Found},
+    comparison::{Gap, is_duplicate},
+    destination::{Added, CopyError, Destination, Found, Replica},
     reconcile::{Outcome, reconcile},
 };
 use crate::metadata::{
@@ -156,8 +156,8 @@ async fn update(
     if !is_durable(key, version).await? {
         return Ok(());
     }
-    let replica = match find_copy(key, version, copy, destination).await? {
-        Found::Version(replica) => replica,
+    let replica = match destination.find(key.path.key, Some(copy)).await? {
+        Found::Version(recorded) => duplicate(key, version, destination).await?.unwrap_or(recorded),
         Found::Marker(_) | Found::Absent => return Ok(key.record(version, Pending, None).await?),
         Found::Unknown => {
             let refusal = "the access key may not read it".to_owned();
@@ -175,21 +175,21 @@ async fn update(
     conclude(key, version, copy, refusal).await
 }
 
-/// A version whose record was delayed is sent twice. Readers then get a later copy than the `recorded` one.
-async fn find_copy(
+/// The copy of the newest version that readers get. It is not the recorded one if the commit of that record was
+/// delayed, so that the version was sent again.
+async fn duplicate(
     key: ReplicatedKey<'_>,
     version: &StoredVersion,
-    recorded: &str,
     destination: &impl Destination,
-) -> Result<Found, CopyError> {
-    if let Found::Version(current) = destination.find(key.path.key, None).await?
-        && is_copy(&version.value, recorded, &current)
-        // Otherwise it could be the copy of a newer version with the same bytes.
-        && key.newest().await?.is_some_and(|newest| newest.value.stamp == version.value.stamp)
-    {
-        return Ok(Found::Version(current));
-    }
-    destination.find(key.path.key, Some(recorded)).await
+) -> Result<Option<Box<Replica>>, CopyError> {
+    let current = match destination.find(key.path.key, None).await {
+        Ok(Found::Version(current)) if is_duplicate(&version.value, &current) => current,
+        Err(error) if !error.is_rejection => return Err(error),
+        _ => return Ok(None),
+    };
+    // Otherwise it could be the copy of a newer version with the same bytes.
+    let is_newest = key.newest().await?.is_some_and(|it| it.value.stamp == version.value.stamp);
+    Ok(is_newest.then_some(current))
 }
 
 async fn conclude(
