@@ -30,7 +30,9 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     let member = cluster.members()[0];
     let lost: Vec<usize> =
         cluster.holders().into_iter().filter(|holder| *holder != member).take(3).collect();
-    lost.iter().for_each(|n| cluster.servers[*n].kill9());
+    // A stub that is being copied to another server would count as a full replica, so none may run.
+    let spare: Vec<usize> = (0..6).filter(|n| *n != member && !lost.contains(n)).collect();
+    lost.iter().chain(&spare).for_each(|n| cluster.servers[*n].kill9());
     eventually("the loss is reported", LIMIT, || {
         cluster.findings().contains("VOLUME_SHARDS_LOST").then_some(())
     });
@@ -40,6 +42,7 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     let last = cluster.address(lost[2]);
     assert!(cluster.run(&["cluster", "forget", &last], 1).contains("irreplaceable shard"));
     cluster.run(&["cluster", "forget", &last, "--yes"], 0);
+    spare.iter().for_each(|n| cluster.servers[*n].restart());
     eventually("the stubs are gone", LIMIT, || {
         let mut alive = (0..6).filter(|n| !lost.contains(n));
         alive.all(|n| files_in(cluster.servers[n].dir(), "/1.dat").is_empty()).then_some(())
