@@ -44,7 +44,7 @@ class Check:
     needs_dulse: bool = True
     # It has no threshold, and fails only if it cannot measure.
     only_measures: bool = False
-    # An argument that only a person can give.
+    # What only a person can provide.
     asks_for: str | None = None
     # For the list, in place of the description's first sentence.
     summary: str | None = None

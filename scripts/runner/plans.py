@@ -12,7 +12,7 @@ def release_plan(checks: Mapping[str, Check], with_benchmarks: bool) -> Plan:
         if check.only_measures and not with_benchmarks:
             return Skip("only measures: add --benchmarks")
         if check.asks_for:
-            return Skip(f"needs {check.asks_for} as an argument")
+            return Skip(f"needs {check.asks_for}: run it by itself")
         return _command(name, [], f"{check.needs} {check.full_needs}")
 
     return {name: entry(name, check) for name, check in checks.items()}

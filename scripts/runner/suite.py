@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -63,7 +63,7 @@ class _Run:
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
 
-    def result(self, limit_s: float) -> tuple[str, str] | None:
+    def result(self, limit_s: float, is_unchanged: Callable[[], bool]) -> tuple[str, str] | None:
         """The outcome and its detail. None while the check runs within its limit."""
         # A child's CPU time is added to this process's counters when it is reaped.
         cpu_before_s = sum(os.times()[2:4])
@@ -71,6 +71,8 @@ class _Run:
         if code is None and seconds < limit_s:
             return None
         self.end()
+        if code == 0 and not is_unchanged():
+            return "FAILED", "the sources or the binary changed meanwhile: repeat the command"
         if code == 0:
             self.mark.touch()
             return "passed", f"{seconds:.0f} s, {sum(os.times()[2:4]) - cpu_before_s:.0f} s of CPU"
@@ -78,8 +80,10 @@ class _Run:
         return "FAILED", f"{'no end' if code is None else f'exit status {code}'} after {seconds:.0f} s: see {self.log}"
 
 
-def run_suite(plan: Plan, directory: Path, jobs: int, limit_s: float, resumes: bool = True) -> int:
-    """Runs `jobs` checks at a time, in the plan's order. Returns the exit status."""
+def run_suite(
+    plan: Plan, directory: Path, jobs: int, limit_s: float, is_unchanged: Callable[[], bool], resumes: bool = True
+) -> int:
+    """Runs `jobs` checks at a time, in the plan's order. Returns the exit status, which is 1 if none has passed."""
     directory.mkdir(parents=True, exist_ok=True)
     print(f"logs and results: {directory}", flush=True)
     began, results, waiting, running = time.monotonic(), {}, [], list[_Run]()
@@ -97,7 +101,7 @@ def run_suite(plan: Plan, directory: Path, jobs: int, limit_s: float, resumes: b
                 print(_line(running[-1].name, "started", ""), flush=True)
             time.sleep(POLL_S)
             for run in running.copy():
-                if result := run.result(limit_s):
+                if result := run.result(limit_s, is_unchanged):
                     running.remove(run)
                     results[run.name] = result
                     print(_line(run.name, *result), flush=True)
@@ -109,7 +113,7 @@ def run_suite(plan: Plan, directory: Path, jobs: int, limit_s: float, resumes: b
     counts = Counter(outcome for outcome, _ in results.values())
     print("", *(_line(name, *results[name]) for name in sorted(plan, key=results.__getitem__, reverse=True)), sep="\n")
     print(f"{', '.join(f'{count} {outcome}' for outcome, count in counts.items())}; {time.monotonic() - began:.0f} s")
-    return 130 if counts["not run"] else int(counts["FAILED"] > 0)
+    return 130 if counts["not run"] else int(counts["FAILED"] > 0 or not counts["passed"])
 
 
 def _line(name: str, outcome: str, detail: str) -> str:

@@ -29,7 +29,7 @@ def standalone(
 
 GROUPS = {
     "Releases": {
-        "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, f"cargo {POSTGRES}", needs_dulse=False),
         "semver": Check("checks/semver.py", OWN_BUILD, "cargo", needs_dulse=False),
         "s3-upgrade": Check("checks/s3_upgrade.py", NoSmall("it needs a build of the last release")),
         "rolling-upgrade": Check(
@@ -39,7 +39,8 @@ GROUPS = {
             "check-package",
             "Installs the tarball and the wheel of scripts/package.sh, and stores a file",
             OWN_BUILD,
-            f"{ISOLATED} curl target/package/SHA256SUMS",
+            f"{ISOLATED} curl",
+            asks_for="packages that scripts/package.sh has just made",
         ),
     },
     "Deployment": {

@@ -19,7 +19,7 @@ class SuiteTest(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def run_fakes(self, limit_s=60, resumes=True, **scripts):
+    def run_fakes(self, limit_s=60, resumes=True, is_unchanged=True, **scripts):
         """Returns the exit status and the names of the checks that ran."""
         ran = self.directory / "ran"
         ran.write_text("")
@@ -28,7 +28,7 @@ class SuiteTest(unittest.TestCase):
             for name, script in scripts.items()
         }
         with contextlib.redirect_stdout(io.StringIO()) as output:
-            status = run_suite(plan, self.directory, 1, limit_s, resumes)
+            status = run_suite(plan, self.directory, 1, limit_s, lambda: is_unchanged, resumes)
         self.output = output.getvalue()
         return status, ran.read_text().split()
 
@@ -50,11 +50,16 @@ class SuiteTest(unittest.TestCase):
         self.assertEqual(self.run_fakes(a="true", b=interrupt, c="true"), (130, ["a", "b"]))
         self.assertEqual(self.run_fakes(a="true", b="true", c="true"), (0, ["b", "c"]))
 
+    def test_a_pass_does_not_count_if_the_sources_have_changed(self):
+        self.assertEqual(self.run_fakes(is_unchanged=False, a="true"), (1, ["a"]))
+        self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
+
     def test_a_check_that_hangs_fails(self):
         self.assertEqual(self.run_fakes(limit_s=0.1, a="exec sleep 60")[0], 1)
 
     def test_a_skip_is_listed_and_does_not_count_as_a_pass(self):
-        self.assertEqual(self.run_fakes(a=Skip("needs root")), (0, []))
+        self.assertEqual(self.run_fakes(a=Skip("needs root")), (1, []))
+        self.assertEqual(self.run_fakes(a=Skip("needs root"), b="true"), (0, ["b"]))
         self.assertRegex(self.output, "skipped +a +needs root")
         self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
 
@@ -82,7 +87,7 @@ class PlanTest(unittest.TestCase):
         return [entry.reason if isinstance(entry, Skip) else " ".join(entry[1:]) for entry in plan.values()]
 
     def test_the_release_suite_says_why_it_skips(self):
-        expected = ["plain", "needs absent, /absent/*", "needs a checkout as an argument"]
+        expected = ["plain", "needs absent, /absent/*", "needs a checkout: run it by itself"]
         self.assertEqual(self.outline(release_plan(self.FAKES, True)), [*expected, "measuring"])
         self.assertEqual(self.outline(release_plan(self.FAKES, False)), [*expected, "only measures: add --benchmarks"])
 
