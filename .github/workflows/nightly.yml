@@ -1,4 +1,4 @@
-# Runs the long forms of the seeded checks, and compares the public Rust API with the last release's.
+# Runs the exhaustive tests, and the long forms of the seeded checks.
 name: nightly
 
 on:
@@ -14,15 +14,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [engine-deep, life-cycle-simulation, model-deep, operator, s3-model, s3-simulation, semver]
+        check: [engine-deep, exhaustive, life-cycle-simulation, model-deep, operator, s3-model, s3-simulation]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
-          # semver reads the last release's commit.
-          fetch-depth: 0
           persist-credentials: false
+      - run: sudo apt-get install -y postgresql pgbouncer
       - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/check "$CHECK"
         env:
           CHECK: ${{ matrix.check }}

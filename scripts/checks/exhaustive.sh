@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the exhaustive Cargo tests: all seeds, and the long scenarios.
+# Runs the exhaustive Cargo tests: all seeds, and the long scenarios. Those of S3 also run on PostgreSQL.
 #
 #   scripts/check exhaustive
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-exec scripts/lib/selected_tests.sh --workspace --tests -- --ignored exhaustive_
+scripts/lib/selected_tests.sh --workspace --tests -- --ignored exhaustive_
+bash .ci/postgres --exhaustive

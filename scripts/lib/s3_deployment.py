@@ -13,9 +13,6 @@ from namespaces import Network
 from process import ScriptError
 from servers import get_json
 
-# tests/fixtures imports `wait_until` from here.
-__all__ = ["Deployment", "wait_until"]
-
 # A follower that keeps up under load is at most this many log entries behind.
 MAX_LAG_ENTRIES = 20
 

@@ -1,7 +1,7 @@
-//! Exhaustive tests, which `cargo test` leaves to `.ci/run`.
+//! Exhaustive tests, which `cargo test` leaves to `scripts/check exhaustive`.
 //!
-//! The attribute keeps such a test out of the default run, and `.ci/run` selects it by name. With
-//! the attribute alone it would silently never run. With the name alone, `.ci/run` would select a
+//! The attribute keeps such a test out of the default run, and the check selects it by name. With
+//! the attribute alone it would silently never run. With the name alone, the check would select a
 //! test that is ignored for another reason.
 
 use crate::source::TextFile;
@@ -37,10 +37,10 @@ mod tests {
     };
 
     #[test]
-    fn every_test_that_is_left_to_ci_is_selected_there() {
+    fn every_exhaustive_test_is_selected_by_the_check() {
         assert_tidy(text_files(".rs").iter().flat_map(attributes_match_names).collect());
-        let ci = std::fs::read_to_string(root().join(".ci/run")).unwrap();
-        assert!(ci.contains(&format!("--ignored {PREFIX}\n")), ".ci/run does not run them");
+        let check = std::fs::read_to_string(root().join("scripts/checks/exhaustive.sh")).unwrap();
+        assert!(check.contains(&format!("--ignored {PREFIX}\n")), "the check does not run them");
     }
 
     #[test]

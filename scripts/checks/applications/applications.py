@@ -3,7 +3,7 @@
     scripts/check applications [NAME...]
 
 The names are mountpoint, mc, opentofu, delta-lake, pgbackrest, registry, s3fs, smart-open, pyarrow, cloudpathlib,
-obstore and django. Without a name, all of them run. docs/s3-applications.md describes each job.
+obstore and django. Without a name, all of them run. docs/s3-applications.md gives their settings.
 
 Needs root, iproute2, openssl, micromamba, PostgreSQL, and Debian 12's package lists. After the installation, everything
 runs in a network namespace that has only loopback. MC, PGBACKREST and DOCKER_REGISTRY name binaries to use instead of
