@@ -165,6 +165,7 @@ mod tests {
             ("<And>", "p<And>", "unexpected content in Filter"),
             ("<Prefix>p", "<Prefix/><Prefix>p", "And has more than one Prefix"),
             ("<Prefix>p", "<Prefix><b/>p", "Prefix must contain only text"),
+            ("<Prefix>p", "<Prefix>\0p", "Prefix contains a NUL character"),
             ("<Status>Enabled</Status>", "", "Rule requires Status"),
             (">7<", ">2147483648<", "invalid NoncurrentDays"),
             ("LifecycleConfiguration", "Rules", "its root must be LifecycleConfiguration"),

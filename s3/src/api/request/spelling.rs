@@ -139,6 +139,10 @@ pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
     if name.is_empty() {
         return Err("an element has no name".to_owned());
     }
+    // No response could return it.
+    if text.contains('\0') {
+        return Err(format!("{name} contains a NUL character"));
+    }
     if let Some(kind) = Kind::of(name) {
         *text = kind.respell(text).map_err(|expected| format!("{name} must be {expected}"))?;
     }
