@@ -1,13 +1,13 @@
 """Times the README's two commands from cold, for the last release and for HEAD.
 
-    scripts/check first-run [--only release|head]
+    scripts/check first-run [--only release|head] [--command run|test]
 
 Each command runs in a fresh export of its commit, with an empty target directory and with the crates already
 downloaded. `cargo run --release -- server` is timed until the server listens, and `cargo test --workspace` until
 it ends. The release binaries, the logs and Cargo's timing reports stay in target/checks/first-run.
 
 It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --only measures one
-commit, and compares it with the saved result of the other.
+commit, and compares it with the saved result of the other. --command measures one command.
 """
 
 import argparse
@@ -30,6 +30,10 @@ from release import RELEASE
 
 ROOT = Path(__file__).resolve().parents[2]
 REVISIONS = {"release": RELEASE, "head": "HEAD"}
+COMMANDS = {
+    "run": ["cargo", "run", "--timings", "--release", "--", "server"],
+    "test": ["cargo", "test", "--timings", "--workspace", "--no-fail-fast"],
+}
 MASTER_PORT = 9333
 TIME_LIMIT_S = 3600
 POLL_INTERVAL_S = 0.2
@@ -85,47 +89,45 @@ def measure(command: list[str], tree: Path, log: Path, is_ready: Callable[[], bo
     return Cost(wall_s, children_cpu_s() - cpu_before, succeeded)
 
 
-def measure_both(tree: Path, results: Path) -> None:
+def measure_command(command: str, tree: Path, results: Path) -> None:
     results.mkdir(exist_ok=True)
-    run = measure(["cargo", "run", "--timings", "--release", "--", "server"], tree, results / "run.log", is_listening)
-    shutil.copy(tree / "target/release/dulse", results / "dulse")
-    test = measure(["cargo", "test", "--timings", "--workspace", "--no-fail-fast"], tree, results / "test.log")
-    (results / "costs.json").write_text(json.dumps({"run": asdict(run), "test": asdict(test)}))
+    cost = measure(COMMANDS[command], tree, results / f"{command}.log", is_listening if command == "run" else None)
+    if command == "run":
+        shutil.copy(tree / "target/release/dulse", results / "dulse")
+    (results / f"{command}.json").write_text(json.dumps(asdict(cost)))
 
 
-def report(cache: Path) -> bool:
-    """Prints the saved results, and returns whether every command succeeded."""
-    saved = {name: cache / name / "costs.json" for name in REVISIONS}
-    costs = {
-        name: {command: Cost(**cost) for command, cost in json.loads(path.read_text()).items()}
-        for name, path in saved.items()
-        if path.exists()
-    }
-    for command in ("run", "test"):
-        for name, by_command in costs.items():
-            cost = by_command[command]
-            outcome = "" if cost.succeeded else f"  FAILED: see {cache / name / command}.log"
-            print(f"{command:5}{name:8}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
-        if costs.keys() == REVISIONS.keys():
-            head, release = costs["head"][command], costs["release"][command]
-            print(f"{command:5}{'ratio':8}{head.wall_s / release.wall_s:6.2f}  {head.cpu_s / release.cpu_s:6.2f}")
-    return all(cost.succeeded for by_command in costs.values() for cost in by_command.values())
+def report(cache: Path, command: str) -> bool:
+    """Prints the saved results of a command, and returns whether it succeeded in each."""
+    saved = {name: cache / name / f"{command}.json" for name in REVISIONS}
+    costs = {name: Cost(**json.loads(path.read_text())) for name, path in saved.items() if path.exists()}
+    for name, cost in costs.items():
+        outcome = "" if cost.succeeded else f"  FAILED: see {cache / name / command}.log"
+        print(f"{command:5}{name:8}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
+    if costs.keys() == REVISIONS.keys():
+        head, release = costs["head"], costs["release"]
+        print(f"{command:5}{'ratio':8}{head.wall_s / release.wall_s:6.2f}  {head.cpu_s / release.cpu_s:6.2f}")
+    return all(cost.succeeded for cost in costs.values())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--only", choices=REVISIONS)
-    only = parser.parse_args().only
-    names = [only] if only else list(REVISIONS)
+    parser.add_argument("--command", choices=COMMANDS)
+    options = parser.parse_args()
+    names = [options.only] if options.only else list(REVISIONS)
+    commands = [options.command] if options.command else list(COMMANDS)
     scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
     for name in names:
         export(REVISIONS[name], scratch / name)
     # The server takes its default ports.
     isolate(scratch)
     for name in names:
-        measure_both(scratch / name, cache / name)
+        for command in commands:
+            measure_command(command, scratch / name, cache / name)
         shutil.rmtree(scratch / name)
-    sys.exit(0 if report(cache) else 1)
+    succeeded = [report(cache, command) for command in commands]
+    sys.exit(0 if all(succeeded) else 1)
 
 
 if __name__ == "__main__":
