@@ -68,4 +68,12 @@ mod tests {
         assert_eq!(poll(u32::MAX, lost).await, (MAX_FAILED_POLLS + 1, false));
         assert_eq!(poll(2, || ClientError::NoMasters).await, (1, false));
     }
+
+    #[test]
+    fn a_call_is_retried_four_times_after_pauses_that_double() {
+        assert_eq!(BACKOFF.count(), 4);
+        for (pause, longest) in BACKOFF.zip([100, 200, 400, 800].map(Duration::from_millis)) {
+            assert!((longest / 2..=longest).contains(&pause), "{pause:?}");
+        }
+    }
 }

@@ -13,8 +13,7 @@ use std::{
 
 use dulse_shared::{
     clock::Clock,
-    disk,
-    disk::replace_file,
+    disk::{self, replace_file},
     id::{Ttl, VolumeId},
     size::ByteSize,
     wire::mirror::{ENDING_BYTES, KnownCopy, TailCursor},

@@ -10,8 +10,7 @@ use std::{
 use dulse_catalog::Export;
 use dulse_shared::{
     clock::Clock,
-    disk,
-    disk::replace_file,
+    disk::{self, replace_file},
     id::VolumeId,
     wire::{FeatureLevel, Inventory, VolumeSpec},
 };
