@@ -196,7 +196,7 @@ impl VolumeServer {
             max_needle_bytes: config.max_needle_bytes,
         });
         let requests = RequestMetrics::register(&metrics, "volume");
-        tasks.spawn("server directory", port.clone().follow_directory());
+        tasks.spawn_loop("server directory", port.clone().follow_directory());
         let gateway_port = port.for_gateways();
         server.gateway_port = Some(gateway_port.clone());
         let port = server.routes.insert(port.with_access(options.s3_only, options.feed_token));

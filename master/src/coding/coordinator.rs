@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, ServerId},
-    net::{peer::PeerClient, tasks::Tasks},
+    net::peer::PeerClient,
     wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards, FeatureLevel},
 };
 use futures_util::future::join_all;
@@ -49,16 +49,11 @@ impl Coordinator {
         Self { cluster, peers, poller, planner, rounds_since_poll: 0, rounds_since_change: 0 }
     }
 
-    pub(crate) async fn run(mut self, tasks: Tasks) {
-        while !tasks.is_stopping() {
-            let pause = tokio::select! {
-                pause = self.round() => pause,
-                () = tasks.stopped() => return,
-            };
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = self.cluster.coding.wake.notified() => self.rounds_since_change = 0,
-                () = tasks.stopped() => {}
+    pub(crate) async fn run(mut self) {
+        loop {
+            let pause = self.round().await;
+            if tokio::time::timeout(pause, self.cluster.coding.wake.notified()).await.is_ok() {
+                self.rounds_since_change = 0;
             }
         }
     }

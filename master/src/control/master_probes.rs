@@ -6,7 +6,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use dulse_shared::net::{
     address::ServerAddress,
     peer::{PeerClient, PeerError},
-    tasks::Tasks,
 };
 use futures_util::future::join_all;
 
@@ -19,13 +18,11 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// A master is unreachable after this many failed probes in a row.
 const MAX_MISSES: u32 = 3;
 
-pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
-    while tasks.pause(INTERVAL).await {
-        tokio::select! {
-            () = prober.round() => {}
-            () = tasks.stopped() => {}
-        }
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        prober.round().await;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
-    net::{peer::PeerClient, tasks::Tasks},
+    net::peer::PeerClient,
     wire::{Heartbeat, Member, ServerIdentity, route},
 };
 use futures_util::{StreamExt, future::join, stream};
@@ -48,13 +48,12 @@ pub(crate) async fn probe_newcomer(
     Some(probe(cluster, peers, &Target { member, url, cluster_url }, FIRST_LIMIT).await)
 }
 
-pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let (mut misses, mut pause) = (HashMap::new(), INTERVAL);
-    while tasks.pause(pause).await {
-        tokio::select! {
-            count = round(&cluster, &peers, &mut misses) => pause = INTERVAL.max(PAUSE_PER_SERVER * count),
-            () = tasks.stopped() => {}
-        }
+    loop {
+        tokio::time::sleep(pause).await;
+        let count = round(&cluster, &peers, &mut misses).await;
+        pause = INTERVAL.max(PAUSE_PER_SERVER * count);
     }
 }
 

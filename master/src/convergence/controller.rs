@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_shared::net::{peer::PeerClient, tasks::Tasks};
+use dulse_shared::net::peer::PeerClient;
 
 use super::{
     defaults::{is_due, record_default},
@@ -19,25 +19,19 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Rounds between two comparisons of the masters' flags, once the default replication is recorded.
 const ROUNDS_PER_COMPARISON: u32 = 10;
 
-pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut planner = ConvergencePlanner::default();
-    let rounds = async {
-        for round in (0..ROUNDS_PER_COMPARISON).cycle() {
-            if round == 0 || is_due(&cluster, cluster.convergence.settings().default_replication) {
-                record_default(&cluster, &peers).await;
-            }
-            if let Some(step) = planner.plan(&cluster)
-                && let Err(error) = commit(&cluster, step).await
-            {
-                tracing::warn!("cannot begin to copy a volume, will retry: {error}");
-                planner = ConvergencePlanner::default();
-            }
-            tokio::time::sleep(PAUSE).await;
+    for round in (0..ROUNDS_PER_COMPARISON).cycle() {
+        if round == 0 || is_due(&cluster, cluster.convergence.settings().default_replication) {
+            record_default(&cluster, &peers).await;
         }
-    };
-    tokio::select! {
-        () = rounds => {}
-        () = tasks.stopped() => {}
+        if let Some(step) = planner.plan(&cluster)
+            && let Err(error) = commit(&cluster, step).await
+        {
+            tracing::warn!("cannot begin to copy a volume, will retry: {error}");
+            planner = ConvergencePlanner::default();
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 

@@ -7,7 +7,6 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
-        tasks::Tasks,
     },
     wire::{Code, Problem},
 };
@@ -92,13 +91,11 @@ impl Assessor {
     }
 
     /// Keeps [`Assessor::latest`] fresh on a follower.
-    pub(crate) async fn keep_relaying(self: Arc<Self>, tasks: Tasks) {
-        while tasks.pause(RELAY_INTERVAL).await {
+    pub(crate) async fn keep_relaying(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(RELAY_INTERVAL).await;
             if !self.cluster.log.leads() {
-                tokio::select! {
-                    _ = self.current() => {}
-                    () = tasks.stopped() => {}
-                }
+                self.current().await;
             }
         }
     }

@@ -133,7 +133,7 @@ impl Master {
         let (agreed, peers) = (http.cluster.clone(), forwarding);
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
         spawn_loops(&http, tasks);
-        spawn_follower(http.cluster.clone(), raft.clone(), tasks);
+        tasks.spawn_loop("applied changes", follow_applied(http.cluster.clone(), raft.clone()));
         let public_routes = public_router(http.clone());
         let cluster_routes =
             serve(http.clone(), (public, public_routes.clone()), cluster, &raft, &catalog, tasks);
@@ -257,13 +257,13 @@ fn serving(
     cluster.coding.configure(options.into());
     coding::register_metrics(&metrics, cluster.clone());
     let coordinator = Coordinator::new(cluster.clone(), peers.clone());
-    tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
+    tasks.spawn_loop("erasure coding", coordinator.run());
     let provisioner = Arc::new(Provisioner::new(cluster.clone(), peers.clone(), tasks.clone()));
-    tasks.spawn("convergence", convergence::run(cluster.clone(), peers.clone(), tasks.clone()));
+    tasks.spawn_loop("convergence", convergence::run(cluster.clone(), peers.clone()));
     let recovery = continuation::run(cluster.clone(), raft.clone(), peers.clone(), tasks.clone());
     tasks.spawn_in_background(recovery);
     let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
-    tasks.spawn("assessment", assessor.clone().keep_relaying(tasks.clone()));
+    tasks.spawn_loop("assessment", assessor.clone().keep_relaying());
     Arc::new(Serving {
         assessor,
         assigner: Arc::new(Assigner::new(cluster.clone(), provisioner)),
@@ -291,9 +291,9 @@ fn serving(
 fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let cluster = http.cluster.clone();
     let gauges = Gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
-    let inner = tasks.clone();
-    tasks.spawn("master tick", async move {
-        while inner.pause(TICK).await {
+    tasks.spawn_loop("master tick", async move {
+        loop {
+            tokio::time::sleep(TICK).await;
             cluster.tick();
             gauges.update(&cluster);
         }
@@ -308,14 +308,8 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
         let look = || Look { traffic: http_too.cluster.gateways.traffic(), ..Look::default() };
         http_too.s3_history.keep(http_too.cluster.clock.clone(), inner, look).await;
     });
-    tasks.spawn(
-        "master probes",
-        master_probes::run(http.cluster.clone(), http.peers.clone(), tasks.clone()),
-    );
-    tasks.spawn(
-        "server probes",
-        reachability::run(http.cluster.clone(), http.peers.clone(), tasks.clone()),
-    );
+    tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
+    tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
     tasks.spawn("unfinished volumes", async move {
         while inner.pause(UNFINISHED_TICK).await {
@@ -327,21 +321,13 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
 
 /// Every master serves lookups from its own layouts, so they are rebuilt as soon as an entry is
 /// applied.
-fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
-    let inner = tasks.clone();
-    tasks.spawn("applied changes", async move {
-        let mut seen = raft.applied.index();
-        loop {
-            tokio::select! {
-                applied = raft.applied.after(seen) => seen = applied,
-                () = inner.stopped() => return,
-            }
-            cluster.refresh();
-            if !inner.pause(APPLIED_PAUSE).await {
-                return;
-            }
-        }
-    });
+async fn follow_applied(cluster: Arc<Cluster>, raft: Raft) {
+    let mut seen = raft.applied.index();
+    loop {
+        seen = raft.applied.after(seen).await;
+        cluster.refresh();
+        tokio::time::sleep(APPLIED_PAUSE).await;
+    }
 }
 
 /// Starts to serve both ports. Raft's threads serve the cluster port and must stay responsive, so

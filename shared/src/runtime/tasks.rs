@@ -59,6 +59,12 @@ impl Tasks {
         self.spawn_essential(name, task.boxed());
     }
 
+    /// Like [`Tasks::spawn`], for a loop that is safe to drop at any await. It is dropped when the tasks stop.
+    #[doc(hidden)]
+    pub fn spawn_loop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(name, self.stopping.clone().run_until_cancelled_owned(task.boxed()).map(drop));
+    }
+
     fn spawn_essential(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let tasks = self.clone();
         self.spawn_in_background(async move {
@@ -173,6 +179,16 @@ mod tests {
             Some("background task careless panicked: see the panic message earlier in the log")
         );
         assert!(tasks.drain(Duration::from_secs(5)).await);
+    }
+
+    #[tokio::test]
+    async fn a_loop_is_dropped_when_the_tasks_stop() {
+        let tasks = Tasks::new();
+        tasks.spawn_loop("endless", std::future::pending());
+        tokio::task::yield_now().await;
+        tasks.stop();
+        assert!(tasks.drain(Duration::from_secs(5)).await);
+        assert_eq!(tasks.failure(), None);
     }
 
     #[tokio::test]

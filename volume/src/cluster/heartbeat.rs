@@ -107,7 +107,7 @@ pub(crate) struct ReportContext {
 pub(crate) async fn report_to_all(reports: ReportContext) {
     let tasks = reports.tasks.clone();
     reports.tokens.start().await;
-    tasks.spawn("run tokens", reports.tokens.clone().run(tasks.clone()));
+    tasks.spawn_loop("run tokens", reports.tokens.clone().run());
     let mut changes = reports.masters.subscribe();
     let mut running: HashMap<ServerAddress, CancellationToken> = HashMap::new();
     while !tasks.is_stopping() {

@@ -20,7 +20,6 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    net::tasks::Tasks,
     wire::{Condition, Epoch, FeatureLevel, RunToken, VolumeReport},
 };
 use parking_lot::Mutex;
@@ -112,12 +111,10 @@ impl TokenKeeper {
         drop(tokio::time::timeout(WAIT_LIMIT, self.clone().draw_after(Duration::ZERO)).await);
     }
 
-    pub(super) async fn run(self: Arc<Self>, tasks: Tasks) {
-        while tasks.pause(TICK).await {
-            tokio::select! {
-                () = self.clone().draw_after(INTERVAL) => {}
-                () = tasks.stopped() => {}
-            }
+    pub(super) async fn run(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(TICK).await;
+            self.clone().draw_after(INTERVAL).await;
         }
     }
 

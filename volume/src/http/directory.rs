@@ -34,21 +34,15 @@ impl Directory {
 }
 
 impl PublicPort {
-    /// Keeps the directory up to date until the process stops.
+    /// Keeps the directory up to date.
     pub(crate) async fn follow_directory(self) {
-        let (tasks, mut listed) = (&self.settings.tasks, Vec::new());
+        let mut listed = Vec::new();
         loop {
-            let fetched = tokio::select! {
-                () = tasks.stopped() => return,
-                fetched = fetch(&self.settings) => fetched,
-            };
-            if let Some(fetched) = fetched {
+            if let Some(fetched) = fetch(&self.settings).await {
                 let before = std::mem::replace(&mut listed, fetched);
                 self.directory.replace(&listed, before);
             }
-            if !tasks.pause(MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32)).await {
-                return;
-            }
+            tokio::time::sleep(MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32)).await;
         }
     }
 }

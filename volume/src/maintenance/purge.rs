@@ -15,9 +15,8 @@ const PAUSES_PER_EXPIRY: u64 = 60;
 /// Empties the trash until the process stops.
 pub async fn run(store: Store, tasks: Tasks) {
     for turn in 1_u64.. {
-        tokio::select! {
-            () = tokio::time::sleep(PAUSE) => {}
-            () = tasks.stopped() => return,
+        if !tasks.pause(PAUSE).await {
+            return;
         }
         let is_expiry_due = turn.is_multiple_of(PAUSES_PER_EXPIRY);
         let is_in_the_way = store.data_dirs().iter().any(|dir| dir.space().has_trash_in_reserve());
