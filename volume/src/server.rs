@@ -154,7 +154,7 @@ impl VolumeServer {
         let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
         let run = Incarnation(clock.wall_ns());
         let (store, jobs) = open_store(&config, run, &clock, &metrics).await?;
-        gauges::register(&metrics, &store);
+        gauges::register(&metrics, store.clone());
         let peers = PeerClient::new(at.identity.as_ref());
         let replicator = Replicator::new(store.clone(), peers, tasks.clone(), config.repair_rate);
         tasks.spawn("links", replicator.clone().run(jobs));

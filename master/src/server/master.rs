@@ -27,7 +27,7 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::{error::MasterStartError, gauges::Gauges, graphs::ClusterTraffic};
+use super::{error::MasterStartError, gauges, graphs::ClusterTraffic};
 use crate::{
     assign::Assigner,
     catalog_service::CatalogService,
@@ -290,12 +290,11 @@ fn serving(
 
 fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let cluster = http.cluster.clone();
-    let gauges = Gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
+    gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
     tasks.spawn_loop("master tick", async move {
         loop {
             tokio::time::sleep(TICK).await;
             cluster.tick();
-            gauges.update(&cluster);
         }
     });
     let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use parking_lot::Mutex;
 use prometheus_client::{
+    collector::Collector,
     encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric, text::encode},
     metrics::{MetricType, family::Family, gauge::ConstGauge, histogram::Histogram},
     registry::{Metric, Registry},
@@ -61,6 +62,15 @@ impl Metrics {
         metric
     }
 
+    /// Adds the metrics that `encode` computes for each scrape.
+    #[doc(hidden)]
+    pub fn compute(
+        &self,
+        encode: impl Fn(&mut DescriptorEncoder) -> fmt::Result + Send + Sync + 'static,
+    ) {
+        self.register(|registry| registry.register_collector(Box::new(Computed(encode))));
+    }
+
     /// All metrics as text.
     pub fn encode(&self) -> String {
         let all: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
@@ -82,6 +92,22 @@ impl Metrics {
     }
 }
 
+struct Computed<F>(F);
+
+impl<F> fmt::Debug for Computed<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Computed")
+    }
+}
+
+impl<F: Fn(&mut DescriptorEncoder) -> fmt::Result + Send + Sync + 'static> Collector
+    for Computed<F>
+{
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        (self.0)(&mut encoder)
+    }
+}
+
 /// The format allows one description of a family, followed by all of its samples.
 fn merge_families(text: &str) -> String {
     let mut families: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -95,6 +121,17 @@ fn merge_families(text: &str) -> String {
         }
     }
     families.into_values().flatten().chain(["# EOF"]).flat_map(|line| [line, "\n"]).collect()
+}
+
+/// A gauge without labels.
+#[doc(hidden)]
+pub fn encode_gauge(
+    encoder: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    value: impl EncodeGaugeValue,
+) -> fmt::Result {
+    encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
 }
 
 /// A gauge for each value of a label.

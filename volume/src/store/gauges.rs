@@ -5,72 +5,48 @@
 //! volume files. There are series per directory, reason and master, but never per volume.
 
 use dulse_shared::{
-    net::metrics::{Metrics, encode_family},
+    net::metrics::{Metrics, encode_family, encode_gauge},
     wire::{Condition, VolumeReport},
 };
-use prometheus_client::{
-    collector::Collector,
-    encoding::{DescriptorEncoder, EncodeMetric},
-    metrics::{MetricType, gauge::ConstGauge},
-};
+use prometheus_client::encoding::DescriptorEncoder;
 
 use crate::store::Store;
 
-#[derive(Debug)]
-struct StoreGauges(Store);
-
 /// Registers the gauges of a server.
-pub(crate) fn register(metrics: &Metrics, store: &Store) {
-    let gauges = Box::new(StoreGauges(store.clone()));
-    metrics.register(|registry| registry.register_collector(gauges));
+pub(crate) fn register(metrics: &Metrics, store: Store) {
+    metrics.compute(move |encoder| encode(encoder, &store));
 }
 
-impl Collector for StoreGauges {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), std::fmt::Error> {
-        let (encoder, store) = (&mut encoder, &self.0);
-        let (reports, dirs) = (store.reports(), store.dirs());
-        let sum = |of: fn(&VolumeReport) -> u64| signed(reports.iter().map(of).sum());
-        for (name, help, bytes) in [
-            (
-                "live_bytes",
-                "Bytes in live needles across all volumes",
-                sum(|report| report.live_bytes),
-            ),
-            (
-                "garbage_bytes",
-                "Bytes that a vacuum of all volumes would reclaim",
-                sum(|report| report.garbage_bytes),
-            ),
-            (
-                "overhead_bytes",
-                "Bytes in volume files that are not part of any needle",
-                sum(VolumeReport::overhead_bytes),
-            ),
-        ] {
-            let gauge = ConstGauge::new(bytes);
-            gauge.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
-        }
-        let read_only = Condition::ALL.into_iter().filter(|condition| !condition.is_assigned());
-        let count = |condition| reports.iter().filter(|r| r.condition == condition).count() as u64;
-        let read_only = read_only.map(|c| (c.word().to_owned(), signed(count(c))));
-        let help = "Volumes on this server that accept no new needles, by reason";
-        encode_family(encoder, "store_volumes_read_only", help, "reason", read_only)?;
-        let clocks = store.shared().clock_trust.differences();
-        let help = "Clock offset of each master from this server; positive if the master is ahead";
-        encode_family(encoder, "clock_difference_seconds", help, "master", clocks)?;
-        let free = dirs.iter().zip(store.data_dirs());
-        let free = free.map(|(report, dir)| (report.dir.clone(), signed(dir.free_bytes())));
-        let help = "Free disk space per data directory; 0 if the directory was missing at startup";
-        encode_family(encoder, "disk_free_bytes", help, "dir", free)?;
-        let trash = dirs.iter().zip(store.data_dirs()).map(|(report, dir)| {
-            (report.dir.clone(), signed(dir.space().trash().purgeable_bytes()))
-        });
-        let help = "Bytes of deleted volumes and shards in the trash of each data directory";
-        encode_family(encoder, "trash_bytes", help, "dir", trash)?;
-        let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));
-        let help = "Free space threshold below which a data directory receives no new data";
-        encode_family(encoder, "disk_min_free_bytes", help, "dir", kept)
-    }
+fn encode(encoder: &mut DescriptorEncoder, store: &Store) -> std::fmt::Result {
+    let (reports, dirs) = (store.reports(), store.dirs());
+    let sum = |of: fn(&VolumeReport) -> u64| signed(reports.iter().map(of).sum());
+    let help = "Bytes in live needles across all volumes";
+    encode_gauge(encoder, "live_bytes", help, sum(|report| report.live_bytes))?;
+    let help = "Bytes that a vacuum of all volumes would reclaim";
+    encode_gauge(encoder, "garbage_bytes", help, sum(|report| report.garbage_bytes))?;
+    let help = "Bytes in volume files that are not part of any needle";
+    encode_gauge(encoder, "overhead_bytes", help, sum(VolumeReport::overhead_bytes))?;
+    let read_only = Condition::ALL.into_iter().filter(|condition| !condition.is_assigned());
+    let count = |condition| reports.iter().filter(|r| r.condition == condition).count() as u64;
+    let read_only = read_only.map(|c| (c.word().to_owned(), signed(count(c))));
+    let help = "Volumes on this server that accept no new needles, by reason";
+    encode_family(encoder, "store_volumes_read_only", help, "reason", read_only)?;
+    let clocks = store.shared().clock_trust.differences();
+    let help = "Clock offset of each master from this server; positive if the master is ahead";
+    encode_family(encoder, "clock_difference_seconds", help, "master", clocks)?;
+    let free = dirs.iter().zip(store.data_dirs());
+    let free = free.map(|(report, dir)| (report.dir.clone(), signed(dir.free_bytes())));
+    let help = "Free disk space per data directory; 0 if the directory was missing at startup";
+    encode_family(encoder, "disk_free_bytes", help, "dir", free)?;
+    let trash = dirs
+        .iter()
+        .zip(store.data_dirs())
+        .map(|(report, dir)| (report.dir.clone(), signed(dir.space().trash().purgeable_bytes())));
+    let help = "Bytes of deleted volumes and shards in the trash of each data directory";
+    encode_family(encoder, "trash_bytes", help, "dir", trash)?;
+    let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));
+    let help = "Free space threshold below which a data directory receives no new data";
+    encode_family(encoder, "disk_min_free_bytes", help, "dir", kept)
 }
 
 fn signed(value: u64) -> i64 {
