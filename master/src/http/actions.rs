@@ -5,11 +5,13 @@ use std::time::Duration;
 use axum::{
     Json,
     body::to_bytes,
-    extract::{Request, State, rejection::JsonRejection},
+    extract::{Request, State},
 };
 use dulse_shared::wire::{Code, Problem};
 
-use super::{admin_auth::Claim, params::bad_request, state::HttpState};
+use super::{
+    admin_auth::Claim, cluster::JsonBody, params::bad_request, render::JsonReply, state::HttpState,
+};
 use crate::{
     admin::actions::{ActionRequest, Outcome, Step, perform},
     cluster::{activity::Activity, forward::at_leader},
@@ -22,10 +24,7 @@ pub(super) const MAX_ACTION_BYTES: usize = 2 << 20;
 /// For the request's body, and for the leader's response.
 const LIMIT: Duration = Duration::from_secs(30);
 
-pub(super) async fn act(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Json<Outcome>, Problem> {
+pub(super) async fn act(State(state): State<HttpState>, request: Request) -> JsonReply<Outcome> {
     let claim = Claim::of(&state, request.headers())?;
     let body = tokio::time::timeout(LIMIT, to_bytes(request.into_body(), MAX_ACTION_BYTES)).await;
     let body = body
@@ -50,8 +49,8 @@ pub(super) async fn act(
 /// Forwarded by a follower.
 pub(super) async fn act_as_leader(
     State(state): State<HttpState>,
-    body: Result<Json<ActionRequest>, JsonRejection>,
-) -> Result<Json<Outcome>, Problem> {
+    body: JsonBody<ActionRequest>,
+) -> JsonReply<Outcome> {
     let Json(request) = body.map_err(invalid)?;
     perform(&state.cluster, &state.peers, &request).await.map(Json)
 }

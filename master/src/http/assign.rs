@@ -2,28 +2,24 @@
 
 use axum::{
     extract::{Request, State},
-    http::{HeaderMap, StatusCode},
-    response::Response,
+    http::HeaderMap,
 };
 use dulse_shared::{
     net::{
         gateway::Caller,
         token::{Claim, bearer},
     },
-    wire::{AssignResponse, Location, Problem},
+    wire::{AssignResponse, Location},
 };
 
 use super::{
     client_location::for_client, location_filter::require_known_location, params::Params,
-    render::json, state::HttpState,
+    render::Reply, state::HttpState,
 };
 
 /// Takes `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
 /// `writableVolumeCount` and `cm`. Responds with 503 while no volume is writable.
-pub(super) async fn assign(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let caller = Caller::of(&head);
     state.check_fid_api(caller)?;
@@ -45,7 +41,7 @@ pub(super) async fn assign(
     };
     let body =
         AssignResponse { fid: assignment.fid, url, public_url, count: assignment.count, auth };
-    let mut response = json(StatusCode::OK, &params, &body)?;
+    let mut response = params.reply(&body)?;
     response.headers_mut().extend(shown);
     Ok(response)
 }

@@ -3,18 +3,18 @@
 //! A restored volume is assigned to its server before the files are sent, and admitted by that server's
 //! next heartbeat. In between it is a lost volume like any other, so an interrupted restore is repeated.
 
-use axum::{
-    Json, Router,
-    extract::{State, rejection::JsonRejection},
-    routing::post,
-};
+use axum::{Json, Router, extract::State, routing::post};
 use dulse_shared::wire::{
     ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget,
     RestoreVolume, RestoredSetting, mirror::MirrorReport,
 };
 use dulse_shared::{id::VolumeId, wire::route};
 
-use super::{cluster::parsed, state::HttpState};
+use super::{
+    cluster::{JsonBody, parsed},
+    render::JsonReply,
+    state::HttpState,
+};
 use crate::{
     cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange},
@@ -32,7 +32,7 @@ pub(super) fn routes() -> Router<HttpState> {
         .route(route::RESTORE_VOLUME, post(restore_volume))
 }
 
-async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Problem> {
+async fn inventory(State(http): State<HttpState>) -> JsonReply<Inventory> {
     http.cluster.log.require_leadership()?;
     let cluster = http.cluster.cluster_id()?;
     Ok(Json(http.cluster.read(|state, topology| {
@@ -51,8 +51,8 @@ async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Pro
 
 async fn intent(
     State(http): State<HttpState>,
-    body: Result<Json<Vec<VolumeId>>, JsonRejection>,
-) -> Result<Json<ClusterIntent>, Problem> {
+    body: JsonBody<Vec<VolumeId>>,
+) -> JsonReply<ClusterIntent> {
     let (retained, cluster) = (parsed(body, "list of volumes")?, &*http.cluster);
     cluster.log.require_leadership()?;
     let (desired, mut intent) = (cluster.log.desired(), ClusterIntent::default());
@@ -71,8 +71,8 @@ async fn intent(
 
 async fn restore_settings(
     State(http): State<HttpState>,
-    body: Result<Json<Vec<RestoredSetting>>, JsonRejection>,
-) -> Result<Json<()>, Problem> {
+    body: JsonBody<Vec<RestoredSetting>>,
+) -> JsonReply<()> {
     let (settings, cluster) = (parsed(body, "list of settings")?, &*http.cluster);
     if settings.len() > RestoredSetting::MAX_PER_REQUEST {
         let message = format!("a request can have {} settings", RestoredSetting::MAX_PER_REQUEST);
@@ -91,15 +91,12 @@ async fn restore_settings(
 
 async fn report_mirror(
     State(http): State<HttpState>,
-    body: Result<Json<MirrorReport>, JsonRejection>,
-) -> Result<Json<()>, Problem> {
+    body: JsonBody<MirrorReport>,
+) -> JsonReply<()> {
     mirrors::record(&http.cluster, parsed(body, "mirror report")?).await.map(Json)
 }
 
-async fn reserve_ids(
-    State(http): State<HttpState>,
-    body: Result<Json<NextIds>, JsonRejection>,
-) -> Result<Json<()>, Problem> {
+async fn reserve_ids(State(http): State<HttpState>, body: JsonBody<NextIds>) -> JsonReply<()> {
     let NextIds { needle_key, volume_id } = parsed(body, "ID reservation")?;
     http.cluster.log.require_leadership()?;
     let cluster = http.cluster.cluster_id()?;
@@ -111,8 +108,8 @@ async fn reserve_ids(
 
 async fn restore_volume(
     State(http): State<HttpState>,
-    body: Result<Json<RestoreVolume>, JsonRejection>,
-) -> Result<Json<RestoreTarget>, Problem> {
+    body: JsonBody<RestoreVolume>,
+) -> JsonReply<RestoreTarget> {
     let (request, cluster) = (parsed(body, "volume restore")?, &*http.cluster);
     cluster.log.require_leadership()?;
     let _alone = cluster.decisions.lock().await;

@@ -23,6 +23,7 @@ use super::{
     actions::{self, MAX_ACTION_BYTES},
     heartbeat::heartbeat,
     lookup,
+    render::JsonReply,
     state::{HttpState, Serving},
 };
 use crate::{
@@ -88,38 +89,32 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
 /// Forwarded by a follower.
 async fn assign(
     State(state): State<HttpState>,
-    body: Result<Json<AssignCall>, JsonRejection>,
-) -> Result<Json<Assignment>, Problem> {
+    body: JsonBody<AssignCall>,
+) -> JsonReply<Assignment> {
     let AssignCall { request, avoid } = parsed(body, "assign")?;
     // Never forwarded again: the follower finds the leader itself.
     state.assigner.assign(&request, &avoid).await.map(Json)
 }
 
 /// Forwarded by a follower.
-async fn grow(
-    State(state): State<HttpState>,
-    body: Result<Json<GrowCall>, JsonRejection>,
-) -> Result<Json<Grown>, Problem> {
+async fn grow(State(state): State<HttpState>, body: JsonBody<GrowCall>) -> JsonReply<Grown> {
     let call = parsed(body, "growth")?;
     state.cluster.log.require_leadership()?;
     forward::grow(&state.assigner, &call).await.map(Json)
 }
 
-async fn move_master(
-    State(state): State<HttpState>,
-    body: Result<Json<String>, JsonRejection>,
-) -> Result<Json<()>, Problem> {
+async fn move_master(State(state): State<HttpState>, body: JsonBody<String>) -> JsonReply<()> {
     colocation::permit_move(&state.cluster, &parsed(body, "master move")?).await.map(Json)
 }
 
-async fn colocations(State(state): State<HttpState>) -> Result<Json<Colocations>, Problem> {
+async fn colocations(State(state): State<HttpState>) -> JsonReply<Colocations> {
     // A master that has just started may not have been told yet.
     state.cluster.cluster_id()?;
     Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
 
 /// Relayed by a follower.
-async fn assessment(State(state): State<HttpState>) -> Result<Json<Arc<Assessment>>, Problem> {
+async fn assessment(State(state): State<HttpState>) -> JsonReply<Arc<Assessment>> {
     state.assessor.as_leader().map(Json)
 }
 
@@ -133,8 +128,8 @@ async fn process(State(state): State<HttpState>) -> Json<ProcessInfo> {
 
 async fn gateway_report(
     State(state): State<HttpState>,
-    body: Result<Json<GatewayReport>, JsonRejection>,
-) -> Result<Json<GatewayOrders>, Problem> {
+    body: JsonBody<GatewayReport>,
+) -> JsonReply<GatewayOrders> {
     let (cluster, report) = (&state.cluster, parsed(body, "gateway report")?);
     let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
     let others = others.filter_map(|master| master.address.parse::<ServerAddress>().ok());
@@ -151,8 +146,8 @@ async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
 
 async fn finalize_upgrade(
     State(state): State<HttpState>,
-    body: Result<Json<()>, JsonRejection>,
-) -> Result<Json<FinalizedUpgrade>, Problem> {
+    body: JsonBody<()>,
+) -> JsonReply<FinalizedUpgrade> {
     parsed(body, "upgrade finalization")?;
     upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
 }
@@ -164,8 +159,8 @@ async fn masters(State(state): State<HttpState>) -> Json<Masters> {
 /// Changes the masters. Operators' commands find the leader by themselves.
 async fn change_masters(
     State(state): State<HttpState>,
-    body: Result<Json<ChangeMasters>, JsonRejection>,
-) -> Result<Json<Masters>, Problem> {
+    body: JsonBody<ChangeMasters>,
+) -> JsonReply<Masters> {
     let request = parsed(body, "membership change")?;
     state.cluster.log.change_masters(request).await?;
     Ok(masters(State(state)).await)
@@ -173,8 +168,8 @@ async fn change_masters(
 
 async fn change_replicas(
     State(state): State<HttpState>,
-    body: Result<Json<ChangeCopies>, JsonRejection>,
-) -> Result<Json<CopiesChanged>, Problem> {
+    body: JsonBody<ChangeCopies>,
+) -> JsonReply<CopiesChanged> {
     let request = parsed(body, "replica change")?;
     if let ChangeCopies::Forget { server, is_sure } = &request
         && state.cluster.log.is_recovering()
@@ -187,8 +182,8 @@ async fn change_replicas(
 
 async fn change_cluster(
     State(state): State<HttpState>,
-    body: Result<Json<ChangeCluster>, JsonRejection>,
-) -> Result<Json<CopiesChanged>, Problem> {
+    body: JsonBody<ChangeCluster>,
+) -> JsonReply<CopiesChanged> {
     let request = parsed(body, "cluster change")?;
     state.cluster.log.require_leadership()?;
     dispatch::change_cluster(&state.cluster, &state.peers, &request).await.map(Json)
@@ -196,8 +191,8 @@ async fn change_cluster(
 
 async fn change_coding(
     State(state): State<HttpState>,
-    body: Result<Json<Option<ChangeCoding>>, JsonRejection>,
-) -> Result<Json<CodingStatus>, Problem> {
+    body: JsonBody<Option<ChangeCoding>>,
+) -> JsonReply<CodingStatus> {
     let request = parsed(body, "erasure coding")?;
     state.cluster.log.require_leadership()?;
     if let Some(change) = request {
@@ -208,8 +203,8 @@ async fn change_coding(
 
 async fn recover(
     State(state): State<HttpState>,
-    body: Result<Json<StartRecovery>, JsonRejection>,
-) -> Result<Json<RecoveryOutcome>, Problem> {
+    body: JsonBody<StartRecovery>,
+) -> JsonReply<RecoveryOutcome> {
     let request = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
     takeover::recover(cluster, assigner, peers, &request).await.map(Json)
@@ -218,13 +213,16 @@ async fn recover(
 async fn watch(
     State(state): State<HttpState>,
     watch: Result<Query<Watch>, QueryRejection>,
-) -> Result<Json<WatchAnswer>, Problem> {
+) -> JsonReply<WatchAnswer> {
     let Query(watch) = watch.map_err(|error| Problem::new(Code::BadRequest, error.body_text()))?;
     state.watches.hold(watch).await.map(Json)
 }
 
+/// The body of a request, for [`parsed`].
+pub(super) type JsonBody<T> = Result<Json<T>, JsonRejection>;
+
 /// The parsed body. `what` names the request in the error.
-pub(super) fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
+pub(super) fn parsed<T>(body: JsonBody<T>, what: &str) -> Result<T, Problem> {
     body.map(|Json(request)| request).map_err(|error| {
         let message = format!("invalid {what} request: {error}");
         Problem::new(Code::BadRequest, message)

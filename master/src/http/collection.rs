@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use axum::{
-    extract::{Request, State},
-    http::StatusCode,
-    response::Response,
-};
+use axum::extract::{Request, State};
 use dulse_shared::{
     id::Collection,
     wire::{ChangeCopies, CopiesChanged, Problem, route},
@@ -15,7 +11,7 @@ use serde_json::json;
 
 use super::{
     params::{Params, bad_request},
-    render,
+    render::Reply,
     state::HttpState,
     status::VERSION,
 };
@@ -33,10 +29,7 @@ fn named(params: &Params) -> Result<Collection, Problem> {
 }
 
 /// Deletes a collection; its files stay in the trash for a day.
-pub(super) async fn delete(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
@@ -48,14 +41,11 @@ pub(super) async fn delete(
     let call = || asked.clone();
     let done: CopiesChanged =
         at_leader(cluster, peers, route::CHANGE_REPLICAS, call, LIMIT, here).await?;
-    render::json(StatusCode::OK, &params, &done)
+    params.reply(&done)
 }
 
 /// A collection's size. A file counts once, and its bytes once for each replica.
-pub(super) async fn info(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn info(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
@@ -79,5 +69,5 @@ pub(super) async fn info(
             "VolumeCount": volumes,
         })
     });
-    render::json(StatusCode::OK, &params, &info)
+    params.reply(&info)
 }

@@ -3,23 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
-use axum::{
-    extract::State,
-    http::{StatusCode, Uri},
-    response::Response,
-};
-use dulse_shared::{
-    net::{
-        pages::{Frame, page},
-        table::{Column, Table},
-    },
-    wire::Problem,
+use axum::{extract::State, http::Uri};
+use dulse_shared::net::{
+    pages::{Frame, page},
+    table::{Column, Table},
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 use super::{
-    disk_usage::DiskUsage, params::Params, render::json, state::HttpState, ui::frame,
+    disk_usage::DiskUsage, params::Params, render::Reply, state::HttpState, ui::frame,
     view::all_volumes,
 };
 
@@ -99,14 +92,14 @@ fn list(state: &HttpState) -> CollectionList {
     CollectionList { collections: by_name.into_values().collect(), trash_bytes }
 }
 
-pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
     let CollectionList { collections, trash_bytes } = list(&state);
     let table = Table::new(collections, &COLUMNS, &uri, |collection| collection.label().to_owned());
     page(CollectionsPage { frame: frame("Collections"), table, trash_bytes }.render())
 }
 
-pub(super) async fn as_json(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn as_json(State(state): State<HttpState>, params: Params) -> Reply {
     // A master that waits to join would list none.
     state.cluster.cluster_id()?;
-    json(StatusCode::OK, &Params::from_query(uri.query()), &list(&state))
+    params.reply(&list(&state))
 }

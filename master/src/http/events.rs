@@ -1,18 +1,12 @@
 //! `/cluster/events`: the events that this master has observed.
 
-use axum::{
-    Extension,
-    extract::State,
-    http::{StatusCode, Uri},
-    response::Response,
-};
-use dulse_shared::wire::Problem;
+use axum::{Extension, extract::State};
 use serde::Serialize;
 
 use super::{
     deprecated::{event_cursor::EventCursors, long_poll::LongPoll},
     params::{Params, bad_request},
-    render::json,
+    render::Reply,
     state::HttpState,
 };
 use crate::cluster::boards::{NumberedEvent, Scope};
@@ -28,9 +22,8 @@ struct EventsResponse {
 pub(super) async fn events(
     State(state): State<HttpState>,
     Extension((long_poll, cursors)): Extension<(LongPoll, EventCursors)>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = Params::from_query(uri.query());
+    params: Params,
+) -> Reply {
     let since = params.value("since").unwrap_or("0");
     let cursor_ms = cursors.parse(since);
     let since_ms = cursor_ms.or_else(|| since.parse().ok()).ok_or_else(|| {
@@ -49,5 +42,5 @@ pub(super) async fn events(
     }
     let events = board.since(since_ms, scope);
     let cursor = cursors.format(events.last().map_or(since_ms, |last| last.at_ms));
-    json(StatusCode::OK, &params, &EventsResponse { events, cursor })
+    params.reply(&EventsResponse { events, cursor })
 }

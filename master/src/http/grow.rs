@@ -1,16 +1,12 @@
 //! `/vol/grow`: creates volumes in advance.
 
-use axum::{
-    extract::{Request, State},
-    http::StatusCode,
-    response::Response,
-};
+use axum::extract::{Request, State};
 use dulse_shared::wire::Problem;
 
 use super::{
     location_filter::require_known_location,
     params::{Params, bad_request},
-    render::json,
+    render::Reply,
     state::HttpState,
 };
 use crate::{
@@ -19,10 +15,7 @@ use crate::{
 };
 
 /// Creates `count` volumes of a layout, all or none.
-pub(super) async fn grow(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn grow(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let key = params
@@ -32,7 +25,7 @@ pub(super) async fn grow(
     require_known_location(&state, &location)?;
     let call = GrowCall { key, location, volumes };
     let grown = grow_anywhere(&state.cluster, &state.assigner, &state.peers, &call).await?;
-    json(StatusCode::OK, &params, &grown)
+    params.reply(&grown)
 }
 
 fn volume_count(params: &Params) -> Result<usize, Problem> {

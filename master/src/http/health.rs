@@ -1,16 +1,12 @@
 //! `/healthz`, `/readyz`, `/cluster/health` and `/metrics`: the routes for monitoring.
 
-use axum::{
-    extract::State,
-    http::{HeaderMap, StatusCode, Uri},
-    response::Response,
-};
+use axum::{extract::State, http::HeaderMap, response::Response};
 use dulse_shared::wire::{Code, Problem};
 use serde::Serialize;
 
 use super::{
     client_location::adapt_to_client, deprecated::fields::with_address, params::Params,
-    render::json, state::HttpState, view::health_view,
+    render::Reply, state::HttpState, view::health_view,
 };
 
 #[derive(Serialize)]
@@ -18,13 +14,12 @@ struct Health {
     status: &'static str,
 }
 
-pub(super) async fn healthz(uri: Uri) -> Result<Response, Problem> {
-    let params = Params::from_query(uri.query());
-    json(StatusCode::OK, &params, &Health { status: "alive" })
+pub(super) async fn healthz(params: Params) -> Reply {
+    params.reply(&Health { status: "alive" })
 }
 
 /// The master can serve: a leader is known, the cluster is founded, nothing is stopping.
-pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Reply {
     if state.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the master is not ready: it is shutting down"));
     }
@@ -37,28 +32,24 @@ pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<R
         return Err(Problem::new(Code::NotReady, message));
     }
     state.cluster.cluster_id()?;
-    let params = Params::from_query(uri.query());
-    json(StatusCode::OK, &params, &Health { status: "ready" })
+    params.reply(&Health { status: "ready" })
 }
 
 /// The leader's assessment of the cluster.
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
-    uri: Uri,
+    params: Params,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Reply {
     let mut view = health_view(&state).await;
     adapt_to_client(&mut view.servers, &headers);
     let view = with_address(&state, view);
-    json(StatusCode::OK, &Params::from_query(uri.query()), &view)
+    params.reply(&view)
 }
 
 /// The coded volumes and their shards, as this master sees them.
-pub(super) async fn erasure_coding(
-    State(state): State<HttpState>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    json(StatusCode::OK, &Params::from_query(uri.query()), &state.coding_status().await)
+pub(super) async fn erasure_coding(State(state): State<HttpState>, params: Params) -> Reply {
+    params.reply(&state.coding_status().await)
 }
 
 /// All metrics of the process.

@@ -3,10 +3,7 @@
 
 use axum::{
     Json,
-    extract::{
-        Query, State,
-        rejection::{JsonRejection, QueryRejection},
-    },
+    extract::{Query, State, rejection::QueryRejection},
     http::HeaderMap,
 };
 use dulse_shared::{
@@ -21,7 +18,11 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::{cluster::parsed, state::HttpState};
+use super::{
+    cluster::{JsonBody, parsed},
+    render::JsonReply,
+    state::HttpState,
+};
 use crate::{
     cluster::rollback,
     cluster_state::roster::Claim,
@@ -99,8 +100,8 @@ pub(super) async fn heartbeat(
     file_systems: Result<Query<FileSystems>, QueryRejection>,
     Query(stored): Query<Stored>,
     Query(details): Query<DetailsQuery>,
-    body: Result<Json<Heartbeat>, JsonRejection>,
-) -> Result<Json<HeartbeatResponse>, Problem> {
+    body: JsonBody<Heartbeat>,
+) -> JsonReply<HeartbeatResponse> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
     if details.follows_request_host {
         heartbeat.public_url = with_host(&heartbeat.public_url, HOST_PLACEHOLDER);

@@ -24,7 +24,12 @@ use dulse_shared::{
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::Serialize;
 
-use super::{client_location::for_client, params::Params, render::json, state::HttpState};
+use super::{
+    client_location::for_client,
+    params::Params,
+    render::{JsonReply, Reply},
+    state::HttpState,
+};
 use crate::{
     cluster::Cluster,
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
@@ -56,10 +61,7 @@ struct VerboseLocation {
 }
 
 /// Returns the live members of `volumeId` (a number or a whole fid) or `fileId`, shuffled.
-pub(super) async fn lookup(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let asked = subject(&params)?;
@@ -75,13 +77,13 @@ pub(super) async fn lookup(
     let now_secs = state.cluster.clock.wall_secs();
     let auth = signed.map(|(key, fid)| key.sign(fid, now_secs)).unwrap_or_default();
     if params.flag("verbose")? {
-        return json(StatusCode::OK, &params, &verbose(id, volume, &holders, &head.headers, auth));
+        return params.reply(&verbose(id, volume, &holders, &head.headers, auth));
     }
     let payload = LookupResponse {
         volume_id: id.to_string(),
         locations: holders.into_iter().map(|place| for_client(place, &head.headers)).collect(),
     };
-    let mut response = json(StatusCode::OK, &params, &payload)?;
+    let mut response = params.reply(&payload)?;
     response.headers_mut().extend(bearer(&auth));
     Ok(response)
 }
@@ -90,7 +92,7 @@ pub(super) async fn lookup(
 pub(super) async fn lookup_for_peer(
     State(state): State<HttpState>,
     uri: Uri,
-) -> Result<Json<PeerLookup>, Problem> {
+) -> JsonReply<PeerLookup> {
     let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
@@ -123,7 +125,7 @@ pub(super) async fn redirect(
     State(state): State<HttpState>,
     uri: Uri,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Reply {
     let path = uri.path();
     let fid = fid_in(path)?;
     state.check_fid_api(Caller::Public)?;

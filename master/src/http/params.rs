@@ -3,11 +3,12 @@
 //! Names are case-insensitive. Unknown ones are ignored, because clients send more than any one
 //! server understands. A value that cannot be parsed is an error that names its parameter.
 
-use std::{fmt::Display, str::FromStr, time::Duration};
+use std::{convert::Infallible, fmt::Display, str::FromStr, time::Duration};
 
 use axum::{
     body::{Body, HttpBody},
-    http::{HeaderMap, header},
+    extract::FromRequestParts,
+    http::{HeaderMap, header, request::Parts},
 };
 use bytes::Bytes;
 use dulse_shared::{
@@ -151,6 +152,15 @@ impl Params {
     /// The number of fids, at least 1.
     fn count(&self) -> Result<u64, Problem> {
         Ok(self.parsed("count")?.unwrap_or(1).max(1))
+    }
+}
+
+/// A handler's argument has the parameters of the query string alone.
+impl<S: Sync> FromRequestParts<S> for Params {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self::from_query(head.uri.query()))
     }
 }
 

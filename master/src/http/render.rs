@@ -1,6 +1,7 @@
-//! JSON responses: compact, or indented by two spaces if the request has `pretty`.
+//! What handlers return. JSON is compact, or indented by two spaces if the request has `pretty`.
 
 use axum::{
+    Json,
     body::Body,
     http::{HeaderValue, StatusCode, header},
     response::Response,
@@ -10,11 +11,17 @@ use serde::Serialize;
 
 use super::params::Params;
 
-pub(super) fn json(
-    status: StatusCode,
-    params: &Params,
-    value: &impl Serialize,
-) -> Result<Response, Problem> {
+pub(super) type Reply = Result<Response, Problem>;
+pub(super) type JsonReply<T> = Result<Json<T>, Problem>;
+
+impl Params {
+    /// A response with status 200.
+    pub(super) fn reply(&self, value: &impl Serialize) -> Reply {
+        json(StatusCode::OK, self, value)
+    }
+}
+
+pub(super) fn json(status: StatusCode, params: &Params, value: &impl Serialize) -> Reply {
     let text = if params.has("pretty") {
         serde_json::to_vec_pretty(value)
     } else {

@@ -1,17 +1,17 @@
 //! The routes that pace a rolling restart: `/cluster/safe-to-stop`, and two on the cluster port.
 
-use axum::{
-    Json, Router,
-    extract::{State, rejection::JsonRejection},
-    routing::post,
-};
+use axum::{Json, Router, extract::State, routing::post};
 use dulse_shared::{
     id::VolumeId,
     wire::{Code, Member, PREPARE_STOP_ROUTE, Problem, SYNCING_VOLUMES_ROUTE},
 };
 use serde_json::{Value, json};
 
-use super::{cluster::parsed, state::HttpState};
+use super::{
+    cluster::{JsonBody, parsed},
+    render::JsonReply,
+    state::HttpState,
+};
 use crate::health::restart;
 
 pub(super) fn cluster_routes() -> Router<HttpState> {
@@ -21,7 +21,7 @@ pub(super) fn cluster_routes() -> Router<HttpState> {
 }
 
 /// Waiting cannot help a cluster that is configured without redundancy, so that is only reported.
-pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> Result<Json<Value>, Problem> {
+pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> JsonReply<Value> {
     let assessment = state.assessor.current().await;
     let turn =
         assessment.stop_turn.as_ref().map(|server| format!("{server} has the turn to restart"));
@@ -34,15 +34,15 @@ pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> Result<Json<
 
 async fn prepare_stop(
     State(state): State<HttpState>,
-    body: Result<Json<String>, JsonRejection>,
-) -> Result<Json<Option<String>>, Problem> {
+    body: JsonBody<String>,
+) -> JsonReply<Option<String>> {
     let (address, assessment) = (parsed(body, "stop")?, state.assessor.as_leader()?);
     restart::take_turn(&state.cluster, &assessment, &address).map(Json)
 }
 
 async fn syncing_volumes(
     State(state): State<HttpState>,
-    body: Result<Json<Member>, JsonRejection>,
-) -> Result<Json<Vec<VolumeId>>, Problem> {
+    body: JsonBody<Member>,
+) -> JsonReply<Vec<VolumeId>> {
     restart::syncing_volumes(&state.cluster, parsed(body, "startup")?).map(Json)
 }

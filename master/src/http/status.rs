@@ -3,20 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::{
-    extract::State,
-    http::{StatusCode, Uri},
-    response::Response,
-};
+use axum::extract::State;
 use dulse_shared::{
     id::VolumeId,
     net::address::ServerAddress,
-    wire::{Condition, DiskType, Problem, VolumeReport},
+    wire::{Condition, DiskType, VolumeReport},
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{params::Params, render, state::HttpState};
+use super::{params::Params, render::Reply, state::HttpState};
 use crate::{
     cluster_state::ClusterState,
     topology::{Topology, VolumeServer},
@@ -38,10 +34,7 @@ struct ClusterStatus {
     max_volume_id: u32,
 }
 
-pub(super) async fn cluster_status(
-    State(state): State<HttpState>,
-    uri: Uri,
-) -> Result<Response, Problem> {
+pub(super) async fn cluster_status(State(state): State<HttpState>, params: Params) -> Reply {
     let leadership = state.cluster.log.leadership();
     let highest = state.cluster.log.read(|state| state.volumes.keys().next_back().copied());
     let payload = ClusterStatus {
@@ -50,7 +43,7 @@ pub(super) async fn cluster_status(
         peers: other_masters(&state),
         max_volume_id: highest.map_or(0, VolumeId::as_u32),
     };
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
+    params.reply(&payload)
 }
 
 /// The public addresses of all masters but this one.
@@ -67,14 +60,11 @@ fn public_address(address: &str) -> String {
 }
 
 /// Servers by data center and rack, and the writable volumes of each layout.
-pub(super) async fn dir_status(
-    State(state): State<HttpState>,
-    uri: Uri,
-) -> Result<Response, Problem> {
+pub(super) async fn dir_status(State(state): State<HttpState>, params: Params) -> Reply {
     let layouts = state.cluster.layouts();
     let payload =
         state.cluster.read(|replicated, topology| dir_status_of(replicated, topology, &layouts));
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
+    params.reply(&payload)
 }
 
 fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layouts) -> Value {
@@ -112,10 +102,7 @@ fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layou
 }
 
 /// Volumes by data center, rack and server.
-pub(super) async fn volume_status(
-    State(state): State<HttpState>,
-    uri: Uri,
-) -> Result<Response, Problem> {
+pub(super) async fn volume_status(State(state): State<HttpState>, params: Params) -> Reply {
     let payload = state.cluster.read(|_, topology| {
         let (mut centers, servers) = (json!({}), topology.by_place(|server| server.is_alive));
         for server in &servers {
@@ -127,7 +114,7 @@ pub(super) async fn volume_status(
         let volumes = json!({ "Max": max, "Free": free, "DataCenters": centers });
         json!({ "Version": VERSION, "Volumes": volumes })
     });
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
+    params.reply(&payload)
 }
 
 /// The fields of a volume server's `/status` that its heartbeats carry too.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::{
     extract::State,
-    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::Authority},
+    http::{HeaderMap, HeaderValue, Uri, header, uri::Authority},
     response::Response,
 };
 use dulse_shared::{
@@ -17,14 +17,14 @@ use dulse_shared::{
         peer::PeerClient,
         table::{Column, Table},
     },
-    wire::{MasterRole, Problem},
+    wire::MasterRole,
 };
 
 use super::{
     client_location::adapt_to_client,
     deprecated::fields::with_layouts,
     params::Params,
-    render::json,
+    render::Reply,
     routes::no_route,
     state::HttpState,
     view::{EventView, ServerView, StatusView, VolumeView, all_volumes, event_views, status_view},
@@ -128,10 +128,7 @@ pub(super) fn frame(tab: &'static str) -> Frame {
     Frame { cluster: String::new(), tab }
 }
 
-pub(super) async fn cluster(
-    State(state): State<HttpState>,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
+pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) -> Reply {
     let (mut view, now) = (status_view(&state, Scope::All).await, state.history.now());
     adapt_to_client(&mut view.servers, &headers);
     let (http, is_open) = (&state.relay.http, state.is_open());
@@ -144,7 +141,7 @@ pub(super) async fn cluster(
     page(ClusterPage { frame: frame("Cluster"), view, now, http, here, is_open }.render())
 }
 
-pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
     let volumes = all_volumes(&state);
     let mut states = BTreeMap::new();
     for volume in &volumes {
@@ -164,7 +161,7 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<
     page(VolumesPage { frame: frame("Volumes"), table, states }.render())
 }
 
-pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
     let events = event_views(&state, usize::MAX, Scope::All);
     let table = Table::new(events, &[], &uri, |one| {
         format!("{} {}", one.event.kind_words(), one.event.text)
@@ -173,7 +170,7 @@ pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<R
 }
 
 /// The file browser, an S3 client. Its script signs each request and sends it to the S3 port.
-pub(super) async fn files(State(state): State<HttpState>) -> Result<Response, Problem> {
+pub(super) async fn files(State(state): State<HttpState>) -> Reply {
     let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
     let is_open = state.is_open();
     let mut response = page(FilesPage { frame: frame("Files"), s3_port, is_open }.render())?;
@@ -181,7 +178,7 @@ pub(super) async fn files(State(state): State<HttpState>) -> Result<Response, Pr
     Ok(response)
 }
 
-pub(super) async fn assets(uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn assets(uri: Uri) -> Reply {
     asset(uri.path()).ok_or_else(|| no_route(uri.path()))
 }
 
@@ -194,12 +191,8 @@ pub(super) async fn s3_history(State(state): State<HttpState>, uri: Uri) -> Resp
 }
 
 /// The status pages' data as JSON.
-pub(super) async fn status_json(
-    State(state): State<HttpState>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = Params::from_query(uri.query());
+pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
     let view =
         StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
-    json(StatusCode::OK, &params, &with_layouts(&state, view))
+    params.reply(&with_layouts(&state, view))
 }

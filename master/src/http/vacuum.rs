@@ -5,10 +5,7 @@
 
 use std::time::Duration;
 
-use axum::{
-    extract::{Request, State},
-    response::Response,
-};
+use axum::extract::{Request, State};
 use dulse_shared::{
     net::peer::PeerError,
     wire::{Code, JobPhase, Problem, StartVacuum, VacuumReport, VolumeJob, route},
@@ -17,6 +14,7 @@ use futures_util::future::join_all;
 
 use super::{
     params::{Params, bad_request},
+    render::Reply,
     state::HttpState,
     status::dir_status,
 };
@@ -26,10 +24,7 @@ const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The poll interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn vacuum(
-    State(state): State<HttpState>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn vacuum(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let garbage_threshold = threshold(&params)?;
@@ -46,7 +41,7 @@ pub(super) async fn vacuum(
         .filter_map(|((url, _), result)| Some(format!("{url} {}", result.err()?)))
         .collect();
     if failed.is_empty() {
-        return dir_status(State(state), head.uri).await;
+        return dir_status(State(state), Params::from_query(head.uri.query())).await;
     }
     let message = format!(
         "the vacuum did not complete on all volume servers (see their /status for progress): {}",

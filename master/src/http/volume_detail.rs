@@ -1,11 +1,7 @@
 //! One volume with its replicas and shards: the page `/ui/volumes/ID`, and `/cluster/volumes/ID` in JSON.
 
 use askama::Template;
-use axum::{
-    extract::State,
-    http::{StatusCode, Uri},
-    response::Response,
-};
+use axum::{extract::State, http::Uri};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     net::pages::{Frame, page},
@@ -15,7 +11,7 @@ use serde::Serialize;
 
 use super::{
     params::{Params, bad_request},
-    render::json,
+    render::Reply,
     state::HttpState,
     ui::frame,
     view::{VolumeView, volume_view},
@@ -85,11 +81,11 @@ fn replicas(config: &VolumeConfig, topology: &Topology) -> Vec<ReplicaView> {
     replicas
 }
 
-pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
     let (detail, now_secs) = (detail(&state, &uri)?, state.cluster.clock.wall_secs());
     page(VolumePage { frame: frame("Volumes"), detail, now_secs }.render())
 }
 
-pub(super) async fn as_json(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
-    json(StatusCode::OK, &Params::from_query(uri.query()), &detail(&state, &uri)?)
+pub(super) async fn as_json(State(state): State<HttpState>, uri: Uri, params: Params) -> Reply {
+    params.reply(&detail(&state, &uri)?)
 }

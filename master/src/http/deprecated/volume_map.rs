@@ -9,17 +9,12 @@ use std::{
     time::Duration,
 };
 
-use axum::{
-    Extension,
-    extract::State,
-    http::{Uri, header::CONTENT_TYPE},
-    response::{IntoResponse, Response},
-};
+use axum::{Extension, extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use bytes::Bytes;
 use dulse_shared::{
     clock::BootTime,
     id::{Collection, ServerId, VolumeId},
-    wire::{Epoch, Problem, VolumeConfig, VolumeState},
+    wire::{Epoch, VolumeConfig, VolumeState},
 };
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -30,6 +25,7 @@ use crate::{
     cluster::Cluster,
     http::{
         params::{Params, bad_request},
+        render::Reply,
         state::HttpState,
     },
     topology::VolumeServer,
@@ -69,9 +65,8 @@ struct MappedServer {
 pub(in crate::http) async fn map(
     State(state): State<HttpState>,
     Extension((long_poll, cache)): Extension<(LongPoll, MapCache)>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = Params::from_query(uri.query());
+    params: Params,
+) -> Reply {
     let recent = || cache.snapshot(&state.cluster, POLL_INTERVAL);
     let body = if let Some(since) = params.value("since") {
         let (version, digest) = parse_cursor(since, &recent()).ok_or_else(|| {
