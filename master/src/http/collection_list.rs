@@ -55,24 +55,12 @@ struct CollectionsPage {
 }
 
 const COLUMNS: [Column<CollectionView>; 6] = [
-    Column { title: "Collection", is_number: false, compare: |a, b| a.name.cmp(&b.name) },
-    Column { title: "Volumes", is_number: true, compare: |a, b| a.volumes.cmp(&b.volumes) },
-    Column {
-        title: "Coded",
-        is_number: true,
-        compare: |a, b| a.coded_volumes.cmp(&b.coded_volumes),
-    },
-    Column {
-        title: "Needles",
-        is_number: true,
-        compare: |a, b| a.live_needles.cmp(&b.live_needles),
-    },
-    Column { title: "Live", is_number: true, compare: |a, b| a.live_bytes.cmp(&b.live_bytes) },
-    Column {
-        title: "Garbage",
-        is_number: true,
-        compare: |a, b| a.garbage_bytes.cmp(&b.garbage_bytes),
-    },
+    Column::text("Collection", |a, b| a.name.cmp(&b.name)),
+    Column::number("Volumes", |a, b| a.volumes.cmp(&b.volumes)),
+    Column::number("Coded", |a, b| a.coded_volumes.cmp(&b.coded_volumes)),
+    Column::number("Needles", |a, b| a.live_needles.cmp(&b.live_needles)),
+    Column::number("Live", |a, b| a.live_bytes.cmp(&b.live_bytes)),
+    Column::number("Garbage", |a, b| a.garbage_bytes.cmp(&b.garbage_bytes)),
 ];
 
 fn list(state: &HttpState) -> CollectionList {

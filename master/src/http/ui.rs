@@ -74,26 +74,14 @@ const FILES_POLICY: HeaderValue = HeaderValue::from_static(
 );
 
 const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
-    Column { title: "Id", is_number: false, compare: |a, b| a.id.cmp(&b.id) },
-    Column {
-        title: "Collection",
-        is_number: false,
-        compare: |a, b| a.collection.cmp(&b.collection),
-    },
-    Column { title: "State", is_number: false, compare: |a, b| a.state.cmp(b.state) },
-    Column { title: "Replicas", is_number: true, compare: |a, b| a.copies.cmp(&b.copies) },
-    Column { title: "Size", is_number: true, compare: |a, b| a.size_bytes.cmp(&b.size_bytes) },
-    Column {
-        title: "Needles",
-        is_number: true,
-        compare: |a, b| a.live_needles.cmp(&b.live_needles),
-    },
-    Column {
-        title: "Garbage",
-        is_number: true,
-        compare: |a, b| a.garbage_percent().cmp(&b.garbage_percent()),
-    },
-    Column { title: "TTL", is_number: false, compare: |a, b| a.ttl.cmp(&b.ttl) },
+    Column::text("Id", |a, b| a.id.cmp(&b.id)),
+    Column::text("Collection", |a, b| a.collection.cmp(&b.collection)),
+    Column::text("State", |a, b| a.state.cmp(b.state)),
+    Column::number("Replicas", |a, b| a.copies.cmp(&b.copies)),
+    Column::number("Size", |a, b| a.size_bytes.cmp(&b.size_bytes)),
+    Column::number("Needles", |a, b| a.live_needles.cmp(&b.live_needles)),
+    Column::number("Garbage", |a, b| a.garbage_percent().cmp(&b.garbage_percent())),
+    Column::text("TTL", |a, b| a.ttl.cmp(&b.ttl)),
 ];
 
 #[expect(clippy::unused_self, reason = "templates call methods of the page")]

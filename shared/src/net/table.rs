@@ -22,6 +22,18 @@ pub struct Column<R: 'static> {
     pub compare: fn(&R, &R) -> Ordering,
 }
 
+impl<R> Column<R> {
+    #[doc(hidden)]
+    pub const fn text(title: &'static str, compare: fn(&R, &R) -> Ordering) -> Self {
+        Self { title, is_number: false, compare }
+    }
+
+    #[doc(hidden)]
+    pub const fn number(title: &'static str, compare: fn(&R, &R) -> Ordering) -> Self {
+        Self { title, is_number: true, compare }
+    }
+}
+
 /// The query parameters of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

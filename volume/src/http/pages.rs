@@ -168,38 +168,14 @@ impl ForeignLine {
 }
 
 const COLUMNS: [Column<VolumeLine>; 8] = [
-    Column { title: "Id", is_number: false, compare: |a, b| a.report.id.cmp(&b.report.id) },
-    Column {
-        title: "Collection",
-        is_number: false,
-        compare: |a, b| a.report.collection.cmp(&b.report.collection),
-    },
-    Column { title: "State", is_number: false, compare: |a, b| a.state.cmp(b.state) },
-    Column {
-        title: "Size",
-        is_number: true,
-        compare: |a, b| a.report.size_bytes.cmp(&b.report.size_bytes),
-    },
-    Column {
-        title: "Needles",
-        is_number: true,
-        compare: |a, b| a.report.live_needles.cmp(&b.report.live_needles),
-    },
-    Column {
-        title: "Garbage",
-        is_number: true,
-        compare: |a, b| a.report.garbage_bytes.cmp(&b.report.garbage_bytes),
-    },
-    Column {
-        title: "TTL",
-        is_number: false,
-        compare: |a, b| a.report.ttl.to_string().cmp(&b.report.ttl.to_string()),
-    },
-    Column {
-        title: "Scrubbed",
-        is_number: false,
-        compare: |a, b| a.last_scrub_secs.cmp(&b.last_scrub_secs),
-    },
+    Column::text("Id", |a, b| a.report.id.cmp(&b.report.id)),
+    Column::text("Collection", |a, b| a.report.collection.cmp(&b.report.collection)),
+    Column::text("State", |a, b| a.state.cmp(b.state)),
+    Column::number("Size", |a, b| a.report.size_bytes.cmp(&b.report.size_bytes)),
+    Column::number("Needles", |a, b| a.report.live_needles.cmp(&b.report.live_needles)),
+    Column::number("Garbage", |a, b| a.report.garbage_bytes.cmp(&b.report.garbage_bytes)),
+    Column::text("TTL", |a, b| a.report.ttl.to_string().cmp(&b.report.ttl.to_string())),
+    Column::text("Scrubbed", |a, b| a.last_scrub_secs.cmp(&b.last_scrub_secs)),
 ];
 
 #[derive(Template)]
