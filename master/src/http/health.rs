@@ -2,20 +2,15 @@
 
 use axum::{extract::State, http::HeaderMap, response::Response};
 use dulse_shared::wire::{Code, Problem};
-use serde::Serialize;
+use serde_json::json;
 
 use super::{
     client_location::adapt_to_client, deprecated::fields::with_address, params::Params,
     render::Reply, state::HttpState, view::health_view,
 };
 
-#[derive(Serialize)]
-struct Health {
-    status: &'static str,
-}
-
 pub(super) async fn healthz(params: Params) -> Reply {
-    params.reply(&Health { status: "alive" })
+    params.reply(&json!({ "status": "alive" }))
 }
 
 /// The master can serve: a leader is known, the cluster is founded, nothing is stopping.
@@ -32,7 +27,7 @@ pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Re
         return Err(Problem::new(Code::NotReady, message));
     }
     state.cluster.cluster_id()?;
-    params.reply(&Health { status: "ready" })
+    params.reply(&json!({ "status": "ready" }))
 }
 
 /// The leader's assessment of the cluster.

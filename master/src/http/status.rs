@@ -23,14 +23,11 @@ use crate::{
 pub(super) const VERSION: &str = concat!("dulse/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
 struct ClusterStatus {
-    #[serde(rename = "IsLeader")]
     is_leader: bool,
-    #[serde(rename = "Leader")]
     leader: String,
-    #[serde(rename = "Peers")]
     peers: Vec<String>,
-    #[serde(rename = "MaxVolumeId")]
     max_volume_id: u32,
 }
 

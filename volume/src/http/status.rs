@@ -4,9 +4,10 @@
 
 use dulse_shared::{
     id::{ReplicaPlacement, Ttl},
-    wire::{DirReport, JobKind, JobProgress, UnservedVolume},
+    wire::{DirReport, JobProgress, UnservedVolume},
 };
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::state::HttpSettings;
 use crate::{cluster::masters::Contradiction, engine::volume::Volume, store::Foreign};
@@ -21,49 +22,13 @@ pub(super) struct Status {
     disk_statuses: Vec<DiskStatus>,
     volumes: Vec<VolumeInfo>,
     /// The running background jobs.
-    jobs: Vec<Job>,
+    jobs: Vec<Value>,
     /// Volumes with files here that are not served, and why.
-    unserved: Vec<Unserved>,
+    unserved: Vec<Value>,
     /// Volumes of other programs that are not served yet.
-    foreign: Vec<ForeignInfo>,
+    foreign: Vec<Value>,
     /// Volumes whose report a master contradicts.
-    contradictions: Vec<ContradictionInfo>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ContradictionInfo {
-    id: u32,
-    master: String,
-    reason: String,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Job {
-    kind: JobKind,
-    volume: u32,
-    done_bytes: u64,
-    total_bytes: u64,
-    started_at_second: u64,
-    is_asked_for: bool,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Unserved {
-    id: u32,
-    collection: String,
-    reason: String,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ForeignInfo {
-    id: u32,
-    collection: String,
-    /// Its admission status, or why it was refused.
-    state: String,
+    contradictions: Vec<Value>,
 }
 
 #[derive(Debug, Serialize)]
@@ -150,14 +115,10 @@ pub(super) fn status(settings: &HttpSettings) -> Status {
         version: concat!("dulse ", env!("CARGO_PKG_VERSION")).to_owned(),
         volumes: volumes.iter().map(|volume| VolumeInfo::of(volume, &dirs)).collect(),
         disk_statuses: dirs.into_iter().map(DiskStatus::of).collect(),
-        jobs: maintenance.running().into_iter().map(Job::of).collect(),
-        unserved: store.unserved().into_iter().map(Unserved::of).collect(),
-        foreign: store.foreign().all().into_iter().map(ForeignInfo::of).collect(),
-        contradictions: masters
-            .contradictions(store)
-            .into_iter()
-            .map(ContradictionInfo::of)
-            .collect(),
+        jobs: maintenance.running().into_iter().map(job_info).collect(),
+        unserved: store.unserved().into_iter().map(unserved_info).collect(),
+        foreign: store.foreign().all().into_iter().map(foreign_info).collect(),
+        contradictions: masters.contradictions(store).into_iter().map(contradiction_info).collect(),
     }
 }
 
@@ -219,42 +180,28 @@ impl VolumeInfo {
     }
 }
 
-impl Job {
-    fn of(job: JobProgress) -> Self {
-        Self {
-            kind: job.kind,
-            volume: job.volume.as_u32(),
-            done_bytes: job.done_bytes,
-            total_bytes: job.total_bytes,
-            started_at_second: job.started_at_secs,
-            is_asked_for: job.is_asked_for,
-        }
-    }
+fn job_info(job: JobProgress) -> Value {
+    json!({
+        "Kind": job.kind,
+        "Volume": job.volume,
+        "DoneBytes": job.done_bytes,
+        "TotalBytes": job.total_bytes,
+        "StartedAtSecond": job.started_at_secs,
+        "IsAskedFor": job.is_asked_for,
+    })
 }
 
-impl Unserved {
-    fn of(volume: UnservedVolume) -> Self {
-        let UnservedVolume { id, collection, reason } = volume;
-        Self { id: id.as_u32(), collection: collection.to_string(), reason }
-    }
+fn unserved_info(UnservedVolume { id, collection, reason }: UnservedVolume) -> Value {
+    json!({ "Id": id, "Collection": collection, "Reason": reason })
 }
 
-impl ContradictionInfo {
-    fn of(contradiction: Contradiction) -> Self {
-        let Contradiction { volume, master, reason } = contradiction;
-        Self { id: volume.as_u32(), master, reason }
-    }
+fn contradiction_info(Contradiction { volume, master, reason }: Contradiction) -> Value {
+    json!({ "Id": volume, "Master": master, "Reason": reason })
 }
 
-impl ForeignInfo {
-    fn of(foreign: Foreign) -> Self {
-        let Foreign { volume, refused } = foreign;
-        Self {
-            id: volume.id.as_u32(),
-            collection: volume.collection.to_string(),
-            state: refused.unwrap_or_else(|| NOT_ADMITTED.to_owned()),
-        }
-    }
+fn foreign_info(Foreign { volume, refused }: Foreign) -> Value {
+    let state = refused.as_deref().unwrap_or(NOT_ADMITTED);
+    json!({ "Id": volume.id, "Collection": volume.collection, "State": state })
 }
 
 impl Placement {
