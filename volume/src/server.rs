@@ -27,7 +27,10 @@ use dulse_shared::{
     wire::{DirReport, Incarnation, Warning},
 };
 use futures_util::future::BoxFuture;
-use tokio::sync::{mpsc::UnboundedReceiver, watch};
+use tokio::{
+    sync::{mpsc::UnboundedReceiver, watch},
+    task::spawn_blocking,
+};
 
 use crate::{
     cluster::{
@@ -318,11 +321,7 @@ impl VolumeServer {
     /// Commits the queued writes and closes every volume. Call it after the tasks have drained.
     pub async fn stop(&self) {
         let store = self.store.clone();
-        let closed = on_blocking_pool(move || {
-            store.close();
-            Ok(())
-        });
-        if let Err(error) = closed.await {
+        if let Err(error) = spawn_blocking(move || store.close()).await {
             tracing::error!("cannot close the volumes: {error}");
         }
     }

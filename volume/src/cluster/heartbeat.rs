@@ -32,7 +32,10 @@ use dulse_shared::{
         WithSettings,
     },
 };
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    task::spawn_blocking,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -45,7 +48,6 @@ use super::{
 };
 use crate::{
     config::check_volume_size_limit,
-    io::blocking::on_blocking_pool,
     store::{Store, StoreError, Witness},
 };
 
@@ -249,12 +251,12 @@ impl Reporter {
     /// Sends a heartbeat and applies the response. Returns the delay before the next one.
     async fn beat(&mut self, stopping: bool) -> Result<Duration, BeatError> {
         let store = self.context.store.clone();
-        let reports = on_blocking_pool(move || {
+        let reports = spawn_blocking(move || {
             store.measure();
             store.expire_volumes();
-            Ok(store.reports().into_iter().map(|report| (report.id, report)).collect())
+            store.reports().into_iter().map(|report| (report.id, report)).collect()
         });
-        let reports: HashMap<_, _> = reports.await.map_err(BeatError::Unmeasured)?;
+        let reports: HashMap<_, _> = reports.await?;
         let seq = self.context.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) =
@@ -305,10 +307,7 @@ impl Reporter {
 
     async fn record_position(&self, position: CatalogPosition) {
         let store = self.context.store.clone();
-        let recorded = on_blocking_pool(move || {
-            Witness::of(&store).record(position);
-            Ok(())
-        });
+        let recorded = spawn_blocking(move || Witness::of(&store).record(position));
         // It finishes in the background, and logs its own errors.
         drop(tokio::time::timeout(WITNESS_WAIT, recorded).await);
     }
@@ -390,9 +389,8 @@ impl Reporter {
             for refused in refused {
                 store.foreign().refuse(refused.id, &refused.reason);
             }
-            Ok(())
         };
-        !has_work || on_blocking_pool(apply).await.is_ok()
+        !has_work || spawn_blocking(apply).await.is_ok()
     }
 
     /// Joins the master's cluster, and adopts its volume size limit.
@@ -427,8 +425,7 @@ impl Reporter {
         supported.map_err(|problem| self.fail(problem.message))?;
         if level > self.context.store.level().active() {
             let store = self.context.store.clone();
-            let raised = on_blocking_pool(move || Ok(store.level().raise(level))).await;
-            for error in raised.map_err(BeatError::Unmeasured)? {
+            for error in spawn_blocking(move || store.level().raise(level)).await? {
                 tracing::error!(
                     "cannot save the cluster's upgraded feature level {level} to disk, although \
                      it is already in effect: {error}"
@@ -445,9 +442,8 @@ impl Reporter {
         let store = self.context.store.clone();
         let is_news = reported > store.level().codes_by_default();
         let Some(codes_by_default) = reported.filter(|_| is_news) else { return Ok(()) };
-        let stored =
-            on_blocking_pool(move || Ok(store.level().store_coding_default(codes_by_default)));
-        for error in stored.await.map_err(BeatError::Unmeasured)? {
+        let stored = spawn_blocking(move || store.level().store_coding_default(codes_by_default));
+        for error in stored.await? {
             tracing::error!("cannot save the cluster's erasure coding default to disk: {error}");
         }
         Ok(())
@@ -456,8 +452,7 @@ impl Reporter {
     async fn adopt_timeline(&self, timeline: Timeline) -> Result<(), BeatError> {
         let store = self.context.store.clone();
         if timeline > store.level().timeline() {
-            let stored = on_blocking_pool(move || Ok(store.level().store_timeline(timeline)));
-            for error in stored.await.map_err(BeatError::Unmeasured)? {
+            for error in spawn_blocking(move || store.level().store_timeline(timeline)).await? {
                 tracing::error!(
                     "cannot save the timeline of the recovered masters to disk: {error}"
                 );

@@ -1,11 +1,10 @@
 //! Why a heartbeat failed, and what the log says about it.
 
-use std::io;
-
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerError},
     wire::Code,
 };
+use tokio::task::JoinError;
 
 pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
     let advice = match error {
@@ -25,7 +24,7 @@ pub(super) fn log_failure(master: &ServerAddress, error: &PeerError) {
 pub(super) enum BeatError {
     /// The volumes' status is unknown, which must not be reported as having no volumes.
     #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
-    Unmeasured(#[source] io::Error),
+    Unmeasured(#[from] JoinError),
     /// The request failed or was refused.
     #[error(transparent)]
     Master(PeerError),

@@ -1,6 +1,6 @@
 //! The coding routes of the cluster port: for the masters, and for the servers that read and write shards.
 
-use std::{io, ops::Range, sync::Arc, time::Duration};
+use std::{fmt::Display, io, ops::Range, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
@@ -18,6 +18,7 @@ use dulse_shared::{
 };
 use futures_util::StreamExt;
 use serde::Deserialize;
+use tokio::task::spawn_blocking;
 
 use super::{CodingService, remote::read_local};
 use crate::{
@@ -107,7 +108,7 @@ pub(crate) fn routes(service: CodingService) -> Router {
 
 type Service = State<Arc<CodingService>>;
 
-fn failed(error: io::Error) -> Problem {
+fn failed(error: impl Display) -> Problem {
     Problem::new(Code::Internal, error.to_string())
 }
 
@@ -116,7 +117,7 @@ async fn poll(
     Json(poll): Json<CodingPoll>,
 ) -> Result<Json<CodingReport>, Problem> {
     service.check_cluster(poll.cluster)?;
-    on_blocking_pool(move || Ok(Json(service.poll(poll)))).await.map_err(failed)
+    spawn_blocking(move || Json(service.poll(poll))).await.map_err(failed)
 }
 
 async fn order(
@@ -158,11 +159,7 @@ async fn scrub(
 ) -> Result<Json<Vec<u64>>, Problem> {
     let (shard, pages) = (query.shard(&service)?, query.pages()?);
     let shards = service.shards.clone();
-    let probe = move || {
-        shards.probe(shard);
-        Ok(())
-    };
-    on_blocking_pool(probe).await.map_err(failed)?;
+    spawn_blocking(move || shards.probe(shard)).await.map_err(failed)?;
     let file = query.found(service.shards.held(shard))?;
     let verify = move || Ok(file.verify(pages.start, &file.read_from_disk(pages)?));
     on_blocking_pool(verify).await.map(Json).map_err(failed)

@@ -10,6 +10,7 @@ use dulse_shared::{
         Code, Coding, CodingOrder, CodingPoll, CodingReport, CodingTask, GenerationId, Problem,
     },
 };
+use tokio::task::spawn_blocking;
 
 use super::{
     convert::start_conversions,
@@ -140,11 +141,7 @@ async fn keep_on_disk(shards: Arc<ShardStore>, tasks: Tasks) {
         repeat(tasks.clone(), move || probed.probe_next()),
         repeat(tasks, move || restored.restore_due()),
     );
-    let finished = on_blocking_pool(move || {
-        shards.restore_now();
-        Ok(())
-    });
-    if let Err(error) = finished.await {
+    if let Err(error) = spawn_blocking(move || shards.restore_now()).await {
         tracing::error!("cannot check the shard files before stopping: {error}");
     }
 }

@@ -4,8 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_shared::net::tasks::Tasks;
-
-use crate::io::blocking::on_blocking_pool;
+use tokio::task::spawn_blocking;
 
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -14,11 +13,7 @@ pub(crate) async fn repeat(tasks: Tasks, work: impl Fn() + Send + Sync + 'static
     let work = Arc::new(work);
     while tasks.pause(PAUSE).await {
         let work = work.clone();
-        let done = on_blocking_pool(move || {
-            work();
-            Ok(())
-        });
-        if let Err(error) = done.await {
+        if let Err(error) = spawn_blocking(move || work()).await {
             tracing::error!("cannot look after removed or replaced files: {error}");
         }
     }

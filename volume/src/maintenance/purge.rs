@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use dulse_shared::net::tasks::Tasks;
+use tokio::task::spawn_blocking;
 
-use crate::{io::blocking::on_blocking_pool, store::Store};
+use crate::store::Store;
 
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSES_PER_EXPIRY: u64 = 60;
@@ -24,11 +25,7 @@ pub async fn run(store: Store, tasks: Tasks) {
             continue;
         }
         let store = store.clone();
-        let purged = on_blocking_pool(move || {
-            store.purge_trash();
-            Ok(())
-        });
-        if let Err(error) = purged.await {
+        if let Err(error) = spawn_blocking(move || store.purge_trash()).await {
             tracing::error!("cannot empty the trash: {error}");
         }
     }

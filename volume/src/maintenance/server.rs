@@ -1,7 +1,7 @@
 //! The background work of a server, with one worker per data directory, so that disks do not wait
 //! for each other.
 
-use std::{pin::pin, sync::Arc};
+use std::sync::Arc;
 
 use dulse_shared::{
     clock::Clock,
@@ -12,6 +12,7 @@ use dulse_shared::{
         VolumeScrub, VolumeVacuum,
     },
 };
+use tokio::task::spawn_blocking;
 
 use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
@@ -22,7 +23,6 @@ use super::{
 use crate::{
     config::Routine,
     engine::{base::base_of, volume::Volume},
-    io::blocking::on_blocking_pool,
     store::{Store, restore_files},
 };
 
@@ -164,11 +164,7 @@ impl Maintenance {
 /// Runs a worker on the blocking pool until the server stops.
 async fn live(worker: Arc<Worker>, tasks: Tasks) {
     let working = worker.clone();
-    let work = on_blocking_pool(move || {
-        working.run();
-        Ok(())
-    });
-    let mut work = pin!(work);
+    let mut work = spawn_blocking(move || working.run());
     let ended = tokio::select! {
         ended = &mut work => ended,
         () = tasks.stopped() => {
