@@ -37,7 +37,7 @@ pub(super) async fn cluster_health(
     headers: HeaderMap,
 ) -> Reply {
     let mut view = health_view(&state).await;
-    adapt_to_client(&mut view.servers, &headers);
+    adapt_to_client(&mut view.information.servers, &headers);
     let view = with_address(&state, view);
     params.reply(&view)
 }

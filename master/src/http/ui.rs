@@ -106,7 +106,8 @@ impl ClusterPage<'_> {
 
     /// `None` where clients do not use the advertised names, and so may not reach them.
     fn page_of(&self, master: &str) -> Option<String> {
-        let is_reachable = !self.view.servers.iter().any(|server| server.follows_request_host);
+        let is_reachable =
+            !self.view.information.servers.iter().any(|server| server.follows_request_host);
         let address = master.parse::<ServerAddress>().ok().filter(|_| is_reachable)?;
         Some(self.http.url(&address.public(), "/ui"))
     }
@@ -118,11 +119,11 @@ pub(super) fn frame(tab: &'static str) -> Frame {
 
 pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) -> Reply {
     let (mut view, now) = (status_view(&state, Scope::All).await, state.history.now());
-    adapt_to_client(&mut view.servers, &headers);
+    adapt_to_client(&mut view.information.servers, &headers);
     let (http, is_open) = (&state.relay.http, state.is_open());
     let host =
         headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
-    let own = view.masters.iter().find(|master| master.is_this_one);
+    let own = view.information.masters.iter().find(|master| master.is_this_one);
     let own =
         own.and_then(|master| master.address.parse::<ServerAddress>().ok()).map(|own| own.public());
     let here = host.map(|host| host.to_string()).or(own).unwrap_or_default();

@@ -36,19 +36,13 @@ const EVENTS_SHOWN: usize = 8;
 #[derive(Serialize)]
 pub(super) struct StatusView {
     pub(super) version: &'static str,
-    pub(super) cluster: Option<String>,
     pub(super) health: Health,
     #[serde(flatten)]
     pub(super) information: Information,
-    pub(super) leader: String,
-    pub(super) is_leader: bool,
-    pub(super) term: u64,
-    pub(super) masters: Vec<MasterReport>,
     pub(super) dir: String,
     pub(super) volume_size_limit_bytes: u64,
     pub(super) default_replication: String,
     pub(super) capacity: Sums,
-    pub(super) servers: Vec<ServerView>,
     pub(super) volumes: Vec<VolumeView>,
     /// Why each refused foreign volume is not admitted.
     pub(super) refused: Vec<String>,
@@ -64,21 +58,22 @@ pub(super) struct HealthView {
     #[serde(flatten)]
     health: Health,
     #[serde(flatten)]
-    information: Information,
-    /// None before it is founded.
-    cluster: Option<ClusterId>,
-    leader: String,
-    is_leader: bool,
-    term: u64,
-    masters: Vec<MasterReport>,
-    pub(super) servers: Vec<ServerView>,
+    pub(super) information: Information,
     /// The number of volumes with each status.
     volumes: BTreeMap<&'static str, usize>,
 }
 
-/// What operators should know that does not affect the verdict.
+/// What both views show beside the verdict.
 #[derive(Serialize)]
 pub(super) struct Information {
+    /// None before it is founded.
+    pub(super) cluster: Option<ClusterId>,
+    /// Empty without a leader.
+    leader: String,
+    is_leader: bool,
+    term: u64,
+    pub(super) masters: Vec<MasterReport>,
+    pub(super) servers: Vec<ServerView>,
     pub(super) feature_level: FeatureLevel,
     pub(super) notices: Vec<Finding>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,22 +176,16 @@ pub(super) struct VolumeView {
 /// The current status, without the list of volumes.
 pub(super) async fn status_view(state: &HttpState, events: Scope) -> StatusView {
     let assessment = state.assessor.current().await;
-    let (leadership, layouts) = (state.cluster.log.leadership(), state.cluster.layouts());
+    let layouts = state.cluster.layouts();
     let information = Information::of(state, &assessment);
     state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
-        cluster: replicated.cluster.map(|id| id.to_string()),
         health: assessment.health.clone(),
         information,
-        leader: leader_address(&leadership),
-        is_leader: leadership.is_leader,
-        term: leadership.term,
-        masters: assessment.masters.clone(),
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
         default_replication: state.default_replication().to_string(),
         capacity: sums(state, replicated, topology, &layouts, &assessment),
-        servers: server_views(replicated, topology, &state.cluster.clock),
         volumes: Vec::new(),
         refused: refused(replicated, topology),
         contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
@@ -218,23 +207,12 @@ pub(super) fn event_views(state: &HttpState, most: usize, scope: Scope) -> Vec<E
 pub(super) async fn health_view(state: &HttpState) -> HealthView {
     let assessment = state.assessor.current().await;
     state.cluster.rebuild_if_stale();
-    let leadership = state.cluster.log.leadership();
     let mut volumes = BTreeMap::new();
     for volume in state.cluster.layouts().volumes.values() {
         *volumes.entry(volume.status.word()).or_default() += 1;
     }
     let information = Information::of(state, &assessment);
-    state.cluster.read(|replicated, topology| HealthView {
-        health: assessment.health.clone(),
-        information,
-        cluster: replicated.cluster,
-        leader: leader_address(&leadership),
-        is_leader: leadership.is_leader,
-        term: leadership.term,
-        masters: assessment.masters.clone(),
-        servers: server_views(replicated, topology, &state.cluster.clock),
-        volumes,
-    })
+    HealthView { health: assessment.health.clone(), information, volumes }
 }
 
 impl Information {
@@ -243,7 +221,17 @@ impl Information {
     }
 
     fn of(state: &HttpState, assessment: &Assessment) -> Self {
+        let Leadership { leader, is_leader, term } = state.cluster.log.leadership();
+        let (cluster, servers) = state.cluster.read(|replicated, topology| {
+            (replicated.cluster, server_views(replicated, topology, &state.cluster.clock))
+        });
         Self {
+            cluster,
+            leader: leader.map(|leader| leader.public()).unwrap_or_default(),
+            is_leader,
+            term,
+            masters: assessment.masters.clone(),
+            servers,
             feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
@@ -256,11 +244,6 @@ impl Information {
             versions: processes::list(&state.cluster),
         }
     }
-}
-
-/// Empty without a leader.
-fn leader_address(leadership: &Leadership) -> String {
-    leadership.leader.as_ref().map(|leader| leader.public()).unwrap_or_default()
 }
 
 fn sums(
@@ -346,16 +329,9 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
 /// All volumes as of now.
 pub(super) fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
     let layouts = state.cluster.layouts();
-    state.cluster.read(|replicated, topology| volume_views(replicated, topology, &layouts))
-}
-
-fn volume_views(
-    replicated: &ClusterState,
-    topology: &Topology,
-    layouts: &Layouts,
-) -> Vec<VolumeView> {
-    let view = |config: &VolumeConfig| volume_view(config, topology, layouts);
-    replicated.configs().map(view).collect()
+    state.cluster.read(|replicated, topology| {
+        replicated.configs().map(|config| volume_view(config, topology, &layouts)).collect()
+    })
 }
 
 pub(super) fn volume_view(
