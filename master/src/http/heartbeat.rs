@@ -34,32 +34,24 @@ use crate::{
     topology::{DirectoryFacts, ServerDetails},
 };
 
-/// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
-#[derive(Deserialize)]
-pub(super) struct FileSystems {
-    file_systems: String,
-}
-
-impl FileSystems {
-    fn devices(&self) -> Option<Vec<u64>> {
-        self.file_systems.split(',').map(|device| device.parse().ok()).collect()
-    }
-}
-
-/// What a volume server has stored in its directories. Earlier releases send none of it.
+/// The query of a heartbeat. Earlier releases send none of it. Lists are separated by commas.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Stored {
+pub(super) struct Extras {
     timeline: Timeline,
     generation: u64,
-    /// Separated by commas.
     tokens: String,
-    /// Separated by commas.
     outdated_volumes: String,
     is_beside_master: bool,
+    /// The device number of each directory.
+    file_systems: String,
+    free_bytes: String,
+    trash_bytes: u64,
+    certificate_expires_at_secs: Option<u64>,
+    follows_request_host: bool,
 }
 
-impl Stored {
+impl Extras {
     fn claim(&self) -> Claim {
         let tokens = self.tokens.split(',').filter_map(|token| token.parse().ok()).collect();
         Claim { generation: self.generation, tokens }
@@ -69,24 +61,16 @@ impl Stored {
         let ids = self.outdated_volumes.split(',').filter_map(|id| id.parse().ok());
         DirectoryFacts { is_beside_master: self.is_beside_master, outdated_volumes: ids.collect() }
     }
-}
 
-/// [`ServerDetails`] as a query, with commas in its list.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct DetailsQuery {
-    free_bytes: String,
-    trash_bytes: u64,
-    certificate_expires_at_secs: Option<u64>,
-    follows_request_host: bool,
-}
+    fn devices(&self) -> Option<Vec<u64>> {
+        self.file_systems.split(',').map(|device| device.parse().ok()).collect()
+    }
 
-impl From<DetailsQuery> for ServerDetails {
-    fn from(query: DetailsQuery) -> Self {
-        Self {
-            free_bytes: query.free_bytes.split(',').map_while(|bytes| bytes.parse().ok()).collect(),
-            trash_bytes: query.trash_bytes,
-            certificate_expires_at_secs: query.certificate_expires_at_secs,
+    fn details(&self) -> ServerDetails {
+        ServerDetails {
+            free_bytes: self.free_bytes.split(',').map_while(|bytes| bytes.parse().ok()).collect(),
+            trash_bytes: self.trash_bytes,
+            certificate_expires_at_secs: self.certificate_expires_at_secs,
         }
     }
 }
@@ -97,13 +81,11 @@ pub(super) async fn heartbeat(
     State(state): State<HttpState>,
     headers: HeaderMap,
     seen: Result<Query<CatalogPosition>, QueryRejection>,
-    file_systems: Result<Query<FileSystems>, QueryRejection>,
-    Query(stored): Query<Stored>,
-    Query(details): Query<DetailsQuery>,
+    Query(extras): Query<Extras>,
     body: JsonBody<Heartbeat>,
 ) -> JsonReply<HeartbeatResponse> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
-    if details.follows_request_host {
+    if extras.follows_request_host {
         heartbeat.public_url = with_host(&heartbeat.public_url, HOST_PLACEHOLDER);
     }
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
@@ -114,7 +96,7 @@ pub(super) async fn heartbeat(
     }
     heartbeat::check_cluster(&state.cluster, &heartbeat)?;
     let witness = format!("volume server {}", heartbeat.url);
-    if let Some(reason) = state.cluster.log.check_timeline(&witness, stored.timeline) {
+    if let Some(reason) = state.cluster.log.check_timeline(&witness, extras.timeline) {
         return Err(Problem::new(Code::Conflict, reason));
     }
     let level = state.cluster.feature_level();
@@ -125,11 +107,11 @@ pub(super) async fn heartbeat(
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
     let tenure = rollback::examine(&state.cluster, seen).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;
-    let sender = Sender { claim: stored.claim(), facts: stored.facts(), probed };
+    let sender = Sender { claim: extras.claim(), facts: extras.facts(), probed };
     let message = heartbeat::receive(&state.cluster, heartbeat, sender).await?;
-    let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
+    let devices = extras.devices().unwrap_or_default();
     state.cluster.update_topology(|topology, _| {
-        topology.note_details(server, details.into());
+        topology.note_details(server, extras.details());
         ((), topology.note_file_systems(server, devices))
     });
     let (feature_level, codes_by_default) =
