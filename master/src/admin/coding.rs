@@ -10,6 +10,7 @@ use dulse_shared::{
     },
 };
 
+use super::addresses::no_such_volume;
 use crate::{
     cluster::Cluster,
     cluster_state::{Command, Outcome, Recoding, desired::DesiredChange},
@@ -69,12 +70,7 @@ pub(crate) fn plan(
     change: ChangeCoding,
 ) -> Result<Result<Recoding, String>, Problem> {
     cluster.read(|state, topology| {
-        let config = state.volume(id).ok_or_else(|| {
-            Problem::new(
-                Code::VolumeNotFound,
-                format!("volume {id} does not exist in this cluster"),
-            )
-        })?;
+        let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
         let (cluster_view, policy) =
             (ClusterView { state, topology }, cluster.coding.settings().policy(state));
         let planned = match (change, config.coding.as_deref()) {

@@ -10,7 +10,10 @@ use dulse_shared::{
     wire::{Code, CopiesChanged, Problem, ShardId, VolumeState},
 };
 
-use super::{addresses::find_server, response::completed};
+use super::{
+    addresses::{find_server, no_such_volume},
+    response::completed,
+};
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Move, desired::DesiredChange},
@@ -55,12 +58,7 @@ fn choose(
     to: &str,
 ) -> Result<Option<Move>, Problem> {
     let refused = |message| Err(Problem::new(Code::BadRequest, message));
-    let Some(config) = state.volume(id) else {
-        return Err(Problem::new(
-            Code::VolumeNotFound,
-            format!("volume {id} does not exist in this cluster"),
-        ));
-    };
+    let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
     let target = find_server(topology, to)?.id;
     let has_replica = |server| topology.live_report(server, id).is_some();
     let is_under_way = |moved: &&Move| moved.to == target && has_replica(moved.from);

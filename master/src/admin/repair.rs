@@ -11,7 +11,7 @@ use dulse_shared::{
     },
 };
 
-use super::addresses::find_server;
+use super::addresses::{find_server, no_such_volume};
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, NextEpoch, Outcome, VolumeChange},
@@ -136,10 +136,7 @@ fn choose(
     address: &str,
     may_lose: bool,
 ) -> Result<Choice, Problem> {
-    let no_volume = || {
-        Problem::new(Code::VolumeNotFound, format!("volume {id} does not exist in this cluster"))
-    };
-    let config = state.volume(id).ok_or_else(no_volume)?;
+    let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
     let is_sound = |server: &VolumeServer| {
         let is_given = config.state == VolumeState::Repairing { target: server.id };
         server.is_alive && !is_given && has_healthy_replica(server, id)

@@ -31,6 +31,7 @@ use super::{
     state::HttpState,
 };
 use crate::{
+    admin::addresses::no_such_volume,
     cluster::Cluster,
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
 };
@@ -209,8 +210,7 @@ fn available<'a>(
             let message = format!("the masters have no record of volume {id}, but {doubt}");
             return Err(Problem::new(Code::VolumeUnavailable, message));
         }
-        let message = format!("volume {id} does not exist in this cluster");
-        return Err(Problem::new(Code::VolumeNotFound, message));
+        return Err(no_such_volume(id));
     };
     if volume.holders.is_empty() {
         return Err(unavailable(cluster, id));
