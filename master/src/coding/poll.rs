@@ -34,14 +34,7 @@ impl Poller {
     ) -> Survey {
         let (servers, runs): (Vec<Neighbour>, BTreeMap<ServerId, Incarnation>) =
             cluster.read(|_, topology| {
-                let alive = topology.alive().map(|server| {
-                    let (url, cluster_url) = (server.url.clone(), server.cluster_url.clone());
-                    (
-                        Neighbour { server: server.id, url, cluster_url },
-                        (server.id, server.incarnation),
-                    )
-                });
-                alive.unzip()
+                topology.alive().map(|it| (it.as_neighbour(), (it.id, it.incarnation))).unzip()
             });
         if servers != self.servers {
             (self.servers, self.told) = (servers, HashMap::new());

@@ -111,14 +111,7 @@ pub(super) async fn lookup_for_peer(
 /// All volume servers, including dead ones. They search each other for a volume while no master
 /// responds.
 pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
-    Json(state.cluster.read(|_, topology| {
-        let servers = topology.servers().map(|server| Neighbour {
-            server: server.id,
-            url: server.url.clone(),
-            cluster_url: server.cluster_url.clone(),
-        });
-        servers.collect()
-    }))
+    Json(state.cluster.read(|_, topology| topology.servers().map(|it| it.as_neighbour()).collect()))
 }
 
 /// Redirects any method to a live member's address for clients, path and query kept.

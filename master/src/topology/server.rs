@@ -10,12 +10,14 @@ use dulse_shared::{
     capacity::Work,
     clock::BootTime,
     id::{ServerId, VolumeId},
-    net::address::ServerAddress,
-    net::public_url::{HOST_PLACEHOLDER, host_of},
+    net::{
+        address::ServerAddress,
+        public_url::{HOST_PLACEHOLDER, host_of},
+    },
     traffic::Traffic,
     wire::{
         Condition, DirReport, DiskType, FindingCode, ForeignVolume, Heartbeat, Incarnation,
-        MAX_UNSERVED, UnservedVolume, VolumeReport, Warning, bounded_sentence,
+        MAX_UNSERVED, Neighbour, UnservedVolume, VolumeReport, Warning, bounded_sentence,
     },
 };
 
@@ -307,6 +309,11 @@ impl VolumeServer {
     /// Whether it has files of this volume id that are unserved or foreign.
     pub(crate) fn has_unusable_files(&self, id: VolumeId) -> bool {
         self.unserved_reason(id).is_some() || self.foreign.iter().any(|foreign| foreign.id == id)
+    }
+
+    /// Its addresses, for other volume servers.
+    pub(crate) fn as_neighbour(&self) -> Neighbour {
+        Neighbour { server: self.id, url: self.url.clone(), cluster_url: self.cluster_url.clone() }
     }
 
     /// Whether new volumes and writes may be sent there.

@@ -110,11 +110,7 @@ pub(crate) fn neighbours<'a>(
             || config.holders().any(|holder| holder.server == server.id)
             || config.has_shard_on(server.id)
     });
-    servers.map(|server| Neighbour {
-        server: server.id,
-        url: server.url.clone(),
-        cluster_url: server.cluster_url.clone(),
-    })
+    servers.map(VolumeServer::as_neighbour)
 }
 
 /// Whether the current epoch cannot progress: a replica reports that it waits for another without
