@@ -56,12 +56,8 @@ pub(crate) async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Re
 }
 
 pub(super) fn check_level(cluster: &Cluster) -> Result<(), Problem> {
-    if cluster.feature_level() < FeatureLevel::ERASURE_CODING {
-        let message =
-            "erasure coding needs a finalized upgrade: run `dulse cluster finalize-upgrade`";
-        return Err(Problem::new(Code::Conflict, message));
-    }
-    Ok(())
+    let message = "erasure coding needs a finalized upgrade: run `dulse cluster finalize-upgrade`";
+    cluster.require_level(FeatureLevel::ERASURE_CODING, message)
 }
 
 pub(crate) fn plan(

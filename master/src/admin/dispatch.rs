@@ -62,10 +62,8 @@ pub(crate) async fn change_cluster(
     peers: &PeerClient,
     request: &ChangeCluster,
 ) -> Result<CopiesChanged, Problem> {
-    if cluster.feature_level() < FeatureLevel::ROSTER {
-        let message = "this command needs feature level 4: run `dulse cluster finalize-upgrade`";
-        return Err(Problem::new(Code::Conflict, message));
-    }
+    let message = "this command needs feature level 4: run `dulse cluster finalize-upgrade`";
+    cluster.require_level(FeatureLevel::ROSTER, message)?;
     match request {
         ChangeCluster::AcceptCopy { server, is_sure } => {
             accept_copy(cluster, server, *is_sure).await

@@ -146,6 +146,15 @@ impl Cluster {
         self.log.read(|state| state.feature_level)
     }
 
+    /// Fails with `message` below this feature level.
+    pub(crate) fn require_level(&self, level: FeatureLevel, message: &str) -> Result<(), Problem> {
+        if self.feature_level() < level {
+            Err(Problem::new(Code::Conflict, message))
+        } else {
+            Ok(())
+        }
+    }
+
     /// Runs `read` on a consistent view of the replicated state and the topology. It holds both
     /// locks, so it must not block.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState, &Topology) -> R) -> R {

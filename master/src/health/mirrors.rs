@@ -36,10 +36,8 @@ fn load(cluster: &Cluster) -> BTreeMap<String, Mirror> {
 /// Stores a report, on the leader.
 pub(crate) async fn record(cluster: &Cluster, report: MirrorReport) -> Result<(), Problem> {
     cluster.log.require_leadership()?;
-    if cluster.feature_level() < FeatureLevel::CONVERGENCE {
-        let message = "mirrors need feature level 3: run `dulse cluster finalize-upgrade`";
-        return Err(Problem::new(Code::Conflict, message));
-    }
+    let message = "mirrors need feature level 3: run `dulse cluster finalize-upgrade`";
+    cluster.require_level(FeatureLevel::CONVERGENCE, message)?;
     let _alone = cluster.decisions.lock().await;
     let mut mirrors = load(cluster);
     apply(&mut mirrors, report, cluster.wall_ms())?;

@@ -79,10 +79,8 @@ async fn restore_settings(
         return Err(Problem::new(Code::BadRequest, message));
     }
     cluster.log.require_leadership()?;
-    if cluster.feature_level() < FeatureLevel::VERIFIED_COPIES {
-        let message = "a restore needs feature level 4: run `dulse cluster finalize-upgrade` first";
-        return Err(Problem::new(Code::Conflict, message));
-    }
+    let message = "a restore needs feature level 4: run `dulse cluster finalize-upgrade` first";
+    cluster.require_level(FeatureLevel::VERIFIED_COPIES, message)?;
     let _alone = cluster.decisions.lock().await;
     cluster.log.propose_desired(DesiredChange::RestoreSettings { settings }).await?;
     cluster.refresh();
