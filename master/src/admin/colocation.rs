@@ -95,7 +95,7 @@ async fn find(
         return Ok(colocation.clone());
     }
     let url = cluster.read(|_, topology| topology.name_of(server));
-    let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
+    let others = cluster.log.other_masters();
     let ask = async |master: ServerAddress| {
         let response =
             peers.fetch::<Colocations>(&master.cluster(), COLOCATIONS, REQUEST_LIMIT).await;

@@ -257,6 +257,11 @@ impl dyn ClusterLog {
         self.confirmed_term().is_some()
     }
 
+    /// All masters but this one.
+    pub(crate) fn other_masters(&self) -> impl Iterator<Item = MasterReport> + use<> {
+        self.masters().into_iter().filter(|master| !master.is_this_one)
+    }
+
     /// Fails unless this master leads. The error names the leader, if one is known.
     pub(crate) fn require_leadership(&self) -> Result<(), Problem> {
         if self.leads() {

@@ -153,8 +153,7 @@ async fn below(
 }
 
 fn other_masters(cluster: &Cluster) -> Vec<Participant> {
-    let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
-    let participants = others.map(|master| Participant {
+    let participants = cluster.log.other_masters().map(|master| Participant {
         address: master.address.parse().ok().as_ref().map(ServerAddress::cluster),
         name: format!("master {}", master.address),
     });

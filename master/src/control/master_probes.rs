@@ -35,8 +35,7 @@ struct Prober {
 
 impl Prober {
     async fn round(&mut self) {
-        let others = self.cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
-        let others: Vec<String> = others.map(|master| master.address).collect();
+        let others: Vec<String> = self.cluster.log.other_masters().map(|it| it.address).collect();
         let infos = join_all(others.iter().map(|address| self.probe(address))).await;
         let mut before = std::mem::take(&mut self.misses);
         for (address, info) in others.into_iter().zip(infos) {

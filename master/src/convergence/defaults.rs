@@ -68,8 +68,7 @@ pub(crate) async fn flags_of_others(
     cluster: &Cluster,
     peers: &PeerClient,
 ) -> Vec<(String, Option<DefaultReplication>)> {
-    let masters = cluster.log.masters().into_iter();
-    let voters = masters.filter(|master| !master.is_this_one && master.role != MasterRole::Learner);
+    let voters = cluster.log.other_masters().filter(|master| master.role != MasterRole::Learner);
     let responses = voters.map(async |master| {
         let theirs = fetch_default(peers, &master.address).await;
         (master.address, theirs)

@@ -131,8 +131,8 @@ async fn gateway_report(
     body: JsonBody<GatewayReport>,
 ) -> JsonReply<GatewayOrders> {
     let (cluster, report) = (&state.cluster, parsed(body, "gateway report")?);
-    let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
-    let others = others.filter_map(|master| master.address.parse::<ServerAddress>().ok());
+    let others =
+        cluster.log.other_masters().filter_map(|it| it.address.parse::<ServerAddress>().ok());
     let mut orders = GatewayOrders::default();
     orders.other_masters = others.map(|address| address.cluster()).collect();
     orders.checks = cluster.gateways.receive(report, cluster.clock.boot());

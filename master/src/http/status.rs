@@ -37,17 +37,10 @@ pub(super) async fn cluster_status(State(state): State<HttpState>, params: Param
     let payload = ClusterStatus {
         is_leader: leadership.is_leader,
         leader: leadership.leader.map(|a| a.public()).unwrap_or_default(),
-        peers: other_masters(&state),
+        peers: state.cluster.log.other_masters().map(|it| public_address(&it.address)).collect(),
         max_volume_id: highest.map_or(0, VolumeId::as_u32),
     };
     params.reply(&payload)
-}
-
-/// The public addresses of all masters but this one.
-fn other_masters(state: &HttpState) -> Vec<String> {
-    let masters = state.cluster.log.masters().into_iter();
-    let others = masters.filter(|master| !master.is_this_one);
-    others.map(|master| public_address(&master.address)).collect()
 }
 
 /// `host:port` of `host:port.clusterport`.
