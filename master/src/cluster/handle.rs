@@ -6,6 +6,7 @@
 //! lock. In a large cluster a rebuild is slow, so [`RebuildBudget`] may defer it to a later tick.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -15,8 +16,8 @@ use std::{
 
 use dulse_shared::{
     clock::{BootTime, Clock},
-    id::{ClusterId, Collection, ReplicaPlacement, VolumeId},
-    wire::{Code, FeatureLevel, Member, Problem, VolumeReport},
+    id::{ClusterId, Collection, ReplicaPlacement, ServerId, VolumeId},
+    wire::{Code, FeatureLevel, Incarnation, Member, Problem, VolumeReport},
 };
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
@@ -24,8 +25,8 @@ use tokio::sync::{RwLock, watch};
 use super::{
     ClusterLog,
     boards::{
-        AwaitedServers, CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard, GatewayBoard,
-        MasterBoard, StopTurns,
+        CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard, GatewayBoard, MasterBoard,
+        StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -57,7 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) coding: CodingBoard,
     pub(crate) colocations: ColocationBoard,
     pub(crate) convergence: ConvergenceBoard,
-    pub(crate) awaited_servers: AwaitedServers,
+    /// The servers that the last round of a survivor's recovery waited for. `dulse cluster forget` reads it.
+    pub(crate) awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
     pub(crate) stop_turns: Mutex<StopTurns>,
     /// Held shared while foreign volumes are admitted. A recovery holds it exclusively, to stop
     /// admissions.
@@ -75,7 +77,8 @@ pub(crate) struct Cluster {
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
     pub(crate) started: BootTime,
-    pub(super) tenure: rollback::LatestTenure,
+    /// This master's latest term as leader.
+    pub(super) tenure: Mutex<Option<rollback::Tenure>>,
     /// Whether this master has skipped volume ids since its start.
     pub(super) has_skipped_ids: AtomicBool,
 }
@@ -97,7 +100,7 @@ impl Cluster {
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
             convergence: ConvergenceBoard::default(),
-            awaited_servers: AwaitedServers::default(),
+            awaited_servers: Mutex::default(),
             stop_turns: Mutex::default(),
             clock,
             admissions: RwLock::default(),
@@ -107,7 +110,7 @@ impl Cluster {
             layouts_index: watch::Sender::new(0),
             is_stale: AtomicBool::new(false),
             budget: Mutex::default(),
-            tenure: rollback::LatestTenure::default(),
+            tenure: Mutex::default(),
             has_skipped_ids: AtomicBool::new(false),
         };
         cluster.follow_desired(&mut cluster.topology.lock());

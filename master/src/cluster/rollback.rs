@@ -11,7 +11,6 @@ use dulse_shared::{
     id::{ServerId, VolumeId},
     wire::{CatalogPosition, Code, FeatureLevel, OUTDATED_KEY, Problem},
 };
-use parking_lot::Mutex;
 
 use super::{Cluster, volume_ids::skip_lost_volume_ids};
 use crate::{catalog::mark_outdated, cluster_state::ClusterState, topology::Topology};
@@ -20,10 +19,7 @@ use crate::{catalog::mark_outdated, cluster_state::ClusterState, topology::Topol
 const WITNESS_LIMIT: Duration = Duration::from_secs(1);
 const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// This master's latest term as leader.
-#[derive(Default)]
-pub(crate) struct LatestTenure(Mutex<Option<Tenure>>);
-
+/// A term of this master as leader.
 #[derive(Clone, Copy)]
 pub(crate) struct Tenure {
     term: u64,
@@ -43,7 +39,7 @@ impl Tenure {
 /// None unless this master leads. The first call of a term must precede its first catalog commit.
 pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
     let term = cluster.log.confirmed_term()?;
-    let mut latest = cluster.tenure.0.lock();
+    let mut latest = cluster.tenure.lock();
     if latest.is_none_or(|tenure| tenure.term < term) {
         let inherited = cluster.log.applied();
         *latest = Some(Tenure { term, id: rand::random(), inherited, witnessed: None });
@@ -93,7 +89,7 @@ pub(crate) fn position_for(
         let mut volumes = topology.server(server)?.volumes.values();
         Some((state.catalog, volumes.any(|volume| volume.collection.is_s3())))
     })?;
-    let mut latest = cluster.tenure.0.lock();
+    let mut latest = cluster.tenure.lock();
     let latest =
         latest.as_mut().filter(|latest| latest.id == tenure.id && (has_s3 || seen.is_some()))?;
     if has_s3 {

@@ -4,7 +4,6 @@
 
 mod coding;
 mod colocation;
-mod continuation;
 mod convergence;
 mod events;
 mod gateways;
@@ -14,7 +13,6 @@ mod stop_turn;
 pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
 pub use colocation::Colocation;
 pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
-pub(crate) use continuation::AwaitedServers;
 pub(crate) use convergence::{ConvergenceBoard, Settings};
 pub(crate) use events::{EventBoard, NumberedEvent, Scope};
 pub(crate) use gateways::{GatewayBoard, GatewayView};

@@ -116,7 +116,7 @@ impl Controller {
             tracing::warn!("{why}");
         }
         self.raft.note_recovery_obstacle(obstacle);
-        *self.cluster.awaited_servers.0.lock() = servers;
+        *self.cluster.awaited_servers.lock() = servers;
     }
 
     async fn adopt(&self, Adoption { ids, volumes, left_out }: Adoption) -> Result<(), Problem> {
@@ -146,7 +146,7 @@ pub(crate) async fn forget(
     named: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let awaited = cluster.awaited_servers.0.lock().clone();
+    let awaited = cluster.awaited_servers.lock().clone();
     let found = cluster.read(|_, topology| {
         let is_named = |id: ServerId| named.parse() == Ok(id) || topology.name_of(id) == named;
         awaited.into_iter().find(|(id, _)| is_named(*id))
