@@ -25,7 +25,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use crate::{
-    disk::{DataDir, log_ends::LogEnds, token_file::Tokens},
+    disk::{DataDir, JsonFile, log_ends::LogEnds, token_file::Tokens},
     engine::open::read_sidecar,
     io::blocking::on_blocking_pool,
     store::Store,

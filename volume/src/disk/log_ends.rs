@@ -1,7 +1,7 @@
 //! `log-ends.json`: how far each volume with a single replica had been written. It tells a volume's files from
 //! older copies of them, which no other replica can. Stored from feature level 4 on.
 
-use std::{collections::BTreeMap, io};
+use std::collections::BTreeMap;
 
 use dulse_shared::{
     id::{LogIndex, VolumeId},
@@ -9,12 +9,7 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    DataDir,
-    file::{durable_replace, read_small_file},
-};
-
-const LOG_ENDS_FILE: &str = "log-ends.json";
+use super::JsonFile;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogEnds {
@@ -24,19 +19,11 @@ pub(crate) struct LogEnds {
     stored_epochs: BTreeMap<VolumeId, Epoch>,
 }
 
+impl JsonFile for LogEnds {
+    const NAME: &str = "log-ends.json";
+}
+
 impl LogEnds {
-    /// Empty if the directory has none.
-    pub(crate) fn read(dir: &DataDir) -> io::Result<Self> {
-        match read_small_file(&**dir.files(), &dir.path().join(LOG_ENDS_FILE))? {
-            Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
-            None => Ok(Self::default()),
-        }
-    }
-
-    pub(crate) fn write(&self, dir: &DataDir) -> io::Result<()> {
-        durable_replace(&**dir.files(), &dir.path().join(LOG_ENDS_FILE), &serde_json::to_vec(self)?)
-    }
-
     /// Whether a volume lacks records that it had. A restore may shorten it, but begins a later epoch. The files
     /// of an earlier epoch lack what was written since, however long they are.
     pub(crate) fn is_ahead_of(&self, report: &VolumeReport) -> bool {

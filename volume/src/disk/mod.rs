@@ -12,6 +12,7 @@ mod capacity;
 mod data_dir;
 mod direct_writer;
 mod file;
+mod json_file;
 pub(crate) mod log_ends;
 mod mount_guard;
 mod names;
@@ -36,6 +37,7 @@ pub use file::{
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
+pub(crate) use json_file::JsonFile;
 pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
