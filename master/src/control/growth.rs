@@ -14,6 +14,7 @@ use std::{
 };
 
 use dulse_shared::{
+    backoff::Backoff,
     clock::BootTime,
     id::{ClusterId, VolumeId},
     net::{
@@ -399,17 +400,15 @@ impl Provisioner {
         let servers = self.cluster.read(|_, topology| neighbours(&config, topology).collect());
         let body = CreateVolume { cluster, config, servers };
         let (address, path) = (&creation.cluster_url, route::CREATE_VOLUME);
-        let mut left = JOIN_ATTEMPTS;
+        let mut retries = Backoff::constant(JOIN_ATTEMPTS - 1, JOIN_PAUSE);
         loop {
             let response = self.peers.post(address, path, &body, CREATE_LIMIT).await;
             let Err(PeerError::Refused { code: Some(Code::NotReady), .. }) = response else {
                 return response;
             };
-            left -= 1;
-            if left == 0 || self.tasks.is_stopping() {
+            if self.tasks.is_stopping() || !retries.pause().await {
                 return response;
             }
-            tokio::time::sleep(JOIN_PAUSE).await;
         }
     }
 
