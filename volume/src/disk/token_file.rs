@@ -16,3 +16,16 @@ pub(crate) struct Tokens {
 impl JsonFile for Tokens {
     const NAME: &str = "run.json";
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_format() {
+        let stored = include_str!("../../../tests/fixtures/run-tokens-1.json").trim_end();
+        let tokens = Tokens { generation: 7, values: vec![u64::MAX, 12] };
+        assert_eq!(serde_json::from_str::<Tokens>(stored).unwrap(), tokens);
+        assert_eq!(serde_json::to_string(&tokens).unwrap(), stored);
+    }
+}
