@@ -11,10 +11,7 @@ use super::{
     progress::with_progress,
     remote,
 };
-use crate::{
-    flags::{S3AdminArgs, TokenArgs},
-    process::Exit,
-};
+use crate::{flags::DataArgs, process::Exit};
 
 /// The catalog and the needles of a cluster, through a gateway that serves no port.
 pub(crate) struct S3Data {
@@ -30,26 +27,18 @@ pub(crate) struct Scanned {
 }
 
 /// Quarantines every needle that the catalog does not know, and returns their number.
-pub(crate) async fn quarantine_orphans(
-    tokens: &TokenArgs,
-    admin: &S3AdminArgs,
-) -> Result<u64, Exit> {
-    S3Data::connect(tokens, admin, None).await?.quarantine().await
+pub(crate) async fn quarantine_orphans(args: &DataArgs) -> Result<u64, Exit> {
+    S3Data::connect(args).await?.quarantine().await
 }
 
 impl S3Data {
-    pub(crate) async fn connect(
-        tokens: &TokenArgs,
-        admin: &S3AdminArgs,
-        key_file: Option<KeyFile>,
-    ) -> Result<Self, Exit> {
-        Self::connect_in(tokens, admin, key_file, None).await
+    pub(crate) async fn connect(args: &DataArgs) -> Result<Self, Exit> {
+        Self::connect_with(args, None, None).await
     }
 
     /// With `tasks`, it follows servers that join or leave.
-    pub(crate) async fn connect_in(
-        tokens: &TokenArgs,
-        admin: &S3AdminArgs,
+    pub(crate) async fn connect_with(
+        DataArgs { tokens, admin }: &DataArgs,
         key_file: Option<KeyFile>,
         tasks: Option<&Tasks>,
     ) -> Result<Self, Exit> {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     admin::{failed, quarantine_orphans},
-    flags::{AdminArgs, CatalogArgs, ListenArgs, S3AdminArgs, TokenArgs},
+    flags::{AdminArgs, CatalogArgs, DataArgs, ListenArgs, S3AdminArgs},
     process::Exit,
 };
 
@@ -28,8 +28,7 @@ pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
 /// The same, once they have claimed the cluster.
 pub(crate) struct StartedRestore {
     restores: Vec<Restore>,
-    admin: S3AdminArgs,
-    tokens: TokenArgs,
+    data: DataArgs,
 }
 
 impl InPlaceRestore {
@@ -79,7 +78,7 @@ impl InPlaceRestore {
             restore.begin().await.map_err(with_remedy)?;
             restores.push(restore);
         }
-        Ok(StartedRestore { restores, admin, tokens: listen.tokens.clone() })
+        Ok(StartedRestore { restores, data: DataArgs { tokens: listen.tokens.clone(), admin } })
     }
 }
 
@@ -94,7 +93,7 @@ impl StartedRestore {
                 }
             }
             restore.import().complete().await?;
-            match quarantine_orphans(&self.tokens, &self.admin).await {
+            match quarantine_orphans(&self.data).await {
                 Ok(orphans) => tracing::info!("{orphans} unreferenced needles were quarantined"),
                 Err(error) => tracing::error!(
                     ?error,

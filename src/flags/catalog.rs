@@ -8,7 +8,7 @@ use dulse_client::S3Catalog;
 use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
 use dulse_shared::text_file;
 
-use super::AdminArgs;
+use super::{AdminArgs, TokenArgs};
 use crate::process::Exit;
 
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
@@ -94,4 +94,13 @@ impl S3AdminArgs {
     pub(crate) fn catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
         self.url.connect(&self.cluster)
     }
+}
+
+/// What a command needs to reach the catalog and the needles.
+#[derive(Debug, Args)]
+pub(crate) struct DataArgs {
+    #[command(flatten)]
+    pub(crate) tokens: TokenArgs,
+    #[command(flatten)]
+    pub(crate) admin: S3AdminArgs,
 }

@@ -20,7 +20,7 @@ mod secrets;
 mod tls;
 mod values;
 
-pub(crate) use catalog::{CatalogArgs, S3AdminArgs};
+pub(crate) use catalog::{CatalogArgs, DataArgs, S3AdminArgs};
 pub(crate) use client::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs};
 pub(crate) use duration::parse_duration;
 pub(crate) use fid_api::FidApiArgs;

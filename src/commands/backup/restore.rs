@@ -15,7 +15,7 @@ use super::{
 use crate::{
     admin::{damaged, failed, quarantine_orphans},
     backup::{Contents, ImportState, Restore, await_served},
-    flags::{S3AdminArgs, TokenArgs, parse_replication},
+    flags::{DataArgs, parse_replication},
     process::Exit,
 };
 
@@ -34,9 +34,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "XYZ", value_parser = parse_replication)]
     replication: Option<ReplicaPlacement>,
     #[command(flatten)]
-    tokens: TokenArgs,
-    #[command(flatten)]
-    admin: S3AdminArgs,
+    data: DataArgs,
 }
 
 impl RestoreArgs {
@@ -48,7 +46,7 @@ impl RestoreArgs {
         if self.replication.is_some() {
             contents.forget_replication();
         }
-        let restore = Restore::new(&self.admin, contents, dir.path())?;
+        let restore = Restore::new(&self.data.admin, contents, dir.path())?;
         if restore.import().state().await? == ImportState::Finished {
             let message = "nothing was restored: this cluster was already restored from this backup. To \
                            return to it, restore into a new cluster; for a lost volume, use `dulse volume \
@@ -70,7 +68,7 @@ impl RestoreArgs {
             );
         }
         if restore.manifest.catalog.is_some() {
-            let orphans = quarantine_orphans(&self.tokens, &self.admin).await?;
+            let orphans = quarantine_orphans(&self.data).await?;
             println!("{orphans} needles that the catalog does not reference were quarantined");
         }
         println!(

@@ -12,7 +12,7 @@ use super::{
     catalog::{self, CatalogCommand},
     import::ImportArgs,
     keys::{self, KeyCommand},
-    maintenance::{DataArgs, RebuildArgs},
+    maintenance::RebuildArgs,
     master_keys::MasterKeyCommand,
     output::print_line,
     replication::{self, ReplicationCommand},
@@ -22,8 +22,8 @@ use super::{
     users::{self, UserCommand},
 };
 use crate::{
-    admin::request_failed,
-    flags::{AdminArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
+    admin::{S3Data, request_failed},
+    flags::{AdminArgs, DataArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
     process::Exit,
 };
 
@@ -153,19 +153,21 @@ impl S3Command {
             S3Command::Target(command) => targets::run(command).await?,
             S3Command::Replication(command) => replication::run(command).await?,
             S3Command::Check { quarantine, accept_loss, data } => {
-                let maintenance = data.connect().await?;
+                let data = S3Data::connect(&data).await?;
                 if quarantine {
-                    maintenance.data.quarantine().await?;
+                    data.quarantine().await?;
                 }
-                maintenance.check(accept_loss).await?;
+                data.check(accept_loss).await?;
             }
             S3Command::Rebuild { options, key_file, data } => {
-                data.connect_with(key_file.read()?).await?.rebuild(options).await?;
+                S3Data::connect_with(&data, key_file.read()?, None).await?.rebuild(options).await?;
             }
-            S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
-            S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,
+            S3Command::Purge { yes: true, data } => S3Data::connect(&data).await?.purge().await?,
+            S3Command::Purge { yes: false, data } => {
+                S3Data::connect(&data).await?.preview_purge().await?
+            }
             S3Command::ConfirmClock { yes, data } => {
-                data.connect().await?.confirm_clock(yes).await?
+                S3Data::connect(&data).await?.confirm_clock(yes).await?
             }
         }
         Ok(())

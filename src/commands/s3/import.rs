@@ -12,7 +12,7 @@ use serde_json::json;
 use super::output::print_line;
 use crate::{
     admin::{S3Data, with_progress},
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, TokenArgs, read_secret_file},
+    flags::{DataArgs, KeyFileArgs, OutputArgs, read_secret_file},
     process::Exit,
 };
 
@@ -73,17 +73,13 @@ pub(crate) struct ImportArgs {
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
-    tokens: TokenArgs,
-    #[command(flatten)]
-    admin: S3AdminArgs,
+    data: DataArgs,
 }
 
 impl ImportArgs {
     pub(super) async fn run(&self) -> Result<(), Exit> {
         let (source, tasks) = (self.source()?, Tasks::new());
-        let data =
-            S3Data::connect_in(&self.tokens, &self.admin, self.key_file.read()?, Some(&tasks))
-                .await?;
+        let data = S3Data::connect_with(&self.data, self.key_file.read()?, Some(&tasks)).await?;
         let is_json = self.output.json;
         let report = move |finding: &ImportFinding| match is_json {
             true => print_line(&json!(finding).to_string()),

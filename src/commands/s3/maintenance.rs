@@ -5,37 +5,14 @@ use std::{collections::BTreeSet, slice};
 use clap::Args;
 use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_client::backup::inventory;
-use dulse_s3::{KeyFile, OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
+use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
 
 use super::output::print_line;
 use crate::{
     admin::{S3Data, Scanned, failed, request_failed, with_progress},
-    flags::{S3AdminArgs, TokenArgs},
     process::Exit,
 };
-
-/// How the catalog and the needles are reached.
-#[derive(Debug, Args)]
-pub(crate) struct DataArgs {
-    #[command(flatten)]
-    tokens: TokenArgs,
-    #[command(flatten)]
-    admin: S3AdminArgs,
-}
-
-impl DataArgs {
-    pub(super) async fn connect(&self) -> Result<Maintenance, Exit> {
-        self.connect_with(None).await
-    }
-
-    pub(super) async fn connect_with(
-        &self,
-        key_file: Option<KeyFile>,
-    ) -> Result<Maintenance, Exit> {
-        Ok(Maintenance { data: S3Data::connect(&self.tokens, &self.admin, key_file).await? })
-    }
-}
 
 /// What a rebuild restores.
 #[derive(Debug, Args)]
@@ -69,24 +46,19 @@ struct VolumeFaults {
     unknown: Vec<VolumeId>,
 }
 
-/// The commands, once they are connected.
-pub(super) struct Maintenance {
-    pub(super) data: S3Data,
-}
-
-impl Maintenance {
+impl S3Data {
     /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, or the loss
     /// is accepted, that ends the finding of a volume that was lost before the check began.
     async fn check_rows(&self, accepts_loss: bool) -> Result<(u64, u64), Exit> {
         let key = DATA_LOSS_KEY.to_owned();
-        let loss = self.data.catalog.rows(slice::from_ref(&key)).await.map_err(failed)?;
+        let loss = self.catalog.rows(slice::from_ref(&key)).await.map_err(failed)?;
         let mut faults = 0;
         let report = |finding: String| {
             faults += 1;
             print_line(&finding);
         };
         let rows = self
-            .over_rows("checked", check_rows(&self.data.gateway, report))
+            .over_rows("checked", check_rows(&self.gateway, report))
             .await
             .map_err(Exit::Failed)?;
         if let [Some(loss)] = loss.as_slice()
@@ -94,7 +66,7 @@ impl Maintenance {
         {
             let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
             let commit = Commit { expect, rows, ..Commit::default() };
-            self.data.catalog.commit(&commit).await.map_err(failed)?;
+            self.catalog.commit(&commit).await.map_err(failed)?;
         }
         Ok((rows, faults))
     }
@@ -103,7 +75,7 @@ impl Maintenance {
         let (rows, mut faults) = self.check_rows(accepts_loss).await?;
         let VolumeFaults { unavailable, .. } = self.volume_faults().await?;
         let print = |needle| print_line(&format!("unreferenced: {needle}"));
-        let Scanned { needles, orphans } = self.data.scan(OrphanAction::Report, print).await?;
+        let Scanned { needles, orphans } = self.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
         for id in unavailable {
@@ -126,11 +98,11 @@ impl Maintenance {
     }
 
     pub(super) async fn rebuild(&self, options: RebuildArgs) -> Result<(), Exit> {
-        if let Some(salvage) = self.data.catalog.salvage().await.map_err(failed)? {
+        if let Some(salvage) = self.catalog.salvage().await.map_err(failed)? {
             print_line(&salvage.to_string());
         }
         let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
-        let mut run = self.data.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
+        let mut run = self.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
         let VolumeFaults { unavailable, unknown } = self.volume_faults().await?;
         if let Some(id) = unknown.first() {
             return Err(Exit::Failed(format!(
@@ -142,9 +114,9 @@ impl Maintenance {
         run.into_buckets = options.into_bucket;
         run.undelete = options.undelete;
         run.restores_nothing = options.restore_nothing;
-        self.data.scan(OrphanAction::QuarantineForRebuild, drop).await?;
+        self.scan(OrphanAction::QuarantineForRebuild, drop).await?;
         let report = self
-            .over_rows("rebuilt from", self.data.admin.finish_rebuild(&run))
+            .over_rows("rebuilt from", self.admin.finish_rebuild(&run))
             .await
             .map_err(request_failed)?;
         if !run.undelete.is_empty() {
@@ -168,11 +140,11 @@ impl Maintenance {
     }
 
     async fn volume_faults(&self) -> Result<VolumeFaults, Exit> {
-        let Some(known) = inventory(&self.data.client).await.map_err(failed)? else {
+        let Some(known) = inventory(&self.client).await.map_err(failed)? else {
             return Ok(VolumeFaults::default());
         };
         let held: BTreeSet<VolumeId> =
-            self.data.held_volumes().await?.iter().map(|(id, _)| *id).collect();
+            self.held_volumes().await?.iter().map(|(id, _)| *id).collect();
         let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());
         Ok(VolumeFaults {
             unavailable: of_s3.map(|volume| volume.id).filter(|id| !held.contains(id)).collect(),
@@ -182,7 +154,7 @@ impl Maintenance {
 
     pub(super) async fn purge(&self) -> Result<(), Exit> {
         let report =
-            self.over_rows("examined", self.data.admin.purge()).await.map_err(request_failed)?;
+            self.over_rows("examined", self.admin.purge()).await.map_err(request_failed)?;
         print_line(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
             print_line(&format!(
@@ -206,7 +178,7 @@ impl Maintenance {
     }
 
     pub(super) async fn confirm_clock(&self, is_confirmed: bool) -> Result<(), Exit> {
-        let (trusted_ms, wall_ms) = self.data.admin.clocks().await.map_err(request_failed)?;
+        let (trusted_ms, wall_ms) = self.admin.clocks().await.map_err(request_failed)?;
         let minutes = trusted_ms.abs_diff(wall_ms) / 60_000;
         let direction = if wall_ms < trusted_ms { "behind" } else { "ahead of" };
         let (days, hours, minutes) = (minutes / 1_440, minutes / 60 % 24, minutes % 60);
@@ -214,7 +186,7 @@ impl Maintenance {
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
         if is_confirmed {
-            self.data.admin.confirm_clock().await.map_err(request_failed)?;
+            self.admin.confirm_clock().await.map_err(request_failed)?;
             print_line("trusted time is now this machine's time");
         } else {
             eprintln!("nothing was changed: check this machine's `date`, then add --yes");
@@ -225,7 +197,7 @@ impl Maintenance {
     /// Prints the quarantined needles, and returns their number.
     async fn list_quarantine(&self) -> Result<u64, Exit> {
         let (mut count, mut bytes) = (0, 0);
-        let listed = self.data.admin.list_quarantine(|needle| {
+        let listed = self.admin.list_quarantine(|needle| {
             (count, bytes) = (count + 1, bytes + needle.size);
             let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };
             print_line(&format!("quarantined: {needle}{note}"));
@@ -239,9 +211,9 @@ impl Maintenance {
 
     /// Runs work that goes through the catalog's rows, and shows how far it is.
     async fn over_rows<T>(&self, verb: &str, work: impl Future<Output = T>) -> T {
-        let before = self.data.admin.examined_rows();
+        let before = self.admin.examined_rows();
         with_progress(work, || {
-            format!("{verb} {} rows so far", self.data.admin.examined_rows() - before)
+            format!("{verb} {} rows so far", self.admin.examined_rows() - before)
         })
         .await
     }
