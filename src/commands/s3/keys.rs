@@ -17,21 +17,28 @@ use crate::{
 /// List, create, rotate or delete access keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
-    List(KeysArgs),
+    /// List the access keys and their permissions.
+    List(KeyArgs),
     Add(AddKeyArgs),
     Rotate(RotateKeyArgs),
     Delete(DeleteKeyArgs),
 }
 
-/// List the access keys and their permissions.
+/// The flags of the commands that print keys.
 #[derive(Debug, Args)]
-pub(crate) struct KeysArgs {
+pub(crate) struct KeyArgs {
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     admin: S3AdminArgs,
+}
+
+impl KeyArgs {
+    fn connect(&self) -> Result<AccessAdmin, Exit> {
+        Ok(connect(&self.admin)?.with_key_file(self.key_file.read()?))
+    }
 }
 
 /// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
@@ -51,11 +58,7 @@ pub(crate) struct AddKeyArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_interval)]
     expires_in: Option<Duration>,
     #[command(flatten)]
-    key_file: KeyFileArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-    #[command(flatten)]
-    admin: S3AdminArgs,
+    common: KeyArgs,
 }
 
 /// Replace an access key by a new one with the same permissions and buckets.
@@ -71,11 +74,7 @@ pub(crate) struct RotateKeyArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_interval)]
     expires_in: Option<Duration>,
     #[command(flatten)]
-    key_file: KeyFileArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-    #[command(flatten)]
-    admin: S3AdminArgs,
+    common: KeyArgs,
 }
 
 /// Delete an access key. Its buckets are kept.
@@ -133,41 +132,25 @@ pub(super) fn connect(admin: &S3AdminArgs) -> Result<AccessAdmin, Exit> {
     Ok(AccessAdmin::new(admin.catalog()?))
 }
 
-fn connect_with(admin: &S3AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdmin, Exit> {
-    Ok(connect(admin)?.with_key_file(key_file.read()?))
-}
-
 pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
     match command {
-        KeyCommand::List(KeysArgs { key_file, output, admin }) => {
-            let keys = connect_with(&admin, &key_file)?.keys().await.map_err(request_failed)?;
-            keys.iter().for_each(|key| print_key(key, output.json));
+        KeyCommand::List(common) => {
+            let keys = common.connect()?.keys().await.map_err(request_failed)?;
+            keys.iter().for_each(|key| print_key(key, common.output.json));
             if keys.iter().any(|key| key.secret_key.is_none()) {
                 eprintln!("secrets are encrypted: pass the complete key file with --s3-key-file");
             }
         }
-        KeyCommand::Add(AddKeyArgs { rights, user, expires_in, key_file, output, admin }) => {
+        KeyCommand::Add(AddKeyArgs { rights, user, expires_in, common }) => {
             let key = match user {
-                Some(user) => {
-                    connect_with(&admin, &key_file)?.create_user_key(&user, expires_in).await
-                }
-                None => {
-                    connect_with(&admin, &key_file)?.create_own_key(rights.read(), expires_in).await
-                }
+                Some(user) => common.connect()?.create_user_key(&user, expires_in).await,
+                None => common.connect()?.create_own_key(rights.read(), expires_in).await,
             };
-            print_key(&key.map_err(request_failed)?, output.json);
+            print_key(&key.map_err(request_failed)?, common.output.json);
         }
-        KeyCommand::Rotate(RotateKeyArgs {
-            access_key,
-            grace,
-            expires_in,
-            key_file,
-            output,
-            admin,
-        }) => {
-            let key =
-                connect_with(&admin, &key_file)?.rotate_key(&access_key, grace, expires_in).await;
-            print_key(&key.map_err(request_failed)?, output.json);
+        KeyCommand::Rotate(RotateKeyArgs { access_key, grace, expires_in, common }) => {
+            let key = common.connect()?.rotate_key(&access_key, grace, expires_in).await;
+            print_key(&key.map_err(request_failed)?, common.output.json);
         }
         KeyCommand::Delete(DeleteKeyArgs { access_key, admin }) => {
             let catalog = admin.catalog()?;

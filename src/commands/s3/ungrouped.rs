@@ -11,8 +11,9 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UngroupedCommand {
+    /// List the access keys and their permissions.
     #[command(hide = true)]
-    Keys(keys::KeysArgs),
+    Keys(keys::KeyArgs),
     #[command(hide = true)]
     AddKey(keys::AddKeyArgs),
     #[command(hide = true)]
