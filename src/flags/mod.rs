@@ -27,12 +27,12 @@ pub(crate) use fid_api::FidApiArgs;
 pub(crate) use gateway::S3Settings;
 pub(crate) use key_file::KeyFileArgs;
 pub(crate) use listen::ListenArgs;
-pub(crate) use paths::{data_dir, expand_in, server_dirs};
+pub(crate) use paths::{data_dir, expand_in, read_text, server_dirs};
 pub(crate) use roles::{
     ClusterArgs, GatewayArgs, MasterArgs, ServerArgs, StoreArgs, VolumeServerArgs,
 };
 pub(crate) use root_key::RootKeyArgs;
-pub(crate) use secrets::{ChangesTokenArgs, TokenArgs, read_file as read_secret_file};
+pub(crate) use secrets::{ChangesTokenArgs, TokenArgs, read_secret};
 pub(crate) use values::{
     VolumeDir, parse_bytes, parse_fid, parse_interval, parse_ratio, parse_replication, parse_ttl,
 };

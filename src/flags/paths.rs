@@ -5,6 +5,7 @@
 use std::{
     any::TypeId,
     borrow::Cow,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -12,6 +13,18 @@ use clap::{
     Arg, Command,
     builder::{PathBufValueParser, TypedValueParser},
 };
+use dulse_shared::text_file;
+
+use crate::process::Exit;
+
+/// The text of a file that a setting names.
+pub(crate) fn read_text(path: &Path) -> Result<String, Exit> {
+    text_file::read(path).map_err(|error| unreadable(path, &error))
+}
+
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> Exit {
+    Exit::Usage(format!("cannot read {}: {error}", path.display()))
+}
 
 /// Makes every path argument of a command and its subcommands understand `~`.
 pub(crate) fn expand_in(command: Command) -> Command {

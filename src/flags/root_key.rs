@@ -9,8 +9,8 @@ use std::{
 
 use clap::Args;
 use dulse_s3::Keys;
-use dulse_shared::text_file;
 
+use super::paths::read_text;
 use crate::process::Exit;
 
 #[derive(Debug, Args)]
@@ -87,8 +87,7 @@ fn variable(name: &str) -> Result<Option<String>, Exit> {
 
 fn read_file(file: &Path) -> Result<String, Exit> {
     let name = file.display();
-    let text = text_file::read(file)
-        .map_err(|error| Exit::Usage(format!("cannot read {name}: {error}")))?;
+    let text = read_text(file)?;
     let key = text.trim();
     if key.is_empty() {
         return Err(Exit::Usage(format!("{name} is empty: write the S3 key into it")));

@@ -19,6 +19,7 @@ use dulse_shared::{
     text_file,
 };
 
+use super::paths::unreadable;
 use crate::process::{Exit, one_line};
 
 /// Bytes beyond this are not part of the key: a secret is one line.
@@ -86,10 +87,9 @@ impl TokenArgs {
     pub(crate) fn keys(&self) -> Result<TokenKeys, Exit> {
         let key = |path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };
-            match read_file(path) {
-                Ok(text) if !text.trim().is_empty() => Ok(Some(text.trim().to_owned())),
-                Ok(_) => Err(Exit::Usage(format!("the JWT key file {} is empty", path.display()))),
-                Err(error) => Err(Exit::Usage(format!("cannot read {}: {error}", path.display()))),
+            match read_secret(path)?.trim() {
+                "" => Err(Exit::Usage(format!("the JWT key file {} is empty", path.display()))),
+                key => Ok(Some(key.to_owned())),
             }
         };
         let (write, read) =
@@ -117,8 +117,7 @@ impl ChangesTokenArgs {
     pub(crate) fn read(&self) -> Result<Option<String>, Exit> {
         let Some(path) = &self.changes_token_file else { return Ok(None) };
         let name = path.display();
-        let text =
-            read_file(path).map_err(|error| Exit::Usage(format!("cannot read {name}: {error}")))?;
+        let text = read_secret(path)?;
         let token = text.trim();
         if !(16..=1024).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic())
         {
@@ -154,7 +153,11 @@ fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
     Ok((secret, others))
 }
 
-pub(crate) fn read_file(path: &Path) -> io::Result<String> {
+pub(crate) fn read_secret(path: &Path) -> Result<String, Exit> {
+    read_file(path).map_err(|error| unreadable(path, &error))
+}
+
+pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
     let metadata = path.metadata()?;
     // That is how root shares a secret with a service, and how Kubernetes mounts one.

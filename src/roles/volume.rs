@@ -20,9 +20,10 @@ use super::{
     ready::ReadyText,
 };
 use crate::{
+    admin::failed,
     backup::InPlaceRestore,
     flags::{CatalogArgs, FidApiArgs, ListenArgs, StoreArgs, VolumeDir, VolumeServerArgs},
-    process::{Exit, one_line},
+    process::Exit,
 };
 
 /// The size limit of a needle: 256 MB.
@@ -152,5 +153,5 @@ pub(super) async fn start_volume(
 ) -> Result<VolumeServer, Exit> {
     VolumeServer::start_with(config, options, Clock::System, metrics.clone(), tasks)
         .await
-        .map_err(|error| Exit::Failed(one_line(&error)))
+        .map_err(failed)
 }

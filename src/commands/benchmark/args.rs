@@ -8,7 +8,6 @@ use dulse_s3::Keys;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
     size::ByteSize,
-    text_file,
 };
 
 use super::{
@@ -18,7 +17,7 @@ use super::{
 use crate::{
     flags::{
         AdminArgs, CatalogArgs, KeyFileArgs, OutputArgs, parse_bytes, parse_duration,
-        parse_replication,
+        parse_replication, read_text,
     },
     process::Exit,
 };
@@ -118,8 +117,7 @@ impl BenchmarkArgs {
     pub(super) fn keys(&self) -> Result<Option<Keys>, Exit> {
         let Some(access_key) = self.access_key.clone() else { return Ok(None) };
         let secret = match &self.secret_key_file {
-            Some(file) => text_file::read(file)
-                .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", file.display())))?,
+            Some(file) => read_text(file)?,
             None => env::var("AWS_SECRET_ACCESS_KEY").unwrap_or_default(),
         };
         if secret.trim().is_empty() {

@@ -13,7 +13,7 @@ use dulse_shared::{
     net::cluster_secret::ClusterSecret,
 };
 
-use crate::process::{Exit, one_line};
+use crate::{admin::failed, process::Exit};
 
 /// Readable and writable only by the owner.
 const MODE: u32 = 0o600;
@@ -34,8 +34,7 @@ pub(crate) struct NewSecretArgs {
 impl NewSecretArgs {
     /// Writes the file and prints what to do with it.
     pub(crate) fn run(&self) -> Result<(), Exit> {
-        let secret = ClusterSecret::generate();
-        let secret = secret.map_err(|error| Exit::Failed(one_line(&error)))?;
+        let secret = ClusterSecret::generate().map_err(failed)?;
         let (path, fingerprint) = (self.file.display(), secret.fingerprint());
         write_new(&self.file, secret.to_text().as_bytes()).map_err(|error| self.failed(&error))?;
         let text = format!(

@@ -15,7 +15,7 @@ use dulse_volume::{
 };
 use serde_json::{Value, json};
 
-use crate::process::{Exit, one_line};
+use crate::{admin::failed, process::Exit};
 
 /// Verify the volumes in the data directories of a stopped server.
 ///
@@ -68,8 +68,7 @@ impl CheckArgs {
         let mut total = 0;
         for dir in &self.dirs {
             dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, dir);
-            let bytes = bytes_to_check(&*disk, dir);
-            total += bytes.map_err(|error| Exit::Failed(one_line(&error)))?;
+            total += bytes_to_check(&*disk, dir).map_err(failed)?;
         }
         let bar = Bar::new("checking", Some(if self.repair { 2 * total } else { total }));
         let mut done = 0;
@@ -88,7 +87,7 @@ impl CheckArgs {
                 let after = repair_dir(&disk, dir, &Clock::System, &mut advance)?;
                 Ok(Checked { report: after, before: Some(report), shards })
             });
-            reports.push(checked.map_err(|error| Exit::Failed(one_line(&error)))?);
+            reports.push(checked.map_err(failed)?);
         }
         bar.clear();
         if self.json {

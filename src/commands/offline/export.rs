@@ -19,7 +19,7 @@ use dulse_volume::{
     },
 };
 
-use crate::process::{Exit, one_line};
+use crate::{admin::failed, process::Exit};
 
 /// Export the needles of a stopped server as files.
 ///
@@ -58,8 +58,7 @@ impl ExportArgs {
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
-        let bytes = bytes_to_check(&*disk, &self.dir);
-        let bytes = bytes.map_err(|error| Exit::Failed(one_line(&error)))?;
+        let bytes = bytes_to_check(&*disk, &self.dir).map_err(failed)?;
         // Verified first, then read again.
         let bar = Bar::new("exporting", Some(bytes.saturating_mul(2)));
         let options = ExportOptions {
@@ -78,7 +77,7 @@ impl ExportArgs {
         let report =
             export_with_shards(&disk, dir, to, &options, &shards, &Clock::System, &mut advance);
         bar.clear();
-        let report = report.map_err(|error| Exit::Failed(one_line(&error)))?;
+        let report = report.map_err(failed)?;
         for problem in report.problems.as_slice() {
             eprintln!("{problem}");
         }

@@ -12,7 +12,10 @@ use dulse_volume::{
     },
 };
 
-use crate::process::{Exit, one_line};
+use crate::{
+    admin::failed,
+    process::{Exit, one_line},
+};
 
 /// Convert SeaweedFS's erasure-coded volumes to ordinary volumes.
 ///
@@ -43,8 +46,7 @@ impl ImportEcArgs {
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let volumes = self.select()?;
         let options = ImportOptions { salvage: self.salvage, ..ImportOptions::default() };
-        let importer = Importer::new(&RealDisk, &self.dirs, &self.to, options)
-            .map_err(|error| Exit::Failed(one_line(&error)))?;
+        let importer = Importer::new(&RealDisk, &self.dirs, &self.to, options).map_err(failed)?;
         let (total, out) = (volumes.len(), self.to.display());
         let complete = volumes.iter().filter(|volume| import(&importer, volume)).count();
         if complete < total {
@@ -58,8 +60,7 @@ impl ImportEcArgs {
     }
 
     fn select(&self) -> Result<Vec<EcVolume>, Exit> {
-        let mut volumes =
-            find_volumes(&RealDisk, &self.dirs).map_err(|error| Exit::Failed(one_line(&error)))?;
+        let mut volumes = find_volumes(&RealDisk, &self.dirs).map_err(failed)?;
         volumes.retain(|volume| self.volume.is_empty() || self.volume.contains(&volume.name.id));
         let is_absent = |id: &&VolumeId| volumes.iter().all(|volume| volume.name.id != **id);
         let absent = match self.volume.iter().find(is_absent) {

@@ -1,18 +1,18 @@
 //! `dulse s3 import`: its flags, its progress and its report.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use dulse_s3::{
     Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys, check_bucket_name,
 };
-use dulse_shared::{net::tasks::Tasks, size::ByteSize, text_file};
+use dulse_shared::{net::tasks::Tasks, size::ByteSize};
 use serde_json::json;
 
 use super::output::print_line;
 use crate::{
     admin::{S3Data, with_progress},
-    flags::{DataArgs, KeyFileArgs, OutputArgs, read_secret_file},
+    flags::{DataArgs, KeyFileArgs, OutputArgs, read_secret, read_text},
     process::Exit,
 };
 
@@ -96,16 +96,12 @@ impl ImportArgs {
     }
 
     fn source(&self) -> Result<ImportSource, Exit> {
-        let unreadable =
-            |path: &Path, error| Exit::Usage(format!("cannot read {}: {error}", path.display()));
-        let path = &self.source_secret_key_file;
-        let secret = read_secret_file(path).map_err(|error| unreadable(path, error))?;
+        let secret = read_secret(&self.source_secret_key_file)?;
         let keys = Keys {
             access_key: self.source_access_key.clone(),
             secret_key: secret.trim().to_owned(),
         };
-        let read = |path| text_file::read(path).map_err(|error| unreadable(path, error));
-        let certificates = self.source_ca_file.as_deref().map(read).transpose()?;
+        let certificates = self.source_ca_file.as_deref().map(read_text).transpose()?;
         ImportSource::new(&self.url, keys, self.source_region.as_deref(), certificates.as_deref())
             .map_err(Exit::Usage)
     }

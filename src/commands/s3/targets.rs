@@ -1,19 +1,15 @@
 //! The commands for the targets of events and of replication.
 
-use std::{
-    num::NonZeroU64,
-    path::{Path, PathBuf},
-};
+use std::{num::NonZeroU64, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use dulse_client::command::add_table;
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
-use dulse_shared::text_file;
 
 use super::output::print_line;
 use crate::{
     admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes},
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, read_text},
     process::Exit,
 };
 
@@ -218,11 +214,6 @@ async fn add(args: AddArgs) -> Result<(), Exit> {
         });
     }
     Ok(())
-}
-
-fn read_text(path: &Path) -> Result<String, Exit> {
-    text_file::read(path)
-        .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", path.display())))
 }
 
 async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {

@@ -1,10 +1,10 @@
 //! The commands for users and their policies, and `can-i`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use dulse_s3::{Question, UserInfo};
-use dulse_shared::{text_file, wire::Code};
+use dulse_shared::wire::Code;
 use serde_json::json;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     admin::request_failed,
-    flags::{OutputArgs, S3AdminArgs},
+    flags::{OutputArgs, S3AdminArgs, read_text},
     process::Exit,
 };
 
@@ -126,7 +126,7 @@ pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
             Ok(())
         }
         UserCommand::Add(AddUserArgs { name, rights, policy, admin }) => {
-            let text = policy.as_deref().map(read_policy).transpose()?;
+            let text = policy.as_deref().map(read_text).transpose()?;
             let policy = text.as_deref().map(|text| (DEFAULT_POLICY, text));
             let rights = Some(rights.read()).filter(|rights| !rights.is_empty());
             connect(&admin)?.create_user(&name, rights, policy).await.map_err(request_failed)
@@ -135,7 +135,7 @@ pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
             connect(&admin)?.delete_user(&name).await.map_err(request_failed)
         }
         UserCommand::SetPolicy(SetPolicyArgs { user, file, name, admin }) => {
-            let text = read_policy(&file)?;
+            let text = read_text(&file)?;
             connect(&admin)?.put_policy(&user, &name, &text).await.map_err(request_failed)
         }
         UserCommand::DeletePolicy(DeletePolicyArgs { user, name, admin }) => {
@@ -146,7 +146,7 @@ pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
 
 pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
     let mut question = Question::default();
-    question.session_policy = args.session_policy.as_deref().map(read_policy).transpose()?;
+    question.session_policy = args.session_policy.as_deref().map(read_text).transpose()?;
     (question.caller, question.context) = (args.user, args.context);
     (question.action, question.target) = (args.action, args.resource);
     let verdict =
@@ -167,11 +167,6 @@ fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) =
         text.split_once('=').ok_or("expected KEY=VALUE, as in aws:SourceIp=10.0.0.1")?;
     Ok((key.to_owned(), value.to_owned()))
-}
-
-fn read_policy(file: &Path) -> Result<String, Exit> {
-    text_file::read(file)
-        .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", file.display())))
 }
 
 fn print_user(UserInfo { name, rights, policies, .. }: &UserInfo, is_json: bool) {
