@@ -6,7 +6,7 @@ use dulse_master::{Master, MasterConfig, MasterOptions, MasterStartError};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
-    net::{listening::Listening, metrics::Metrics, tasks::Tasks},
+    net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
 };
 
 use super::{
@@ -28,14 +28,13 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
         Some(dir) => data_dir(dir).map_err(Exit::Usage)?,
         None => default_dir()?.join("master"),
     };
-    let ports = MasterPorts {
-        port: args.port,
-        cluster_port: cluster_port(args.cluster_port, args.port, "master")?,
-    };
+    let cluster_port = cluster_port(args.cluster_port, args.port, "master")?;
     let listening = listening::for_master(&args.cluster.peers, args.port, &args.listen)?;
     listening::warn_of_open_writes(&listening, args.fid_api);
     mounts::await_disks(std::slice::from_ref(&dir));
-    let config = master_config(dir, ports, &listening, &args.cluster);
+    let address =
+        ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
+    let config = master_config(dir, &address, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api)?;
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, &listening, tasks).await
@@ -71,23 +70,18 @@ impl Running for Master {
     }
 }
 
-/// The two ports of a master; 0 lets the system choose.
-pub(super) struct MasterPorts {
-    pub(super) port: u16,
-    pub(super) cluster_port: u16,
-}
-
+/// A port of 0 lets the system choose.
 pub(super) fn master_config(
     dir: PathBuf,
-    ports: MasterPorts,
+    address: &ServerAddress,
     listening: &Listening,
     args: &ClusterArgs,
 ) -> MasterConfig {
     MasterConfig {
         dir,
         listening: listening.clone(),
-        port: ports.port,
-        cluster_port: ports.cluster_port,
+        port: address.port,
+        cluster_port: address.cluster_port,
         peers: args.peers.clone(),
         beside: None,
         volume_size_limit_bytes: args.volume_size_limit.map(NonZeroU64::get),

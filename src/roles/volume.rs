@@ -36,20 +36,15 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     args.memory.install()?;
     let cluster_port = cluster_port(args.cluster_port, args.port, "volume")?;
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
-    let setup = VolumeSetup {
-        dirs,
-        port: args.port,
-        client_port: args.port,
-        cluster_port,
-        masters: args.master,
-    };
     let listening = listening::from_args(&args.listen)?;
     listening::warn_of_open_writes(&listening, args.fid_api);
     // Only a restore uses it, but an invalid one is refused in any case.
     args.catalog.database()?;
-    mounts::await_disks(&setup.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
+    mounts::await_disks(&dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
     let options = volume_options(args.fid_api, &args.store)?;
-    let config = volume_config(setup, &listening, args.store);
+    let address =
+        ServerAddress { host: listening.advertise.clone(), port: args.port, cluster_port };
+    let config = volume_config(dirs, &address, args.master, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, (&args.listen, &args.catalog), &listening, tasks).await
     })
@@ -97,30 +92,22 @@ impl Running for VolumeServer {
     }
 }
 
-/// The settings that differ between `dulse volume` and the volume servers of `dulse server`.
-pub(super) struct VolumeSetup {
-    pub(super) dirs: Vec<DirConfig>,
-    pub(super) port: u16,
-    /// The port of the process, which several disks share.
-    pub(super) client_port: u16,
-    pub(super) cluster_port: u16,
-    pub(super) masters: Vec<ServerAddress>,
-}
-
 pub(super) fn volume_config(
-    setup: VolumeSetup,
+    dirs: Vec<DirConfig>,
+    address: &ServerAddress,
+    masters: Vec<ServerAddress>,
     listening: &Listening,
     args: StoreArgs,
 ) -> VolumeServerConfig {
     VolumeServerConfig {
-        dirs: setup.dirs,
+        dirs,
         listening: listening.clone(),
-        port: setup.port,
-        cluster_port: setup.cluster_port,
+        port: address.port,
+        cluster_port: address.cluster_port,
         public_url: args
             .public_url
-            .or_else(|| listening::default_public_url(listening, setup.client_port)),
-        masters: setup.masters,
+            .or_else(|| listening::default_public_url(listening, address.port)),
+        masters,
         data_center: args.data_center,
         rack: args.rack,
         large_volumes: args.large_volumes,

@@ -15,8 +15,8 @@ use crate::{
     process::Exit,
     roles::{
         listening::{self, cluster_port},
-        master::{MasterPorts, master_config, master_options},
-        volume::{VolumeSetup, volume_config, volume_options, with_limits},
+        master::{master_config, master_options},
+        volume::{volume_config, volume_options, with_limits},
     },
 };
 
@@ -52,8 +52,7 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         listening: &Listening,
     ) -> MasterConfig {
-        let ports = MasterPorts { port: address.port, cluster_port: address.cluster_port };
-        master_config(dir, ports, listening, &self.args.cluster)
+        master_config(dir, address, listening, &self.args.cluster)
     }
 
     pub(super) fn master_options(&self) -> Result<MasterOptions, Exit> {
@@ -66,14 +65,10 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         masters: Vec<ServerAddress>,
     ) -> VolumeServerConfig {
-        let setup = VolumeSetup {
-            dirs,
-            port: address.port,
-            client_port: self.volume.port,
-            cluster_port: address.cluster_port,
-            masters,
-        };
-        volume_config(setup, &self.listening, self.args.store.clone())
+        // The public URL has the port of the process, which several disks share.
+        let config =
+            volume_config(dirs, &self.volume, masters, &self.listening, self.args.store.clone());
+        VolumeServerConfig { port: address.port, cluster_port: address.cluster_port, ..config }
     }
 }
 
