@@ -69,10 +69,7 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
 }
 
 fn print(event: &NumberedEvent, json: bool) -> Result<(), ClientError> {
-    if json {
-        return say::json(event);
-    }
     let at = i64::try_from(event.at_ms).ok().and_then(DateTime::from_timestamp_millis);
     let at = at.unwrap_or_default().format("%F %T");
-    say::data(&format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
+    say::result(json, event, &format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
 }

@@ -9,11 +9,7 @@ use crate::{Client, ClientError, ClusterMasters, MasterRole};
 #[deprecated(note = "use `command::status`")]
 pub async fn cluster_status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let cluster = ClusterMasters::fetch(client).await?;
-    if json {
-        say::json(&cluster)?;
-    } else {
-        say::data(render(&cluster).trim_end())?;
-    }
+    say::result(json, &cluster, render(&cluster).trim_end())?;
     Ok(Outcome::Done)
 }
 

@@ -166,11 +166,7 @@ pub async fn shards(
     let mut status = client.erasure_coding(None).await?;
     status.volumes.retain(|coded| volume.is_none_or(|id| coded.id == id));
     status.failures.retain(|failure| volume.is_none_or(|id| failure.volume == id));
-    if json {
-        say::json(&status)?;
-    } else {
-        say::data(render(&status, volume.is_some()).trim_end())?;
-    }
+    say::result(json, &status, render(&status, volume.is_some()).trim_end())?;
     let unknown = volume.filter(|_| status.volumes.is_empty());
     if let Some(id) = unknown {
         eprintln!("volume {id} is not erasure-coded");

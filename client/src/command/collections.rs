@@ -26,15 +26,11 @@ struct Collection {
 /// Prints the collections. Their sizes are those of one replica.
 pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let list: CollectionList = client.fetch_from_master("/cluster/collections").await?;
-    if json {
-        say::json(&list)?;
-    } else {
-        let count = counted(list.collections.len(), "collection");
-        let mut text = format!("{count}, {} in the trash\n", ByteSize(list.trash_bytes));
-        let head = ["COLLECTION", "VOLUMES", "CODED", "NEEDLES", "LIVE", "GARBAGE", "REPLICATION"];
-        add_table(&mut text, head, list.collections.iter().map(row).collect());
-        say::data(text.trim_end())?;
-    }
+    let count = counted(list.collections.len(), "collection");
+    let mut text = format!("{count}, {} in the trash\n", ByteSize(list.trash_bytes));
+    let head = ["COLLECTION", "VOLUMES", "CODED", "NEEDLES", "LIVE", "GARBAGE", "REPLICATION"];
+    add_table(&mut text, head, list.collections.iter().map(row).collect());
+    say::result(json, &list, text.trim_end())?;
     Ok(Outcome::Done)
 }
 

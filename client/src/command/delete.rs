@@ -4,7 +4,7 @@ use dulse_shared::id::Fid;
 use serde::Serialize;
 
 use super::{Outcome, say};
-use crate::{error::ClientError, files::client::Client};
+use crate::files::client::Client;
 
 #[derive(Serialize)]
 struct Deleted {
@@ -17,7 +17,7 @@ pub async fn delete(client: &Client, fids: &[Fid], json: bool) -> Outcome {
     let mut is_complete = true;
     for fid in fids {
         let deleted = match client.delete(*fid).await {
-            Ok(size) => print(*fid, size, json),
+            Ok(size) => say::result(json, &Deleted { fid: *fid, size }, &fid.to_string()),
             Err(error) => Err(error),
         };
         if let Err(error) = deleted {
@@ -26,11 +26,4 @@ pub async fn delete(client: &Client, fids: &[Fid], json: bool) -> Outcome {
         }
     }
     Outcome::of(is_complete)
-}
-
-fn print(fid: Fid, size: u64, json: bool) -> Result<(), ClientError> {
-    if json {
-        return say::json(&Deleted { fid, size });
-    }
-    say::data(&fid.to_string())
 }

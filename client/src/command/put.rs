@@ -106,10 +106,8 @@ struct Line<'a> {
 }
 
 fn print(stored: &Stored, file: &Path, json: bool) -> Result<(), ClientError> {
-    if json {
-        return say::json(&Line { stored, path: file.to_string_lossy() });
-    }
-    say::data(&format!("{}\t{}\t{}", stored.fid, stored.url, file.display()))
+    let text = format!("{}\t{}\t{}", stored.fid, stored.url, file.display());
+    say::result(json, &Line { stored, path: file.to_string_lossy() }, &text)
 }
 
 /// Spools to a temporary file, because an upload needs the length in advance and rereads the data on a retry.

@@ -18,11 +18,7 @@ pub async fn recover(
 ) -> Result<Outcome, ClientError> {
     let outcome = client.recover_with_notices(asked).await?;
     let report = &outcome.report;
-    if json {
-        say::json(&outcome)?;
-    } else {
-        say::data(render(report, asked.dry_run).trim())?;
-    }
+    say::result(json, &outcome, render(report, asked.dry_run).trim())?;
     for notice in &outcome.notices {
         eprintln!("notice: {notice}");
     }

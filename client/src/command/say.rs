@@ -21,6 +21,11 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), ClientError> {
     data(&line)
 }
 
+/// Prints a command's result: `value` if the user asked for JSON, else `text`.
+pub(super) fn result(is_json: bool, value: &impl Serialize, text: &str) -> Result<(), ClientError> {
+    if is_json { json(value) } else { data(text) }
+}
+
 /// Reports an error after which the command continues.
 pub(super) fn error(error: &ClientError) {
     eprintln!("error: {error}");

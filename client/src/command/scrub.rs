@@ -2,6 +2,7 @@
 
 use dulse_shared::{
     id::VolumeId,
+    plural::counted,
     size::ByteSize,
     wire::{ScrubFinding, VolumeScrub},
 };
@@ -39,11 +40,10 @@ fn render(done: &WorkProgress<VolumeScrub>) -> String {
     }
     let verdict = match found {
         0 => "no errors".to_owned(),
-        1 => "1 corrupt record".to_owned(),
-        more => format!("{more} corrupt records"),
+        _ => counted(found, "corrupt record"),
     };
-    let noun = if volumes == 1 { "volume" } else { "volumes" };
-    lines.push(format!("{volumes} {noun}, {} read: {verdict}", ByteSize(done.total_bytes)));
+    let (volumes, read) = (counted(volumes, "volume"), ByteSize(done.total_bytes));
+    lines.push(format!("{volumes}, {read} read: {verdict}"));
     lines.join("\n")
 }
 

@@ -2,6 +2,7 @@
 
 use dulse_shared::{
     id::VolumeId,
+    plural::counted,
     size::ByteSize,
     wire::{VacuumOutcome, VolumeVacuum},
 };
@@ -38,8 +39,8 @@ fn render(done: &WorkProgress<VolumeVacuum>) -> String {
             }
         }
     }
-    let noun = if compacted == 1 { "volume" } else { "volumes" };
-    lines.push(format!("{compacted} {noun} compacted, {} reclaimed", ByteSize(reclaimed)));
+    let volumes = counted(compacted, "volume");
+    lines.push(format!("{volumes} compacted, {} reclaimed", ByteSize(reclaimed)));
     lines.join("\n")
 }
 

@@ -45,11 +45,7 @@ pub(super) async fn report<W: VolumeWork>(
             "error: volume server {server} is unreachable from the master: its volumes were skipped"
         );
     }
-    if json {
-        let servers = &done.servers;
-        say::json(&json!({ W::OUTCOME: is_well, "servers": servers, "missing": missing }))?;
-    } else {
-        say::data(&render(&done))?;
-    }
+    let value = json!({ W::OUTCOME: is_well, "servers": done.servers, "missing": missing });
+    say::result(json, &value, &render(&done))?;
     Ok(Outcome::of(is_well && missing.is_empty()))
 }
