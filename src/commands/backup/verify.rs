@@ -93,14 +93,12 @@ impl Report {
         let mut check =
             rows.map(|rows| ReferenceCheck::new(rows, &env::temp_dir(), accepted)).transpose()?;
         let size = |volume: &VolumeEntry| volume.files[0].bytes;
-        let (bar, mut done) =
-            (Bar::new("verifying", Some(manifest.volumes.iter().map(size).sum())), 0);
+        let bar = Bar::new("verifying", Some(manifest.volumes.iter().map(size).sum()));
         for volume in &manifest.volumes {
             if let (Some(needles), Some(check)) = (report.scan(volume, dir), &mut check) {
                 report.record(check.check(volume.id, |fid| needles.contains(fid)));
             }
-            done += size(volume);
-            bar.advance(done);
+            bar.add(size(volume));
         }
         bar.clear();
         let references = check.map(ReferenceCheck::finish).transpose()?.unwrap_or_default();

@@ -71,11 +71,7 @@ impl CheckArgs {
             total += bytes_to_check(&*disk, dir).map_err(failed)?;
         }
         let bar = Bar::new("checking", Some(if self.repair { 2 * total } else { total }));
-        let mut done = 0;
-        let mut advance = |bytes| {
-            done += bytes;
-            bar.advance(done);
-        };
+        let mut advance = |bytes| bar.add(bytes);
         let mut reports = Vec::new();
         for dir in &self.dirs {
             let report = check_dir(&disk, dir, &mut advance);

@@ -66,11 +66,7 @@ impl ExportArgs {
             volume: self.volume,
             is_raw: self.raw,
         };
-        let mut done = 0;
-        let mut advance = |bytes| {
-            done += bytes;
-            bar.advance(done);
-        };
+        let mut advance = |bytes| bar.add(bytes);
         let mut shards = ShardOptions::default();
         (shards.dirs, shards.without_stubs) = (self.shards.clone(), self.may_lose);
         let (dir, to) = (&self.dir, &self.to);
