@@ -7,5 +7,4 @@ pub(crate) mod location_cache;
 pub(crate) mod masters;
 pub(crate) mod needle_info;
 pub(crate) mod source;
-pub(crate) mod tracked_upload;
 pub(crate) mod upload;

@@ -100,6 +100,19 @@ impl Client {
         self.upload_whole(source, options, "", |_| {}).await
     }
 
+    /// Stores the source as one needle, never in chunks, and retries like [`Client::upload`].
+    ///
+    /// `on_assign` gets each fid before it is written. An attempt that fails or is dropped may still have
+    /// stored its needle.
+    pub async fn upload_tracked(
+        &self,
+        source: &Source,
+        options: &UploadOptions,
+        on_assign: impl Fn(Fid),
+    ) -> Result<Stored, ClientError> {
+        self.upload_whole(source, options, "", on_assign).await
+    }
+
     /// Uploads one needle with extra query parameters. `note` is called with each fid before it is written.
     pub(crate) async fn upload_whole(
         &self,
