@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_catalog::{Catalog, CommitOutcome, Item, Problem, Scan, counter};
+use dulse_catalog::{Catalog, CommitOutcome, Item, Problem, Scan, counter, placement::Placement};
 use dulse_shared::{backoff::Backoff, wire::Code};
 use futures_util::{Stream, TryStreamExt, stream};
 
@@ -49,6 +49,11 @@ pub(super) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
+    /// Replaces the placement row and writes `rows`, unless that row has changed.
+    pub(super) async fn change(self, to: Placement, rows: Vec<Write>) -> Result<Self, Problem> {
+        Ok(Self { placement: self.placement.change(self.catalog, to, rows).await?, ..self })
+    }
+
     /// Copies the rows from a key on, and yields the ranges in order.
     pub(super) fn copy_from(
         self,

@@ -1,7 +1,7 @@
 //! Migration status and abort, pruning of the retired source, and replacement of a lost catalog.
 
 use dulse_catalog::{
-    Catalog, Problem,
+    Problem,
     lineage::{LINK_KEY, marker_row},
     placement::{Placement, State},
 };
@@ -87,7 +87,8 @@ impl Migration {
             // Avoid the database: its failure may be the reason for the abort.
             let is_frozen = masters.state() == Some(State::Frozen);
             if is_frozen {
-                set_state(&*self.masters, masters, State::Current).await?;
+                set_state(Target { catalog: &*self.masters, placement: masters }, State::Current)
+                    .await?;
             }
             return Ok(is_frozen);
         }
@@ -108,9 +109,10 @@ impl Migration {
             return Ok(false);
         }
         self.backends(now)?.require_owner().await?;
+        let (masters, database) = self.targets(now)?;
         // Even if it is not frozen yet, so that a migration that is about to do that fails.
-        set_state(self.database()?, now.database, State::Current).await?;
-        set_state(&*self.masters, now.masters, State::Retired).await.map(|_| true)
+        set_state(database, State::Current).await?;
+        set_state(masters, State::Retired).await.map(|_| true)
     }
 
     /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks. A
@@ -161,8 +163,7 @@ impl Migration {
         self.backends(now)?.require_owner().await?;
         // This read makes the masters check for a rollback against the volume servers, or fail.
         self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
-        let masters = Target { catalog: &*self.masters, placement: now.masters };
-        let database = Target { catalog: self.database()?, placement: now.database };
+        let (masters, database) = self.targets(now)?;
         let (current, retired) = match (now.masters.state(), now.database.state()) {
             (Some(State::Retired), _) if now.database_in_use() == Some(State::Current) => {
                 self.backends(now)?.verify().await?;
@@ -189,8 +190,7 @@ impl Migration {
     pub async fn prune(&self, progress: &(dyn Fn(Progress) + Sync)) -> Result<u64, Problem> {
         let (_, mut retired) = self.find_retired().await?;
         if retired.placement.state() == Some(State::Receiving) {
-            retired.placement =
-                set_state(retired.catalog, retired.placement, State::Retired).await?;
+            retired = set_state(retired, State::Retired).await?;
         }
         let (mut deleted, mut next, mut reported_at) =
             (0, Some(String::new()), Clock::System.boot());
@@ -208,11 +208,8 @@ impl Migration {
 }
 
 /// Also ends the back end's part in a migration, whose later commits then conflict.
-async fn set_state(
-    catalog: &dyn Catalog,
-    recorded: Recorded,
-    state: State,
-) -> Result<Recorded, Problem> {
-    let placement = recorded.placement.ok_or_else(|| refused("the catalog has no placement"))?;
-    recorded.change(catalog, Placement { state, migration: 0, ..placement }, Vec::new()).await
+async fn set_state(target: Target<'_>, state: State) -> Result<Target<'_>, Problem> {
+    let placement =
+        target.placement.placement.ok_or_else(|| refused("the catalog has no placement"))?;
+    target.change(Placement { state, migration: 0, ..placement }, Vec::new()).await
 }

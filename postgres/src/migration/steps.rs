@@ -157,6 +157,12 @@ impl Migration {
         Ok(Backends { masters, database: (self.database()?, now.database) })
     }
 
+    /// The masters and the database.
+    pub(super) fn targets(&self, now: Placements) -> Result<(Target<'_>, Target<'_>), Problem> {
+        let masters = Target { catalog: &*self.masters, placement: now.masters };
+        Ok((masters, Target { catalog: self.database()?, placement: now.database }))
+    }
+
     /// Moves the catalog. Returns None if it is there already.
     pub async fn migrate(
         &self,
@@ -164,8 +170,7 @@ impl Migration {
         progress: &(dyn Fn(Progress) + Sync),
     ) -> Result<Option<Migrated>, Problem> {
         let now = self.placements().await?;
-        let masters = Target { catalog: &*self.masters, placement: now.masters };
-        let database = Target { catalog: self.database()?, placement: now.database };
+        let (masters, database) = self.targets(now)?;
         let (source, target) = match to {
             Backend::Postgres => (masters, database),
             Backend::Embedded => (database, masters),
@@ -261,17 +266,9 @@ async fn begin<'a>(
     target: Target<'a>,
     receiving: Placement,
 ) -> Result<(Target<'a>, Target<'a>), Problem> {
-    let no_cursor = vec![(CURSOR_KEY.to_owned(), None)];
-    let target = Target {
-        placement: target.placement.change(target.catalog, receiving, no_cursor).await?,
-        ..target
-    };
+    let target = target.change(receiving, vec![(CURSOR_KEY.to_owned(), None)]).await?;
     let frozen = Placement { state: State::Frozen, ..receiving };
-    let source = Target {
-        placement: source.placement.change(source.catalog, frozen, Vec::new()).await?,
-        ..source
-    };
-    Ok((source, target))
+    Ok((source.change(frozen, Vec::new()).await?, target))
 }
 
 async fn copy(
@@ -340,7 +337,7 @@ async fn switch(source: Target<'_>, target: Target<'_>, to: Backend) -> Result<(
         // The masters' epoch is that of an earlier database.
         let epoch = (to == Backend::Postgres).then(|| (EPOCH_KEY.to_owned(), None));
         let retired = Placement { state: State::Retired, ..placement };
-        source.placement.change(source.catalog, retired, epoch.into_iter().collect()).await?;
+        source.change(retired, epoch.into_iter().collect()).await?;
     }
     let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
     match is_marked(source.catalog).await? {
@@ -349,5 +346,5 @@ async fn switch(source: Target<'_>, target: Target<'_>, to: Backend) -> Result<(
         false => rows.extend((to == Backend::Postgres).then(|| (marker_row().0, None))),
     }
     let current = Placement { state: State::Current, ..placement };
-    target.placement.change(target.catalog, current, rows).await.map(drop)
+    target.change(current, rows).await.map(drop)
 }
