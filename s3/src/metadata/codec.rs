@@ -14,8 +14,9 @@ use crate::error::{Error, Result};
 pub(crate) trait RowValue: Serialize + DeserializeOwned {
     const NEWEST_FORMAT: u32 = 1;
 
+    /// A type with several formats must choose the oldest that can express the value.
     fn format(&self) -> u32 {
-        1
+        Self::NEWEST_FORMAT
     }
 
     /// A summary that scans can fetch without the rest.

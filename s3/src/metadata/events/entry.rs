@@ -52,8 +52,4 @@ pub(crate) struct Requester {
 
 impl RowValue for Entry {
     const NEWEST_FORMAT: u32 = 3;
-
-    fn format(&self) -> u32 {
-        3
-    }
 }

@@ -34,10 +34,6 @@ struct Listener {
 
 impl RowValue for Listener {
     const NEWEST_FORMAT: u32 = 3;
-
-    fn format(&self) -> u32 {
-        3
-    }
 }
 
 pub(crate) fn new_queue_name(store: &Store) -> String {

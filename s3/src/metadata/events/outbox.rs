@@ -38,10 +38,6 @@ struct Slot {
 
 impl RowValue for Slot {
     const NEWEST_FORMAT: u32 = 3;
-
-    fn format(&self) -> u32 {
-        3
-    }
 }
 
 #[derive(Clone, Copy)]
