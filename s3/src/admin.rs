@@ -133,9 +133,9 @@ impl Admin {
 
     /// Those of the needles that the catalog does not know at all. Plain files are ignored.
     pub async fn orphans(&self, needles: Vec<ListedNeedle>) -> Result<Vec<NeedleInfo>, Problem> {
-        let orphans =
-            quarantine::orphans(&self.0.storage, parse(needles), InProgress::Skip).await?;
-        Ok(orphans.iter().map(NeedleInfo::of).collect())
+        let mut orphans = Vec::new();
+        self.scan(OrphanAction::Report, |orphan| orphans.push(orphan)).finish_with(needles).await?;
+        Ok(orphans)
     }
 
     /// Quarantines the orphans among the needles, and returns their number.

@@ -48,6 +48,7 @@ use crate::{
     workers::{
         quarantine::{self, InProgress},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
+        references::Suspects,
     },
 };
 
@@ -268,8 +269,13 @@ impl Cluster {
         };
         let all = self.needles.stored.lock().iter().map(needle).collect();
         let run = RebuildRun::begin(self.store(), OnConflict::Keep).await.unwrap();
-        let orphans = quarantine::orphans(&self.storage, all, InProgress::Fence).await.unwrap();
-        quarantine::add(self.store(), orphans).await.unwrap();
+        let mut suspects = Suspects::default();
+        quarantine::add_suspects(&self.storage, &mut suspects, all, InProgress::Fence)
+            .await
+            .unwrap();
+        while let Some(orphans) = suspects.next_page(&self.storage).await.unwrap() {
+            quarantine::add(self.store(), orphans).await.unwrap();
+        }
         run.finish(&self.storage).await.unwrap()
     }
 }

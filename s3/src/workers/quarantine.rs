@@ -58,21 +58,7 @@ fn key_of(needle: &Needle) -> String {
     keys::quarantine(needle.record.path(), needle.fid)
 }
 
-/// Those of `needles` that are unreferenced for good and not yet in quarantine.
-pub(crate) async fn orphans(
-    storage: &Storage,
-    needles: Vec<Needle>,
-    in_progress: InProgress,
-) -> Result<Vec<Needle>> {
-    let (mut suspects, mut orphans) = (Suspects::default(), Vec::new());
-    add_suspects(storage, &mut suspects, needles, in_progress).await?;
-    while let Some(page) = suspects.next_page(storage).await? {
-        orphans.extend(page);
-    }
-    Ok(orphans)
-}
-
-/// Adds those of `needles` that may be [`orphans`].
+/// Adds those of `needles` that may be unreferenced for good, and are not yet in quarantine.
 pub(crate) async fn add_suspects(
     storage: &Storage,
     suspects: &mut Suspects,

@@ -1,9 +1,6 @@
 //! Cleans up after crashed gateways: seals their fid batches, and quarantines what those left unreferenced.
 
-use super::{
-    quarantine,
-    references::{filter_map, unreferenced},
-};
+use super::{quarantine, references::unreferenced, retained};
 use crate::{
     data::storage::Storage,
     error::Result,
@@ -53,12 +50,8 @@ pub(crate) async fn examine_sealed(storage: &Storage) -> Result<()> {
 
 async fn examine(storage: &Storage, batch: &Stored<Batch>) -> Result<()> {
     let fids = (0..).map_while(|index| batch.value.fid(index)).collect();
-    let describe = async |fid| match storage.needles.describe(fid).await {
-        // It stays where it is, and scrubs report it.
-        Err(error) if error.is_corruption() => Ok(None),
-        described => described,
-    };
-    let written = filter_map(fids, describe).await?;
+    // A corrupt needle stays where it is, and scrubs report it.
+    let written = retained::readable(storage, fids).await?;
     quarantine::add(&storage.store, unreferenced(storage, written).await?).await?;
     let mut txn = storage.store.begin();
     txn.claim(batch);
