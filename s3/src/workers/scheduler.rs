@@ -101,6 +101,7 @@ pub(crate) fn spawn(
         storage.store.progress.lifecycle_rows.clone(),
     );
     WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
+    drop(metrics.errors_of(MASTER_KEYS));
     let scheduler = Arc::new(Scheduler {
         storage,
         collector,
@@ -182,19 +183,13 @@ impl Scheduler {
     }
 
     async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
-        let (errors, mut last_error) = (self.metrics.errors_of(MASTER_KEYS), None);
+        let mut last_error = None;
         while tasks.pause(master_keys::POLL_INTERVAL).await {
             let error = tokio::select! {
                 () = tasks.stopped() => break,
                 result = keys.poll() => result.err(),
             };
-            if let Some(error) = &error {
-                errors.inc();
-                if last_error.as_ref() != Some(error) {
-                    tracing::warn!("S3: the {MASTER_KEYS} worker failed and will retry: {error}");
-                }
-            }
-            last_error = error;
+            self.report(MASTER_KEYS, error, &mut last_error);
         }
         if timeout(DEREGISTER_LIMIT, keys.deregister()).await != Ok(Ok(())) {
             tracing::info!("S3: cannot deregister this gateway, so its registration will expire");
