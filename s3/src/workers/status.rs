@@ -98,28 +98,25 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<()> {
 /// These are shown without authentication, so they name no bucket, key or fid.
 async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, String)>> {
     let mut findings = Vec::new();
+    let mut add = |code: FindingCode, message: &str| {
+        findings.push((code.as_str().to_owned(), message.to_owned()))
+    };
     let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
     if restore::is_unfinished(&mut store.begin()).await? {
-        findings.push((
-            FindingCode::S3RestoreUnfinished.as_str().to_owned(),
-            restore::UNFINISHED.to_owned(),
-        ));
+        add(FindingCode::S3RestoreUnfinished, restore::UNFINISHED);
     } else if let Some(marker) = outdated::marker(store.catalog()).await? {
         // After a recovery, operators wait for a healthy cluster before they rebuild its empty catalog.
         if marker.value.is_urgent
             || store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some()
         {
-            findings.push((
-                FindingCode::S3CatalogOutdated.as_str().to_owned(),
-                outdated::MESSAGE.to_owned(),
-            ));
+            add(FindingCode::S3CatalogOutdated, outdated::MESSAGE);
         }
     } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {
         let message = format!(
             "S3 garbage collection has a backlog of {gc_backlog} entries, the oldest due for \
              {gc_backlog_age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
         );
-        findings.push((FindingCode::S3GcBacklog.as_str().to_owned(), message));
+        add(FindingCode::S3GcBacklog, &message);
     }
     let now = store.now().await?;
     let gap_ms = now.latest_ms() - now.earliest_ms();
@@ -129,7 +126,7 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
              the end of retention: correct the clock, or run `dulse s3 confirm-clock` if it is right",
             (gap_ms + 30_000) / 60_000
         );
-        findings.push((FindingCode::S3ClockUnconfirmed.as_str().to_owned(), message));
+        add(FindingCode::S3ClockUnconfirmed, &message);
     }
     findings.extend(master_keys::findings(store).await?);
     Ok(findings)
