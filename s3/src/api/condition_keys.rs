@@ -21,13 +21,12 @@ use crate::{
         key::{self, Key},
         work::Work,
     },
-    protocol::timestamp::Timestamp,
+    protocol::{
+        headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL, TAGGING},
+        timestamp::Timestamp,
+    },
 };
 
-const LOCK_MODE: &str = "x-amz-object-lock-mode";
-const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
-const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
-const TAGGING: &str = "x-amz-tagging";
 /// These describe one request of a multipart upload. All others describe the object.
 const PER_REQUEST: [&str; 4] =
     ["if-match", "if-none-match", "x-amz-content-sha256", "x-amz-copy-source"];

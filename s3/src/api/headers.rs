@@ -15,14 +15,16 @@ use super::{
 use crate::{
     metadata::rows::ObjectMetadata,
     protocol::{
-        headers::{METADATA_PREFIX, STORED_HEADERS, decoded_words_in, text_of},
+        headers::{
+            LEGAL_HOLD, LOCK_MODE, METADATA_PREFIX, RETAIN_UNTIL, STORED_HEADERS, TAGGING,
+            decoded_words_in, text_of,
+        },
         timestamp::Timestamp,
     },
 };
 
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_STORED_HEADER_BYTES: usize = 8 << 10;
-const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
 
 /// For PutObject, CopyObject and CreateMultipartUpload.
 pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
@@ -36,7 +38,7 @@ pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     let retain_until = head.header(RETAIN_UNTIL).map(parse_time).transpose()?;
     let user_defined = user_defined(head)?;
     check_user_defined(&user_defined)?;
-    let retention = match (head.header("x-amz-object-lock-mode"), retain_until) {
+    let retention = match (head.header(LOCK_MODE), retain_until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
         (None, None) => None,
         _ => {
@@ -50,11 +52,9 @@ pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     Ok(ObjectMetadata {
         headers: stored_headers(head)?,
         user_defined,
-        tags: tagging::parse_header(head.header("x-amz-tagging").unwrap_or_default())?,
+        tags: tagging::parse_header(head.header(TAGGING).unwrap_or_default())?,
         retention,
-        has_legal_hold: head
-            .header("x-amz-object-lock-legal-hold")
-            .map_or(Ok(false), parse_legal_hold)?,
+        has_legal_hold: head.header(LEGAL_HOLD).map_or(Ok(false), parse_legal_hold)?,
         acl,
         owner,
     })

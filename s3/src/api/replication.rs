@@ -10,6 +10,7 @@ use super::{
     xml_body::{malformed, text_of},
 };
 use crate::{
+    auth::policy::arn::S3_ARN,
     metadata::{
         replication::{
             configuration,
@@ -24,7 +25,6 @@ use crate::{
 const ROOT: &str = "ReplicationConfiguration";
 const MARKERS: &str = "DeleteMarkerReplication";
 const EXISTING: &str = "ExistingObjectReplication";
-const BUCKET_ARN: &str = "arn:aws:s3:::";
 const MAX_ARN_BYTES: usize = 256;
 /// Elements of AWS's and MinIO's rules.
 const UNIMPLEMENTED: &[&str] = &[
@@ -86,7 +86,7 @@ fn write_rule(xml: &mut Xml, rule: &ReplicationRule, destination: &str) {
     };
     xml.text("Status", status(rule.is_enabled));
     write_switch(xml, EXISTING, rule.existing);
-    let bucket = [BUCKET_ARN, destination].concat();
+    let bucket = [S3_ARN, destination].concat();
     xml.open("Destination").text("Bucket", &bucket).close("Destination");
     write_switch(xml, MARKERS, rule.markers);
     xml.close("Rule");
@@ -160,9 +160,9 @@ fn read_destination(rule: &Element) -> S3Result<String> {
     let destination = rule.child("Destination");
     let destination = destination.ok_or_else(|| malformed("a Rule has no Destination"))?;
     destination.check_children(&["Bucket", "StorageClass"]).map_err(malformed)?;
-    match text_of(destination.child("Bucket"))?.strip_prefix(BUCKET_ARN) {
+    match text_of(destination.child("Bucket"))?.strip_prefix(S3_ARN) {
         Some(name) => Ok(name.to_owned()),
-        None => Err(s3_error!(InvalidArgument, "a destination must be {BUCKET_ARN}BUCKET")),
+        None => Err(s3_error!(InvalidArgument, "a destination must be {S3_ARN}BUCKET")),
     }
 }
 

@@ -6,6 +6,12 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 
 pub(crate) const METADATA_PREFIX: &str = "x-amz-meta-";
 pub(crate) const REDIRECT: &str = "x-amz-website-redirect-location";
+pub(crate) const TAGGING: &str = "x-amz-tagging";
+pub(crate) const LOCK_MODE: &str = "x-amz-object-lock-mode";
+pub(crate) const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
+pub(crate) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
+/// Of an object that was stored without one.
+pub(crate) const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 /// Returned as they were sent.
 pub(crate) const STORED_HEADERS: [&str; 7] = [
     "cache-control",
@@ -20,6 +26,14 @@ pub(crate) const STORED_HEADERS: [&str; 7] = [
 const WORD_BYTES: usize = 45;
 /// Up to this length a value is one word all the same, as in every release.
 const SINGLE_WORD_BYTES: usize = 47;
+
+/// The header of a metadata name, as Go spells it.
+pub(crate) fn capitalized(name: &str) -> String {
+    name.chars().fold("X-Amz-Meta-".to_owned(), |mut text, char| {
+        text.push(if text.ends_with('-') { char.to_ascii_uppercase() } else { char });
+        text
+    })
+}
 
 /// UTF-8, or else Latin-1, in which Node.js and browsers send headers.
 pub(crate) fn text_of(bytes: &[u8]) -> Cow<'_, str> {

@@ -10,16 +10,13 @@ use crate::{
     data::checksums::ALGORITHMS,
     metadata::rows::{Checksums, Object, ObjectMetadata, Retention},
     protocol::{
-        headers::{METADATA_PREFIX, STORED_HEADERS, decoded_words, encoded_words, text_of},
+        headers::{
+            DEFAULT_CONTENT_TYPE, LEGAL_HOLD, LOCK_MODE, METADATA_PREFIX, RETAIN_UNTIL,
+            STORED_HEADERS, TAGGING, decoded_words, encoded_words, text_of,
+        },
         query::{Query, canonical},
     },
 };
-
-const TAGS: &str = "x-amz-tagging";
-const LOCK_MODE: &str = "x-amz-object-lock-mode";
-const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
-const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
-const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Description {
@@ -89,11 +86,10 @@ impl Description {
         }
         if !metadata.tags.is_empty() {
             let pairs = metadata.tags.iter().map(|(key, value)| (&**key, &**value));
-            headers.push((TAGS.to_owned(), canonical(pairs)));
+            headers.push((TAGGING.to_owned(), canonical(pairs)));
         }
         if let Some(retention) = metadata.retention {
-            let mode = if retention.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" };
-            headers.push((LOCK_MODE.to_owned(), mode.to_owned()));
+            headers.push((LOCK_MODE.to_owned(), retention.mode().to_owned()));
             headers.push((RETAIN_UNTIL.to_owned(), format_time(retention.until_ms)?));
         }
         if metadata.has_legal_hold {
@@ -179,7 +175,7 @@ fn metadata_of(headers: &HeaderMap) -> RemoteResult<ObjectMetadata> {
         }),
         _ => None,
     };
-    let tags = filled(TAGS).and_then(|tags| Query::parse(&tags)).unwrap_or_default();
+    let tags = filled(TAGGING).and_then(|tags| Query::parse(&tags)).unwrap_or_default();
     Ok(ObjectMetadata {
         headers: STORED_HEADERS
             .into_iter()

@@ -7,6 +7,7 @@ use crate::{
     },
     auth::{decision::Decision, policy::action::Action},
     metadata::rows::ObjectMetadata,
+    protocol::headers::capitalized,
 };
 
 pub(super) fn is_requested(cx: &Context) -> bool {
@@ -46,12 +47,4 @@ fn write_entry(xml: &mut Xml, name: &str, value: &str) {
         // Not every header name is an XML name.
         false => xml.open("Items").text("Key", name).text("Value", value).close("Items"),
     };
-}
-
-/// As Go spells header names.
-fn capitalized(name: &str) -> String {
-    name.chars().fold("X-Amz-Meta-".to_owned(), |mut text, char| {
-        text.push(if text.ends_with('-') { char.to_ascii_uppercase() } else { char });
-        text
-    })
 }

@@ -18,7 +18,10 @@ use crate::{
         keys,
         rows::{NULL_VERSION, ObjectMetadata},
     },
-    protocol::timestamp::Timestamp,
+    protocol::{
+        headers::{DEFAULT_CONTENT_TYPE, capitalized},
+        timestamp::Timestamp,
+    },
 };
 
 pub(crate) const REGION: &str = "us-east-1";
@@ -26,7 +29,6 @@ pub(crate) const REGION: &str = "us-east-1";
 const AWS_LIFECYCLE: &str = "s3.amazonaws.com";
 /// The user agent that does the same at MinIO.
 const MINIO_LIFECYCLE: &str = "Internal: [ILM-Expiry]";
-const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 /// A space becomes `+` afterwards.
 const FORM: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
@@ -242,11 +244,7 @@ fn user_metadata(metadata: &ObjectMetadata) -> BTreeMap<String, String> {
     let mut fields = metadata.headers.clone();
     fields.insert("content-type".to_owned(), content_type(metadata).to_owned());
     for (name, value) in &metadata.user_defined {
-        let mut header = String::from("X-Amz-Meta-");
-        for char in name.chars() {
-            header.push(if header.ends_with('-') { char.to_ascii_uppercase() } else { char });
-        }
-        fields.insert(header, value.clone());
+        fields.insert(capitalized(name), value.clone());
     }
     fields
 }
