@@ -123,21 +123,21 @@ impl Context {
         self.head.query.get("uploadId").unwrap_or_default()
     }
 
-    /// A boolean header, which is off unless it is sent.
+    /// A boolean, which is off unless it is sent.
     pub(super) fn switch(&self, name: &str) -> S3Result<bool> {
-        let text = self.member(name).unwrap_or("false");
-        text.parse().map_err(|_| {
-            s3_error!(InvalidArgument, "{name} must be true or false").with_argument(name, text)
-        })
+        Ok(self.parse(name, "must be true or false")?.unwrap_or(false))
+    }
+
+    pub(super) fn integer<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
+        self.parse(name, "is not an integer, or is out of range")
     }
 
     /// A header or a query parameter that the operation lists as its own.
-    pub(super) fn integer<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
+    fn parse<T: FromStr>(&self, name: &str, complaint: &str) -> S3Result<Option<T>> {
         let parameter = self.head.query.get(name).filter(|_| self.operation.takes_parameter(name));
         let parse = |text: &str| {
             text.parse().map_err(|_| {
-                s3_error!(InvalidArgument, "{name} is not an integer, or is out of range")
-                    .with_argument(name, text)
+                s3_error!(InvalidArgument, "{name} {complaint}").with_argument(name, text)
             })
         };
         parameter.or_else(|| self.member(name)).map(parse).transpose()

@@ -8,12 +8,7 @@ use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
 use super::{document::Page, metadata, query::ListQuery};
 use crate::{
-    api::{
-        context::Context,
-        errors::{S3Result, s3_error},
-        request::query::PATH,
-        response::xml::Xml,
-    },
+    api::{context::Context, errors::S3Result, request::query::PATH, response::xml::Xml},
     metadata::{
         codec,
         encryption::digests,
@@ -40,7 +35,7 @@ pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
     let last_key = token.filter(|token| !token.is_empty()).map(key_of_token);
     let after = last_key.as_deref().or(start_after).unwrap_or_default();
     let query = ListQuery::of(cx, after, "max-keys")?;
-    let Listed { page, count, last } = list(cx, &query, fetches_owner(cx)?).await?;
+    let Listed { page, count, last } = list(cx, &query, cx.switch("fetch-owner")?).await?;
     let mut head = Xml::default();
     head.text("Name", query.bucket)
         .text("Prefix", &query.encode(query.prefix))
@@ -50,14 +45,6 @@ pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
         .value("KeyCount", count)
         .value("MaxKeys", query.limit);
     Ok(page.respond("ListBucketResult", head, &query, last.is_some()))
-}
-
-fn fetches_owner(cx: &Context) -> S3Result<bool> {
-    let text = cx.head.query.get("fetch-owner").unwrap_or("false");
-    text.to_ascii_lowercase().parse().map_err(|_| {
-        s3_error!(InvalidArgument, "fetch-owner must be true or false")
-            .with_argument("fetch-owner", text)
-    })
 }
 
 pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
