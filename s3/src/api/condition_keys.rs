@@ -102,7 +102,7 @@ impl<'a> RequestKeys<'a> {
     /// Invalid tags are refused later.
     fn tags(&self) -> Vec<(String, String)> {
         if self.cx.operation.name == "PutObjectTagging" {
-            let tags = self.cx.tags_in_body().unwrap_or_default().into_iter();
+            let tags = self.cx.document.iter().flat_map(|it| it.tag_set().unwrap_or_default());
             return tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         }
         self.header(TAGGING).and_then(Query::parse).unwrap_or_default().0

@@ -91,12 +91,6 @@ impl Context {
         self.gateway.storage = Arc::new(self.gateway.storage.with_store(store));
     }
 
-    /// Of PutObjectTagging.
-    pub(super) fn tags_in_body(&self) -> Result<Vec<(&str, &str)>, String> {
-        let set = self.document.as_ref().and_then(|document| document.child("TagSet"));
-        set.map_or(Ok(Vec::new()), Element::tags)
-    }
-
     pub(super) fn replaces_tags(&self) -> bool {
         self.member("x-amz-tagging-directive") == Some("REPLACE")
     }

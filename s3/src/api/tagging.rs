@@ -85,8 +85,7 @@ pub(super) fn check_bucket_tags(tagging: &Element) -> S3Result<()> {
 }
 
 fn tags_in(tagging: &Element, max_tags: usize) -> S3Result<Tags> {
-    let pairs = tagging.child("TagSet").map_or(Ok(Vec::new()), Element::tags);
-    validate(pairs.map_err(malformed)?.into_iter(), max_tags)
+    validate(tagging.tag_set().map_err(malformed)?.into_iter(), max_tags)
 }
 
 fn validate<'a>(

@@ -119,6 +119,11 @@ impl Element {
         pairs.collect()
     }
 
+    /// The tags of a `Tagging` document.
+    pub(crate) fn tag_set(&self) -> Result<Vec<(&str, &str)>, String> {
+        self.child("TagSet").map_or(Ok(Vec::new()), Self::tags)
+    }
+
     /// The element as a document with nothing but tags and escaped text.
     pub(crate) fn to_xml(&self) -> String {
         let children: String = self.children.iter().map(Self::to_xml).collect();

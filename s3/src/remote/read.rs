@@ -39,8 +39,7 @@ impl Remote {
     ) -> RemoteResult<Tags> {
         let request = Request::object(Method::GET, path, version_id).query("tagging", "");
         let document = self.send(request).await?.document("Tagging").await?;
-        let pairs = document.child("TagSet").map(Element::tags).transpose();
-        let pairs = pairs.map_err(RemoteError::invalid_response)?.unwrap_or_default();
+        let pairs = document.tag_set().map_err(RemoteError::invalid_response)?;
         Ok(pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
 
