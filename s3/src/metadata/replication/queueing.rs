@@ -51,7 +51,7 @@ pub(crate) async fn stage(
             writes.put(keys::object(path), &promoted)?;
             return enqueue(store, writes, replication, path, &promoted).await;
         }
-        return enqueue_comparison(store, writes, replication, path, version).await;
+        return enqueue_as(store, writes, replication, path, version, COMPARISON).await;
     }
     let Some(state) = next_state(replication, kind, path.key, version) else { return Ok(()) };
     let (noncurrent, version) =
@@ -96,20 +96,10 @@ pub(crate) async fn enqueue(
     version: &Object,
 ) -> Result<()> {
     let kind = if version.is_marker { Kind::Marker } else { Kind::Put };
-    add_entry(store, writes, replication, path, version, kind).await
+    enqueue_as(store, writes, replication, path, version, kind).await
 }
 
-pub(crate) async fn enqueue_comparison(
-    store: &Store,
-    writes: &mut Writes,
-    replication: &Replication,
-    path: ObjectPath<'_>,
-    version: &Object,
-) -> Result<()> {
-    add_entry(store, writes, replication, path, version, COMPARISON).await
-}
-
-async fn add_entry(
+pub(crate) async fn enqueue_as(
     store: &Store,
     writes: &mut Writes,
     replication: &Replication,

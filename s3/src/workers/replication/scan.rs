@@ -25,7 +25,7 @@ use crate::{
         replication::{
             configuration,
             progress::ReplicatedKey,
-            queueing::{enqueue, enqueue_comparison},
+            queueing::{COMPARISON, enqueue, enqueue_as},
             rules::Replication,
         },
         restore,
@@ -174,7 +174,7 @@ impl<D: Destination> Step<'_, D> {
                 None | Some(Need::Nothing) => {}
                 Some(Need::Copy) => enqueue(store, writes, replication, path, version).await?,
                 Some(Need::Comparison) => {
-                    enqueue_comparison(store, writes, replication, path, version).await?
+                    enqueue_as(store, writes, replication, path, version, COMPARISON).await?
                 }
                 Some(Need::ReadAccess) => scans.unreadable += 1,
                 Some(Need::Attention) => scans.incomplete += 1,
