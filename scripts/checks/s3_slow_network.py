@@ -1,26 +1,33 @@
 """Three servers with default flags on slow networks.
 
-    scripts/check s3-slow-network [--only latency|catch-up] [--rtt-ms 100] [--seconds 20]
+    scripts/check s3-slow-network [--only round-trips|latency|catch-up] [--rtt-ms 100] [--seconds 20]
                                   [--mbit 100] [--objects 100000] [--join-seconds 120]
 
 Exit 1 unless S3 works at a round trip of 100 ms, through a failover too, and a follower that missed writes or was
-wiped catches up over 100 Mbit/s. Needs root, iproute2 and /dev/net/tun.
+wiped catches up over 100 Mbit/s. Prints how many round trips between servers a lone PUT takes.
+Needs root, iproute2 and /dev/net/tun.
 """
 
 import argparse
 import contextlib
 import shutil
+import statistics
 import time
+from functools import partial
 
 import s3_bulk
 import slow_links
 from dulse_process import MASTER_PORT
 from entry import run_check
+from launcher import wait_until
 from namespaces import Network
 from process import ScriptError
+from s3_client import S3
 from s3_deployment import Deployment
 from s3_load import Load
 from servers import say
+
+LONE_PUTS = 11
 
 
 def steady_load(cluster: Deployment, bucket: str, seconds: int) -> None:
@@ -35,7 +42,27 @@ def steady_load(cluster: Deployment, bucket: str, seconds: int) -> None:
         raise ScriptError(f"{len(late)} requests failed without a fault: {late[:3]}")
 
 
-def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, seconds: int) -> None:
+def count_round_trips(cluster: Deployment, round_trip_ms: float) -> None:
+    """The median of PUTs that are sent one at a time, at each gateway."""
+    leader = cluster.leader()
+    wait_until("the bucket exists", lambda: leader.s3.call("PUT", "lone")[0] in (200, 409))
+    for server in cluster.servers:
+        wait_until("a PUT succeeds", partial(_put_seconds, server.s3, f"lone/{server.name}"))
+        times = [_put_seconds(server.s3, f"lone/{server.name}-{number}") for number in range(LONE_PUTS)]
+        milliseconds = statistics.median(times) * 1e3
+        role = "the leader" if server is leader else "a follower"
+        say(f"a lone PUT at {role}: {milliseconds:.0f} ms, or {milliseconds / round_trip_ms:.1f} round trips")
+
+
+def _put_seconds(s3: S3, path: str) -> float:
+    began = time.monotonic()
+    if (status := s3.call("PUT", path, bytes(1024))[0]) != 200:
+        raise ScriptError(f"a PUT returned {status}")
+    return time.monotonic() - began
+
+
+def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, seconds: int | None) -> None:
+    """Without `seconds`, it only counts round trips."""
     names = [server.name for server in cluster.servers]
     with slow_links.latency(network, names, round_trip_ms):
         cluster.start()
@@ -43,6 +70,9 @@ def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, s
         if measured < round_trip_ms:
             raise ScriptError(f"the relay has no effect: the round trip takes {measured:.0f} ms")
         say(f"cluster founded at a measured round trip of {measured:.0f} ms")
+        count_round_trips(cluster, measured)
+        if seconds is None:
+            return
         steady_load(cluster, "founded", seconds)
         leader = cluster.leader()
         with Load([server.s3 for server in cluster.servers], "failover") as load:
@@ -87,7 +117,7 @@ def catch_up(cluster: Deployment, network: Network, mbit_per_s: int, objects: in
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=("latency", "catch-up"))
+    parser.add_argument("--only", choices=("round-trips", "latency", "catch-up"))
     parser.add_argument("--rtt-ms", type=int, default=100)
     parser.add_argument("--seconds", type=int, default=20, help="length of each steady load")
     parser.add_argument("--mbit", type=int, default=100)
@@ -100,8 +130,9 @@ def main() -> None:
         if options.only == "catch-up":
             cluster.start()
         else:
-            long_round_trip(cluster, network, options.rtt_ms, options.seconds)
-        if options.only != "latency":
+            seconds = None if options.only == "round-trips" else options.seconds
+            long_round_trip(cluster, network, options.rtt_ms, seconds)
+        if options.only in (None, "catch-up"):
             catch_up(cluster, network, options.mbit, options.objects, options.join_seconds)
 
 

@@ -183,9 +183,9 @@ GROUPS = {
         ),
         "peers": Check(
             "bench/peers/peers.py",
-            Small("--systems dulse --workloads s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
+            Small("--systems dulse --workloads submit,s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
             WRK,
-            "micromamba",
+            f"root micromamba {POSTGRES}",
             only_measures=True,
         ),
         "s3-access-cost": Check(

@@ -1,17 +1,19 @@
-"""The requests of the S3 and fid workloads. Every PUT creates an object, and GETs read only acknowledged ones."""
+"""The requests of the S3 and fid workloads. Every upload creates an object, and GETs read only acknowledged ones."""
 
 import random
 from abc import ABC, abstractmethod
-from dataclasses import replace
+from collections.abc import Sequence
 
-from measurement import TIMEOUT_S, Load, measure, send, wait_until_idle
+from measurement import TIMEOUT_S, Delivery, Load, measure, measure_each, send, wait_until_idle
 from results import MIB, Round
 from store import BUCKET, Store
 
 from process import ScriptError
-from servers import assign, get_json
+from s3_client import S3
+from servers import assign
 
-FID_VOLUMES, FIDS_PER_ASSIGN = 4, 10_000
+# About as many as dulse assigns in one volume before another has its turn.
+FIDS_PER_ASSIGN = 500
 # Signing takes time, so a round gets targets for this multiple of the highest throughput so far.
 HEADROOM, MIN_TARGETS = 2, 4000
 # The working sets of all systems must fit in the page cache together.
@@ -31,6 +33,8 @@ def fid_connections(size_bytes: int) -> int:
 class Client(ABC):
     """Loads one store with objects of one size. A PUT round ends early once it has written `round_limit_bytes`."""
 
+    UPLOAD_METHOD = "PUT"
+
     def __init__(self, store: Store, size_bytes: int, connections: int, round_limit_bytes: int) -> None:
         self.store, self.size_bytes, self.connections = store, size_bytes, connections
         self.max_puts = max(round_limit_bytes // size_bytes, connections)
@@ -42,12 +46,20 @@ class Client(ABC):
     def new_names(self, count: int) -> list[str]: ...
 
     @abstractmethod
-    def resolve(self, method: str, names: list[str]) -> tuple[str, list[str]]:
-        """The address to load, and the request target of each name."""
+    def resolve(self, method: str, names: list[str]) -> dict[str, list[str]]:
+        """The addresses to load, and the request targets of each."""
 
-    def load(self, method: str, names: list[str], seconds: float) -> Load:
-        address, targets = self.resolve(method, names)
-        return Load(address, method, targets, self.size_bytes, self.connections, seconds)
+    def acknowledged(self, names: list[str], deliveries: Sequence[Delivery]) -> list[str]:
+        """Of names that were dealt to the addresses in turn, those that are certainly stored."""
+        return names[: len(deliveries) * min(delivery.requests for delivery in deliveries)]
+
+    def loads(self, method: str, names: list[str], seconds: float, once: bool = False) -> list[Load]:
+        shares = self.resolve(method, names)
+        connections = [len(range(first, self.connections, len(shares))) for first in range(len(shares))]
+        return [
+            Load(address, method, targets, self.size_bytes, count, seconds, once)
+            for (address, targets), count in zip(shares.items(), connections, strict=True)
+        ]
 
     def run(self, method: str, seconds: float) -> Round:
         return self._put(seconds) if method == "PUT" else self._read_warm(seconds)
@@ -55,9 +67,9 @@ class Client(ABC):
     def _put(self, seconds: float) -> Round:
         wanted = max(int(self.best_throughput * seconds * HEADROOM), MIN_TARGETS)
         names = self.new_names(min(wanted, self.max_puts))
-        result = measure(self.store, self.load("PUT", names, seconds))
+        result, deliveries = measure_each(self.store, self.loads(self.UPLOAD_METHOD, names, seconds))
         if not result.errors:
-            self.written += names[: result.requests]
+            self.written += self.acknowledged(names, deliveries)
             self.best_throughput = max(self.best_throughput, result.value("throughput"))
         return result
 
@@ -67,7 +79,7 @@ class Client(ABC):
         for attempt in range(MAX_GET_ATTEMPTS):
             if attempt or not self.working_set:
                 self._warm()
-            result = measure(self.store, self.load("GET", self.working_set, seconds))
+            result = measure(self.store, *self.loads("GET", self.working_set, seconds))
             if result.errors or result.value("read_per_byte") <= WARM_DISK_SHARE:
                 break
         return result
@@ -77,47 +89,79 @@ class Client(ABC):
         count = min(len(self.written), MAX_READ_OBJECTS, MAX_READ_BYTES // self.size_bytes)
         self.working_set = self.working_set or random.sample(self.written, count)
         cpu_seconds = self.store.cpu_seconds()
-        send(replace(self.load("GET", self.working_set, TIMEOUT_S), once=True))
+        send(*self.loads("GET", self.working_set, TIMEOUT_S, once=True))
         # This is not background work.
         self.store.counted_cpu_seconds += wait_until_idle(self.store) - cpu_seconds
 
 
 class S3Client(Client):
+    """Spreads the load over all gateways. Each reads all objects, wherever they were uploaded."""
+
     def __init__(self, store: Store, size_bytes: int, round_limit_bytes: int, connections: int | None = None) -> None:
         super().__init__(store, size_bytes, connections or s3_connections(size_bytes), round_limit_bytes)
-        self.bytes_at_start: tuple[float, float] | None = None
+        self.bytes_at_start: list[int] | None = None
+
+    def gateways(self) -> list[S3]:
+        return self.store.clients()
 
     def run(self, method: str, seconds: float) -> Round:
         self.bytes_at_start = self.bytes_at_start or self.store.volume_bytes()
         result = super().run(method, seconds)
-        local, total = (now - start for now, start in zip(self.store.volume_bytes(), self.bytes_at_start, strict=True))
-        result.local_share = local / total if total else None
+        stored = [now - start for now, start in zip(self.store.volume_bytes(), self.bytes_at_start, strict=True)]
+        if len(stored) > 1:
+            result.imbalance = max(stored) / max(min(stored), 1)
         return result
 
     def new_names(self, count: int) -> list[str]:
         return [f"{BUCKET}/{random.getrandbits(96):024x}" for _ in range(count)]
 
-    def resolve(self, method: str, names: list[str]) -> tuple[str, list[str]]:
-        client = self.store.client()
-        return client.address, list(client.links(method, names))
+    def resolve(self, method: str, names: list[str]) -> dict[str, list[str]]:
+        gateways = self.gateways()
+        return {
+            gateway.address: list(gateway.links(method, names if method == "GET" else names[number :: len(gateways)]))
+            for number, gateway in enumerate(gateways)
+        }
+
+
+class OneGatewayClient(S3Client):
+    def gateways(self) -> list[S3]:
+        return [self.store.client()]
 
 
 class FidClient(Client):
     def __init__(self, store: Store, size_bytes: int, round_limit_bytes: int) -> None:
         super().__init__(store, size_bytes, fid_connections(size_bytes), round_limit_bytes)
-        self.volumes: list[int] = []
 
     def new_names(self, count: int) -> list[str]:
-        """Consecutive fids are in different volumes. Keys are unique in the cluster, so each is valid in any volume."""
-        self.volumes = self.volumes or self._create_volumes()
-        keys: list[str] = []
-        while len(keys) < count:
-            keys += (fid.split(",")[1] for fid in assign(self.store, FIDS_PER_ASSIGN))
-        return [f"{self.volumes[number % FID_VOLUMES]},{key}" for number, key in enumerate(keys[:count])]
+        fids: list[str] = []
+        while len(fids) < count:
+            fids += assign(self.store, FIDS_PER_ASSIGN)
+        return fids[:count]
 
-    def resolve(self, method: str, names: list[str]) -> tuple[str, list[str]]:
-        return self.store.volume, names
+    def resolve(self, method: str, names: list[str]) -> dict[str, list[str]]:
+        return {self.store.volume: names}
 
-    def _create_volumes(self) -> list[int]:
-        get_json(self.store.master, f"/vol/grow?count={FID_VOLUMES}")
-        return sorted(volume["Id"] for volume in get_json(self.store.volume, "/status")["Volumes"])[:FID_VOLUMES]
+
+class SubmitClient(Client):
+    """Spreads uploads over the masters' /submit, and reads each file at its `fileUrl`."""
+
+    UPLOAD_METHOD = "POST"
+
+    def __init__(self, store: Store, size_bytes: int, round_limit_bytes: int) -> None:
+        super().__init__(store, size_bytes, s3_connections(size_bytes), round_limit_bytes)
+
+    def new_names(self, count: int) -> list[str]:
+        return ["submit"] * count
+
+    def acknowledged(self, names: list[str], deliveries: Sequence[Delivery]) -> list[str]:
+        return [url for delivery in deliveries for url in delivery.file_urls]
+
+    def resolve(self, method: str, names: list[str]) -> dict[str, list[str]]:
+        masters = self.store.masters
+        if method != "GET":
+            return {master: names[number :: len(masters)] for number, master in enumerate(masters)}
+        shares: dict[str, list[str]] = {}
+        for url in names:
+            address, _, fid = url.removeprefix("http://").partition("/")
+            shares.setdefault(address, []).append(fid)
+        return shares

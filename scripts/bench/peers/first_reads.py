@@ -13,18 +13,19 @@ COLD_BYTES, FRESH_BYTES = 512 * MIB, 128 * MIB
 def read_cold(client: S3Client, seconds: float) -> Round:
     client.written = client.written or _write(client, COLD_BYTES)
     evict(client.store.directory)
-    return require_cold(measure(client.store, replace(client.load("GET", client.written, seconds), once=True)))
+    return require_cold(measure(client.store, *client.loads("GET", client.written, seconds, once=True)))
 
 
 def read_fresh(client: S3Client, seconds: float) -> Round:
     """Reads new objects, with whatever their PUTs left in the cache. On one connection, to show the latency."""
     names = _write(client, FRESH_BYTES)
-    return measure(client.store, replace(client.load("GET", names, seconds), once=True, connections=1))
+    (load,) = client.loads("GET", names, seconds, once=True)
+    return measure(client.store, replace(load, connections=1))
 
 
 def _write(client: S3Client, total_bytes: int) -> list[str]:
     names = client.new_names(min(total_bytes // client.size_bytes, client.max_puts))
-    count = send(client.load("PUT", names, TIMEOUT_S))
+    count = send(*client.loads("PUT", names, TIMEOUT_S))
     wait_until_idle(client.store)
     flush(client.store.directory)
     return names[:count]

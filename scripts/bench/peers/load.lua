@@ -4,6 +4,7 @@
 -- PATHS names a file of request targets. With ONCE=1 each is used once, in order; otherwise they are picked at random.
 -- A GET response must contain MARKER or, if that is empty, have SIZE bytes.
 -- A PUT body is the first SIZE bytes of the file BODY, with NONCE and the request's number in every block.
+-- A POST sends the same as a form, and the fileUrl of each response is appended to the file FILE_URLS.
 
 dofile(debug.getinfo(1, "S").source:match("^@(.*/)") .. "../report.lua")
 
@@ -19,6 +20,10 @@ local CLOCK_MONOTONIC, SIGINT = 1, 2
 local NEVER_MS = 3600 * 1000
 -- Smaller than any block that a store deduplicates.
 local BLOCK_BYTES = 4096
+local BOUNDARY = "------------------------5f0c2a7e91d3b648"
+local FORM_START = "--" .. BOUNDARY .. '\r\nContent-Disposition: form-data; name="file"; filename="photo.jpg"\r\n'
+  .. "Content-Type: image/jpeg\r\n\r\n"
+local FORM_END = "\r\n--" .. BOUNDARY .. "--\r\n"
 
 local method = os.getenv("METHOD")
 local size, seconds = tonumber(os.getenv("SIZE")), tonumber(os.getenv("SECONDS"))
@@ -33,6 +38,7 @@ end
 
 local paths, buffers, headers, body, started = {}, {}, nil, nil, nil
 local admitted, sent, parked = 0, 0, 0
+local file_urls = io.open(os.getenv("FILE_URLS"), "a")
 
 function init()
   for path in io.lines(os.getenv("PATHS")) do
@@ -43,8 +49,12 @@ function init()
   if method == "PUT" then
     body = io.open(os.getenv("BODY"), "rb"):read(size)
     headers = headers .. "Content-Type: application/octet-stream\r\nContent-Length: " .. size .. "\r\n"
+  elseif method == "POST" then
+    body = io.open(os.getenv("BODY"), "rb"):read(size) .. FORM_END
+    headers = headers .. "Content-Type: multipart/form-data; boundary=" .. BOUNDARY .. "\r\nContent-Length: "
+      .. (#FORM_START + #body) .. "\r\n"
   end
-  headers = headers .. "\r\n"
+  headers = headers .. "\r\n" .. (method == "POST" and FORM_START or "")
   -- Globals, for done().
   elapsed, not_2xx, wrong_length, first_failure = 0, 0, 0, ""
 end
@@ -59,6 +69,7 @@ function delay()
   parked = parked + 1
   if parked == connections then
     elapsed = now() - started
+    file_urls:flush()
     wrk.thread:stop()
     -- Wakes wrk's main thread, which otherwise sleeps for the whole of --duration.
     ffi.C.kill(ffi.C.getpid(), SIGINT)
@@ -86,7 +97,7 @@ function request()
   end
   sent = sent + 1
   local head = method .. " " .. paths[math.min(sent, #paths)] .. headers
-  return method == "PUT" and put_request(head) or head
+  return method == "GET" and head or put_request(head)
 end
 
 local function is_expected(content)
@@ -106,6 +117,10 @@ if os.getenv("INSPECT") == "1" then
       end
     elseif method == "GET" and not is_expected(content) then
       wrong_length = wrong_length + 1
+    elseif method == "POST" then
+      local url = content:match('"fileUrl":%s*"([^"]+)"')
+      file_urls:write(url or "", "\n")
+      wrong_length = wrong_length + (url and 0 or 1)
     end
   end
 end

@@ -10,7 +10,9 @@ import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +50,15 @@ class Load:
     marker: str = ""
 
 
+@dataclass
+class Delivery:
+    """What one load achieved."""
+
+    requests: int
+    # The `fileUrl` of each response to a POST.
+    file_urls: list[str]
+
+
 class Meter:
     """What a store uses from now until it is idle after the last response."""
 
@@ -71,27 +82,35 @@ class Meter:
         return self.finish(len(latencies_s), size_bytes, sum(latencies_s), p99_s * 1e3)
 
 
-def measure(store: Store, load: Load) -> Round:
-    leader, meter = store.leader(), Meter(store)
-    report = _run_wrk(load)
-    result = meter.finish(report["requests"], load.size_bytes, report["elapsed"], report["p99_ms"])
-    # After the round, because it brings an object into the page cache.
-    min_response_bytes = _spot_check(load) if load.method == "GET" and not load.marker else 0
-    result.errors += _errors(report, min_response_bytes)
+def measure(store: Store, *loads: Load) -> Round:
+    return measure_each(store, loads)[0]
+
+
+def measure_each(store: Store, loads: Sequence[Load]) -> tuple[Round, list[Delivery]]:
+    """Sends the loads together. They differ only in their addresses, targets and connections."""
+    leader, meter, load = store.leader(), Meter(store), loads[0]
+    reports = _run_together(loads)
+    requests = sum(report["requests"] for report in reports)
+    seconds, p99_ms = (max(report[name] for report in reports) for name in ("elapsed", "p99_ms"))
+    result = meter.finish(requests, load.size_bytes, seconds, p99_ms)
+    for each, report in zip(loads, reports, strict=True):
+        # After the round, because it brings an object into the page cache.
+        min_response_bytes = _spot_check(each) if each.method == "GET" and not each.marker else 0
+        result.errors += _errors(report, min_response_bytes)
     if store.leader() != leader:
         result.errors.append("the Raft leader changed")
-    if load.method == "PUT":
+    if load.method != "GET":
         # The next store must not wait for what this one did not sync.
         flush(store.directory)
-    return result
+    return result, [Delivery(report["requests"], report["file_urls"]) for report in reports]
 
 
-def send(load: Load) -> int:
-    """Sends a load without measuring it. Returns the number of responses, and raises if one is wrong."""
-    report = _run_wrk(load)
-    if errors := list(_errors(report, 0)):
+def send(*loads: Load) -> int:
+    """Sends loads without measuring them. Returns the number of responses, and raises if one is wrong."""
+    reports = _run_together(loads)
+    if errors := [error for report in reports for error in _errors(report, 0)]:
         raise ScriptError("; ".join(errors))
-    return int(report["requests"])
+    return sum(int(report["requests"]) for report in reports)
 
 
 def wait_until_idle(store: Store) -> float:
@@ -112,26 +131,33 @@ def _spot_check(load: Load) -> int:
     return len(body) + sum(len(f"{name}: {value}\r\n") for name, value in headers.items()) - HEADER_SLACK_BYTES
 
 
-def _run_wrk(load: Load) -> Any:
+def _run_together(loads: Sequence[Load]) -> list[Any]:
     if not shutil.which("wrk"):
         raise ScriptError("wrk is not installed")
-    scratch = Path(os.environ["SCRATCH"])
-    paths, body, report = scratch / "paths", scratch / f"body-{load.size_bytes}", scratch / "report"
-    paths.write_text("\n".join(load.targets) + "\n")
+    body = Path(os.environ["SCRATCH"], f"body-{loads[0].size_bytes}")
     if not body.exists():
-        body.write_bytes(os.urandom(load.size_bytes))
+        body.write_bytes(os.urandom(loads[0].size_bytes))
+    with ThreadPoolExecutor(len(loads)) as threads:
+        return list(threads.map(partial(_run_wrk, body), loads, range(len(loads))))
+
+
+def _run_wrk(body: Path, load: Load, number: int) -> Any:
+    paths, report, file_urls = (body.with_name(f"{name}-{number}") for name in ("paths", "report", "file-urls"))
+    paths.write_text("\n".join(load.targets) + "\n")
+    file_urls.write_text("")
     settings = {
         "METHOD": load.method,
         "PATHS": paths,
         "BODY": body,
         "REPORT": report,
+        "FILE_URLS": file_urls,
         "SIZE": load.size_bytes,
         "SECONDS": load.seconds,
         "CONNECTIONS": load.connections,
         "NONCE": next(_nonces),
-        "ONCE": int(load.method == "PUT" or load.once),
+        "ONCE": int(load.method != "GET" or load.once),
         "MARKER": load.marker,
-        "INSPECT": int(load.method == "PUT" or load.size_bytes <= MAX_INSPECTED_BYTES),
+        "INSPECT": int(load.method != "GET" or load.size_bytes <= MAX_INSPECTED_BYTES),
     }
     limit_s = math.ceil(load.seconds) + TIMEOUT_S
     command = ["wrk", "-t1", f"-c{load.connections}", f"-d{limit_s}s", f"--timeout={TIMEOUT_S}s"]
@@ -140,7 +166,7 @@ def _run_wrk(load: Load) -> Any:
     done = attempt(*command, env=env, limit_s=limit_s + 60)
     if done.returncode or done.stderr:
         raise ScriptError(f"wrk failed: {done.stderr.strip() or done.returncode}")
-    return json.loads(report.read_text())
+    return json.loads(report.read_text()) | {"file_urls": file_urls.read_text().split()}
 
 
 def _errors(report: Any, min_response_bytes: int) -> Iterator[str]:

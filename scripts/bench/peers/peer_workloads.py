@@ -4,19 +4,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from clients import FidClient, S3Client
+from clients import FidClient, OneGatewayClient, S3Client, SubmitClient
 from cold_ranges import RANGE_BYTES, ColdRanges
 from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
 from first_reads import read_cold, read_fresh
+from gateway_scaling import BatchCounter, Gateways, slow_database
 from large_object import Location, put_in_parts, put_needle, put_whole
 from metadata_copy import COPIED_BYTES, MetadataCopy
-from results import DULSE_BUILDS, KIB, MIB, Case, Round
+from results import DATABASE_GATEWAYS, DULSE_BUILDS, KIB, MIB, Case, Round
 from schedule import Schedule
 from store import Store
 from systems import STORES
 from uploads import MEMORY_CASE, measure_uploads
 
 S3_STORES = {name: kind for name, kind in STORES.items() if name != "first-release"}
+OWN_STORES = {name: STORES[name] for name in ("dulse", "before")}
 FID_STORES = {name: STORES[name] for name in (*DULSE_BUILDS, "seaweedfs")}
 
 
@@ -41,6 +43,34 @@ def _s3(selection: Selection, workload: str) -> None:
                     info = schedule.results.systems[store.name]
                     info.counted_cpu_seconds += store.counted_cpu_seconds
                     info.background_cpu_seconds += store.cpu_seconds() - start - store.counted_cpu_seconds
+
+
+def _one_gateway(selection: Selection, workload: str) -> None:
+    schedule, puts = selection.schedule, [Case(workload, 3, "PUT", size) for size in selection.sizes]
+    with schedule.deployed(OWN_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
+        limit = schedule.round_limit_bytes(len(stores) * 2 * len(puts))
+        for put in puts:
+            schedule.compare([OneGatewayClient(store, put.size_bytes, limit) for store in stores], put)
+
+
+def _submit(selection: Selection, workload: str) -> None:
+    schedule = selection.schedule
+    for servers in selection.servers:
+        if not (puts := [Case(workload, servers, "PUT", size) for size in selection.sizes if size < MIB]):
+            return
+        kinds = {name: kind for name, kind in FID_STORES.items() if name != "first-release"}
+        with schedule.deployed(kinds, [case for put in puts for case in schedule.cases(put)]) as stores:
+            limit = schedule.round_limit_bytes(len(stores) * min(servers, 2))
+            for put in puts:
+                schedule.compare([SubmitClient(store, put.size_bytes, limit) for store in stores], put)
+
+
+def _database(selection: Selection, workload: str) -> None:
+    schedule, cases = selection.schedule, [Case(workload, count, "PUT", KIB) for count in (1, DATABASE_GATEWAYS)]
+    if "PUT" in schedule.operations:
+        with slow_database(), schedule.deployed(dict.fromkeys(OWN_STORES, Gateways), cases) as stores:
+            for case in cases:
+                schedule.take_turns({store: BatchCounter(store, case.servers).put for store in stores}, case)
 
 
 def _fid(size_bytes: int, selection: Selection, workload: str) -> None:
@@ -99,7 +129,10 @@ def _memory(selection: Selection, _workload: str) -> None:
 
 
 WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
+    "submit": _submit,
     "s3": _s3,
+    "one-gateway": _one_gateway,
+    "database": _database,
     "single": _single,
     "sse": _sse,
     "cold": partial(_first_reads, read_cold, [16 * MIB]),

@@ -16,6 +16,7 @@ LABELS = {
     "garage": "Garage",
 }
 DULSE_BUILDS = ("dulse", "before", "first-release")
+DATABASE_GATEWAYS = 4
 
 Metric = Literal[
     "throughput",
@@ -28,9 +29,11 @@ Metric = Literal[
     "serial_ms",
     "read_per_byte",
     "written_kib",
+    "batches_per_second",
 ]
 # What sets a workload's requests apart from others of their operation and size.
 CONDITIONS = {
+    "one-gateway": "one gateway of three",
     "single": "one connection",
     "sse": "SSE-S3",
     "cold": "cold",
@@ -59,9 +62,14 @@ class Case(NamedTuple):
 
     @property
     def is_s3(self) -> bool:
-        return not self.workload.startswith("fid")
+        return not self.workload.startswith(("fid", "submit"))
 
     def __str__(self) -> str:
+        if self.workload == "submit":
+            request = "/submit" if self.operation == "PUT" else "GET of a fileUrl"
+            return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
+        if self.workload == "database":
+            return f"S3 PUT {size_label(self.size_bytes)}, {self.servers} of {DATABASE_GATEWAYS} gateways on PostgreSQL"
         condition = CONDITIONS.get(self.workload, servers_label(self.servers))
         return f"{'S3' if self.is_s3 else 'fid'} {self.operation} {size_label(self.size_bytes)}, {condition}"
 
@@ -76,12 +84,14 @@ class Round:
     p99_ms: float
     peak_bytes: int
     errors: list[str]
-    # Of the objects of this size, the share that has a replica on the server that receives the load.
-    local_share: float | None = None
+    # Of the objects of this size, the bytes on the fullest server over those on the emptiest.
+    imbalance: float | None = None
     # Zero in results that were saved without these three.
     payload_bytes: int = 0
     disk_read_bytes: int = 0
     disk_written_bytes: int = 0
+    # Write transactions of the catalog's database.
+    batches: int = 0
 
     def value(self, metric: Metric) -> float:
         return {
@@ -96,6 +106,7 @@ class Round:
             "serial_ms": self.seconds / self.requests * 1e3,
             "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
             "written_kib": self.disk_written_bytes / KIB / self.requests,
+            "batches_per_second": self.batches / self.seconds,
         }[metric]
 
 

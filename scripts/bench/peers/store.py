@@ -35,6 +35,9 @@ class Store(ABC):
         self.processes: list[Process] = []
         # The addresses that receive the load.
         self.s3_address = self.master = self.volume = ""
+        # Those of every server, for a load that is spread.
+        self.gateways: list[str] = []
+        self.masters: list[str] = []
         self.counted_cpu_seconds = 0.0
 
     @abstractmethod
@@ -50,17 +53,25 @@ class Store(ABC):
         if self.s3:
             self.wait("the bucket exists", lambda: self.client().call("PUT", BUCKET, timeout=10)[0] in (200, 409))
             self.wait("a PUT succeeds", lambda: self.client().call("PUT", f"{BUCKET}/ready", b"ready")[0] == 200)
+            self.wait(
+                "every gateway serves it",
+                lambda: all(client.call("GET", f"{BUCKET}/ready")[0] == 200 for client in self.clients()),
+            )
 
     def client(self) -> S3:
         return S3(self.s3_address, ACCESS_KEY, SECRET_KEY)
+
+    def clients(self) -> list[S3]:
+        """One for each gateway."""
+        return [S3(address, ACCESS_KEY, SECRET_KEY) for address in self.gateways]
 
     def leader(self) -> str | None:
         """For a system whose figures depend on which server leads."""
         return None
 
-    def volume_bytes(self) -> tuple[float, float]:
-        """Bytes on the server that receives the load, and in one replica of everything. Zero where not reported."""
-        return 0, 0
+    def volume_bytes(self) -> list[int]:
+        """The size of each server's volumes. Empty where that is not reported."""
+        return []
 
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
         process = Process(

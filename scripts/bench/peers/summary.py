@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from cold_ranges import RANGE_BYTES
 from metadata_copy import COPIED_BYTES
-from results import KIB, MIB, Case, Metric, Results
+from results import DATABASE_GATEWAYS, KIB, MIB, Case, Metric, Results
 from uploads import MEMORY_CASE
 
 UNITS: dict[Metric, str] = {
@@ -15,6 +15,7 @@ UNITS: dict[Metric, str] = {
     "mib_per_second": "MiB/s",
     "serial_ms": "Mean latency (ms)",
     "peak_mib": "Peak memory (MiB)",
+    "batches_per_second": "Batches per second",
 }
 
 
@@ -25,7 +26,7 @@ class Headline:
     over_one_server: bool = False
 
     def unit(self) -> str:
-        return "CPU per request over one server" if self.over_one_server else UNITS[self.metric]
+        return UNITS[self.metric] + (", over one" if self.over_one_server else "")
 
     def was_measured(self, results: Results, system: str) -> bool:
         has_divisor = not self.over_one_server or results.find(system, self.case._replace(servers=1))
@@ -42,13 +43,20 @@ def _of(workload: str, operation: str, size_bytes: int, *metrics: Metric) -> lis
 
 
 HEADLINES = [
+    *(
+        Headline(Case("submit", servers, operation, size), "efficiency")
+        for servers in (3, 1)
+        for operation in ("PUT", "GET")
+        for size in (KIB, 128 * KIB)
+    ),
+    *(Headline(Case("s3", 3, operation, size), "efficiency") for size in (KIB, 16 * MIB) for operation in ("PUT", "GET")),
+    Headline(Case("database", DATABASE_GATEWAYS, "PUT", KIB), "batches_per_second", over_one_server=True),
     *_of("range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("range-multipart", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("fid-range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("metadata", "PUT", COPIED_BYTES, "written_kib"),
     *_of("s3", "PUT", MIB, "efficiency"),
     *_of("s3", "PUT", 16 * MIB, "efficiency"),
-    Headline(Case("s3", 3, "PUT", 16 * MIB), "efficiency"),
     *_of("s3", "GET", MIB, "efficiency"),
     *_of("s3", "GET", 16 * MIB, "efficiency", "read_per_byte"),
     *_of("fid-large", "PUT", 64 * MIB, "cpu_us"),

@@ -42,7 +42,7 @@ def _volume_server_count(master: str) -> int:
 
 class Dulse(Store):
     SYNC = "Yes: data and metadata"
-    REDUNDANCY = "Two replicas; metadata in Raft on all three. The load goes to a follower"
+    REDUNDANCY = "Two replicas; metadata in Raft on all three. TLS between servers, except for /submit"
 
     def launch(self) -> None:
         self.masters, self.gateways = _addresses(self.servers), _addresses(self.servers)
@@ -53,9 +53,12 @@ class Dulse(Store):
             secret_key = _write_private(self.directory / "secret-key", SECRET_KEY)
             flags += [f"--s3-access-key={ACCESS_KEY}", f"--s3-secret-key-file={secret_key}"]
         if self.servers > 1:
+            flags += [f"--peers={','.join(self.masters)}", f"--ip={LOOPBACK}"]
+        # The fid API is compared with SeaweedFS alone, which does not encrypt either.
+        if self.servers > 1 and self.s3:
             secret = self.directory / "cluster-secret"
             self.run("cluster", "new-secret", str(secret))
-            flags += [f"--peers={','.join(self.masters)}", f"--cluster-secret-file={secret}", f"--ip={LOOPBACK}"]
+            flags.append(f"--cluster-secret-file={secret}")
         has_gateway = "--s3-port" in self.run("server", "--help")
         for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
             ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}"]
@@ -76,11 +79,8 @@ class Dulse(Store):
         self.s3_address = self.gateways[1 if self.leader() == self.masters[0] else 0]
         return super().client()
 
-    def volume_bytes(self) -> tuple[float, float]:
-        if self.servers == 1:
-            return super().volume_bytes()
-        sizes = [sum(volume["Size"] for volume in get_json(each, "/status")["Volumes"] or []) for each in self.volumes]
-        return sizes[self.gateways.index(self.client().address)], sum(sizes) / 2
+    def volume_bytes(self) -> list[int]:
+        return [sum(volume["Size"] for volume in get_json(each, "/status")["Volumes"] or []) for each in self.volumes]
 
 
 class SeaweedFs(Store):
@@ -88,7 +88,7 @@ class SeaweedFs(Store):
     REDUNDANCY = "Replication 001 (two replicas); three masters, and three filers with LevelDB"
 
     def launch(self) -> None:
-        masters = _addresses(self.servers)
+        self.masters = masters = _addresses(self.servers)
         self.master, self.ports = masters[0], [_port(master) for master in masters]
         flags = [f"-ip={LOOPBACK}", f"-ip.bind={LOOPBACK}", "-master.telemetry=false", "-volume.max=1000"]
         if self.servers > 1:
@@ -128,7 +128,7 @@ class Minio(Store):
 
     def launch(self) -> None:
         subprocess.run(["ip", "address", "replace", f"{LOOPBACK_ALIAS}/32", "dev", "lo"], check=True)
-        self.nodes = _addresses(self.servers, LOOPBACK_ALIAS)
+        self.gateways = self.nodes = _addresses(self.servers, LOOPBACK_ALIAS)
         self.s3_address = self.nodes[0]
         drives = [f"http://{node}{self.directory}/{number}" for number, node in enumerate(self.nodes)]
         env = {
@@ -161,6 +161,7 @@ class Garage(Store):
         rpc_secret = secrets.token_hex(32)
         for number in range(self.servers):
             rpc, self.s3_address = _addresses(2)
+            self.gateways.append(self.s3_address)
             settings = f"""
                 metadata_dir = "{self.directory}/{number}/meta"
                 data_dir = "{self.directory}/{number}/data"

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from clients import FID_VOLUMES, MAX_READ_BYTES, fid_connections, s3_connections
+from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from first_reads import FRESH_BYTES
+from gateway_scaling import COMMIT_MS
 from large_object import PART_BYTES
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
 from summary import HEADLINES, Headline
@@ -88,6 +89,7 @@ def _method(results: Results) -> str:
     return (
         f"{results.machine}. The run took {results.duration_seconds:.0f} s."
         f" Rounds per figure: {results.rounds}, of up to {results.seconds:g} s plus the requests in flight."
+        " On three servers, the load is spread over all of them."
         f" S3 uses presigned URLs and {s3_connections(KIB)} connections, or {s3_connections(MIB)} from 1 MiB."
         f" Unless they are cold or just written, GETs read up to {size_label(MAX_READ_BYTES)} that were read before."
         " Figures are medians, except for peak memory: the highest sum of the servers' VmHWM, with mapped files."
@@ -109,9 +111,12 @@ def _systems(results: Results) -> Iterator[str]:
 def _title(workload: str, servers: int) -> str:
     ranges = f"S3, one connection, cold ranges of {size_label(OBJECT_BYTES)}"
     return {
+        "submit": f"Uploads to /submit and reads of their fileUrl, {servers_label(servers)}",
         "s3": f"S3, {servers_label(servers)}",
-        "fid": f"Fid API, {FID_VOLUMES} volumes, {fid_connections(KIB)} connections",
-        "fid-large": f"Fid API, {FID_VOLUMES} volumes, {fid_connections(MIB)} connections",
+        "one-gateway": "S3, three servers, all load at one gateway",
+        "database": f"S3 on a PostgreSQL whose commits take {COMMIT_MS} ms, gateways under load: {servers}",
+        "fid": f"Fid API, {fid_connections(KIB)} connections",
+        "fid-large": f"Fid API, {fid_connections(MIB)} connections",
         "fid-range": f"Fid API, one connection, cold ranges of {size_label(NEEDLE_BYTES)}",
         "range": f"{ranges} from a single PUT",
         "range-multipart": f"{ranges} from parts of {size_label(PART_BYTES)}",
@@ -147,15 +152,12 @@ def _figure_row(figure: Figure) -> list[str]:
 def _placement(figures: Sequence[Figure]) -> Iterator[str]:
     shares: dict[str, dict[int, float]] = {}
     for figure in figures:
-        if figure.rounds and (share := figure.rounds[-1].local_share) is not None:
+        if figure.rounds and (share := figure.rounds[-1].imbalance) is not None:
             shares.setdefault(figure.system, {})[figure.case.size_bytes] = share
     if shares:
         sizes = sorted({size for row in shares.values() for size in row})
-        yield (
-            "Share of the objects with a replica on the server that receives the load. It varies between runs, and"
-            " a local replica saves a transfer, so compare figures only at similar shares."
-        )
-        rows = [[LABELS[name], *(f"{row[s]:.0%}" if s in row else "" for s in sizes)] for name, row in shares.items()]
+        yield "Bytes on the fullest server over those on the emptiest:"
+        rows = [[LABELS[name], *(f"{row[s]:.2f}" if s in row else "" for s in sizes)] for name, row in shares.items()]
         yield table(["System", *map(size_label, sizes)], rows)
 
 
