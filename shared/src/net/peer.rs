@@ -5,10 +5,11 @@
 
 mod connector;
 mod expect_continue;
+mod pools;
 #[cfg(test)]
 mod tests;
 
-use std::{error::Error, fmt, time::Duration};
+use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -16,26 +17,17 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response, Uri, header, uri::PathAndQuery};
 use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper_util::{
-    client::legacy::{self, Client},
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_util::client::legacy;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
-use self::connector::Connector;
+use self::{connector::Connector, pools::Pools};
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
-use crate::{
-    memory::Pool,
-    wire::{Code, FeatureLevel, ProblemBody, bounded_sentence},
-};
+use crate::wire::{Code, FeatureLevel, ProblemBody, bounded_sentence};
 
 /// The request header with the highest feature level that the caller supports.
 pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
-
-/// Shorter than the server's idle timeout, so that the client closes a pooled connection first.
-const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The timeout for the response headers of a streaming download.
 const HEAD_LIMIT: Duration = Duration::from_secs(60);
@@ -43,15 +35,10 @@ const HEAD_LIMIT: Duration = Duration::from_secs(60);
 /// Bounds the memory for a buffered response. No valid response is larger.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// What a connection buffers in each direction: 128 KiB under a small memory limit, and at most 320 KiB.
-fn buffer_bytes() -> usize {
-    (Pool::Responses.bytes() as usize / 128).max(128 << 10)
-}
-
-/// An HTTP client for other servers. Cheap to clone; clones share the connection pool.
+/// An HTTP client for other servers. Cheap to clone; clones share the connection pools.
 #[derive(Clone, Debug)]
 pub struct PeerClient {
-    http: Client<Connector, Body>,
+    http: Arc<Pools>,
     scheme: &'static str,
 }
 
@@ -145,11 +132,7 @@ impl PeerClient {
     }
 
     fn with(connector: Connector, is_secure: bool) -> Self {
-        let http = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_LIMIT)
-            .http1_max_buf_size(buffer_bytes())
-            .build(connector);
+        let http = Arc::new(Pools::new(connector));
         Self { http, scheme: if is_secure { "https" } else { "http" } }
     }
 
