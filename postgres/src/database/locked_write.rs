@@ -1,12 +1,15 @@
-//! The write of [`Protocol::Locking`]: under the commit lock, it verifies that what a batch has read is
+//! The write of [`Protocol::Locking`]: under the locks of its keys, it verifies that what a batch has read is
 //! unchanged, writes, and commits.
 //!
-//! Invariant: the server never waits for the client while it holds the lock, so a stalled or partitioned
+//! Invariant: the server never waits for the client while it holds a lock, so a stalled or partitioned
 //! gateway blocks no other. Everything from LOCK to COMMIT is therefore one simple query. That takes no
 //! parameters, and its text may be logged, so the data is first staged in transaction-local settings.
 //!
 //! [`Protocol::Locking`]: super::protocol::Protocol::Locking
 
+use std::collections::BTreeMap;
+
+use dulse_catalog::checksum::row_checksum;
 use futures_util::{TryStreamExt, future::join3};
 use tokio_postgres::{Error, SimpleQueryMessage, error::Severity, types::Type};
 
@@ -15,6 +18,10 @@ use super::{
     failure::{Failure, describe},
     session::{Parameter, Session, Unlogged, bounds_of},
 };
+
+/// By default the server has space for 64 locks per connection, and a gateway has several connections for its one
+/// writing transaction.
+const MAX_KEY_LOCKS: usize = 256;
 
 const STAGE: &str = "SELECT
     set_config('dulse.read_keys', $1::text, true) IS NULL,
@@ -25,12 +32,25 @@ const STAGE: &str = "SELECT
     set_config('dulse.keys', $6::text, true) IS NULL,
     set_config('dulse.checksums', $7::text, true) IS NULL,
     set_config('dulse.values', $8::text, true) IS NULL,
-    set_config('dulse.deleted_keys', $9::text, true) IS NULL";
+    set_config('dulse.deleted_keys', $9::text, true) IS NULL,
+    set_config('dulse.lock_ids', $10::text, true) IS NULL,
+    set_config('dulse.are_exclusive', $11::text, true) IS NULL";
 
-/// The lock is on `dulse_schema`, where it blocks neither readers nor VACUUM. Each statement takes a new snapshot, so
-/// the second sees all earlier commits. The subqueries keep the planner from parsing the settings.
-const APPLY: &str = "LOCK TABLE dulse_schema IN EXCLUSIVE MODE;
-    WITH verified AS (
+/// Excludes every other commit. A lock on `dulse_schema` blocks neither readers nor VACUUM.
+const LOCK_ALL: &str = "LOCK TABLE dulse_schema IN EXCLUSIVE MODE";
+/// The table lock conflicts only with [`LOCK_ALL`]. Its oid sets the advisory locks apart from those of other users
+/// of the database.
+const LOCK_KEYS: &str = "LOCK TABLE dulse_schema IN ROW EXCLUSIVE MODE;
+    SELECT count(CASE WHEN is_exclusive
+        THEN pg_advisory_xact_lock('dulse_schema'::regclass::oid::int4, id)
+        ELSE pg_advisory_xact_lock_shared('dulse_schema'::regclass::oid::int4, id) END)
+    FROM unnest(
+        (SELECT current_setting('dulse.lock_ids')::int4[]),
+        (SELECT current_setting('dulse.are_exclusive')::bool[])) AS l (id, is_exclusive)";
+
+/// Each statement takes a new snapshot, so this one sees the commits that held the locks before. The subqueries keep
+/// the planner from parsing the settings.
+const APPLY: &str = "WITH verified AS (
         SELECT NOT EXISTS (
             SELECT FROM unnest(
                 (SELECT current_setting('dulse.read_keys')::bytea[]),
@@ -72,7 +92,10 @@ pub(super) async fn write(
         |key: &String| found.rows.get(key.as_str()).map_or(0, |row| row.revision.cast_signed());
     let read_revisions: Vec<i64> = reads.keys.iter().map(revision_of).collect();
     let ((lows, highs), values) = (bounds_of(&reads.ranges), Unlogged(&columns.values));
-    let parameters: [Parameter<'_>; 9] = [
+    let locks = key_locks(reads, columns);
+    let lock = if locks.is_some() { LOCK_KEYS } else { LOCK_ALL };
+    let (lock_ids, are_exclusive): (Vec<i32>, Vec<bool>) = locks.into_iter().flatten().unzip();
+    let parameters: [Parameter<'_>; 11] = [
         (&read_keys, Type::BYTEA_ARRAY),
         (&read_revisions, Type::INT8_ARRAY),
         (&lows, Type::BYTEA_ARRAY),
@@ -82,12 +105,14 @@ pub(super) async fn write(
         (&columns.checksums, Type::INT8_ARRAY),
         (&values, Type::BYTEA_ARRAY),
         (&columns.deleted_keys, Type::BYTEA_ARRAY),
+        (&lock_ids, Type::INT4_ARRAY),
+        (&are_exclusive, Type::BOOL_ARRAY),
     ];
     let (client, mut is_unchanged) = (&session.client, None);
     let (began, staged, applied) = join3(
         client.batch_execute(begin),
         client.execute_typed(STAGE, &parameters),
-        apply(session, &mut is_unchanged),
+        apply(session, lock, &mut is_unchanged),
     )
     .await;
     match (began.and(staged).and(applied), is_unchanged) {
@@ -101,12 +126,34 @@ pub(super) async fn write(
     }
 }
 
+/// Whether each advisory lock is exclusive, in an order that rules out deadlocks. `None` if the batch must exclude
+/// all others: no such lock covers a range, and the server has space for only so many.
+fn key_locks(reads: &Reads, columns: &Columns<'_>) -> Option<BTreeMap<i32, bool>> {
+    let read = reads.keys.iter().map(|key| (key.as_bytes(), false));
+    let written = columns.keys.iter().chain(&columns.deleted_keys).map(|key| (*key, true));
+    let mut locks = BTreeMap::new();
+    locks.extend(read.chain(written).map(|(key, is_written)| (lock_id(key), is_written)));
+    (reads.ranges.is_empty() && locks.len() <= MAX_KEY_LOCKS).then_some(locks)
+}
+
+/// Part of the format: all gateways must agree on it. Keys that share an id merely wait for each other.
+fn lock_id(key: &[u8]) -> i32 {
+    row_checksum(key, 0, &[]).cast_signed()
+}
+
 /// Sets `is_unchanged` from the result of the statement before COMMIT.
-async fn apply(session: &Session, is_unchanged: &mut Option<bool>) -> Result<(), Error> {
-    let mut messages = std::pin::pin!(session.client.simple_query_raw(APPLY).await?);
+async fn apply(
+    session: &Session,
+    lock: &str,
+    is_unchanged: &mut Option<bool>,
+) -> Result<(), Error> {
+    let query = format!("{lock}; {APPLY}");
+    let mut messages = std::pin::pin!(session.client.simple_query_raw(&query).await?);
     while let Some(message) = messages.try_next().await? {
-        if let SimpleQueryMessage::Row(row) = message {
-            *is_unchanged = Some(row.try_get(0)? == Some("t"));
+        if let SimpleQueryMessage::Row(row) = message
+            && let Ok(value) = row.try_get("is_unchanged")
+        {
+            *is_unchanged = Some(value == Some("t"));
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ pub(super) enum Protocol {
     /// On PostgreSQL, that takes predicate locks from a small table that all databases of the server share.
     /// Any serializable transaction that stays open keeps them from being released.
     Serializable,
-    /// Schema 2, for PostgreSQL only. One lock serializes all commits, so reads need only a plain snapshot.
+    /// Schema 2, for PostgreSQL only. Locks order the commits that conflict, so reads need only a plain snapshot.
     Locking,
 }
 

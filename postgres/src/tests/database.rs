@@ -59,11 +59,7 @@ impl Schema {
 
     /// Returns the first value that the statements select.
     async fn execute(&self, sql: &str) -> Option<String> {
-        let messages = self.admin.connect().await.execute(sql).await.unwrap();
-        messages.iter().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-            _ => None,
-        })
+        first_value(&self.admin.connect().await.execute(sql).await.unwrap())
     }
 
     async fn stored_version(&self) -> String {
@@ -85,6 +81,13 @@ impl Schema {
         }
         gateways
     }
+}
+
+fn first_value(messages: &[SimpleQueryMessage]) -> Option<String> {
+    messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        _ => None,
+    })
 }
 
 /// Alternates calls between two gateways.
@@ -235,10 +238,11 @@ async fn a_commit_that_a_reader_missed_after_its_fence_was_deleted_is_never_appl
                 .clone()
                 .unwrap()
                 .revision;
-            // Many rows keep the transaction open for long enough.
+            // Many rows keep the transaction open for long enough. The fewer are locked one by one.
+            let padding = if round % 2 == 0 { 1_000 } else { 250 };
             let mut upload =
                 Commit { expect: vec![(fence.clone(), revision)], ..writing(&object, Some("")) };
-            upload.rows.extend((0..1_000).map(|n| (format!("p{n}"), Some("padding".into()))));
+            upload.rows.extend((0..padding).map(|n| (format!("p{n}"), Some("padding".into()))));
             let is_missed = AtomicBool::new(false);
             let seal = async {
                 tokio::time::sleep(std::time::Duration::from_millis(round % 10)).await;
@@ -419,6 +423,50 @@ async fn a_listing_of_many_folders_is_one_transaction() {
         let folders: Vec<_> = (0..1_000).map(|n| (format!("o{n:04}/"), None)).collect();
         assert_eq!(listing(&gateway, scan).await, folders);
         assert_eq!(link.transactions.load(Ordering::Relaxed), 1);
+    })
+    .await;
+}
+
+/// The process that waits for the one with this id, once there is one.
+async fn blocked_by(schema: &Schema, pid: &str) -> String {
+    let query =
+        format!("SELECT pid FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))");
+    for _ in 0..2_000 {
+        if let Some(blocked) = schema.execute(&query).await {
+            return blocked;
+        }
+    }
+    panic!("nothing waits for process {pid}");
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_commit_waits_for_those_that_conflict_with_it_and_for_no_other() {
+    Schema::with_version(2, async |schema| {
+        let [slow, other] = schema.gateways().await;
+        put(&other, "slow", "").await.unwrap();
+        let depending =
+            |key| Commit { expect: vec![("fence".to_owned(), 0)], ..writing(key, Some("")) };
+        let in_range =
+            Commit { expect_none: vec![("a".into(), "b".into())], ..writing("x", Some("")) };
+        for conflicting in [in_range, writing("fence", Some(""))] {
+            // A row lock holds the slow commit up after it has taken its own locks.
+            let blocker = schema.admin.connect().await;
+            let lock =
+                "BEGIN; SELECT pg_backend_pid() FROM dulse_rows WHERE key = 'slow' FOR UPDATE";
+            let blocker_pid = first_value(&blocker.execute(lock).await.unwrap()).unwrap();
+            let meanwhile = async {
+                let slow_pid = blocked_by(schema, &blocker_pid).await;
+                assert_eq!(other.commit(&depending("quick")).await, Ok(CommitOutcome::Committed));
+                let release = async {
+                    blocked_by(schema, &slow_pid).await;
+                    blocker.execute("COMMIT").await.unwrap();
+                };
+                join(other.commit(&conflicting), release).await.0
+            };
+            let outcomes = join(slow.commit(&depending("slow")), meanwhile).await;
+            assert_eq!(outcomes, (Ok(CommitOutcome::Committed), Ok(CommitOutcome::Committed)));
+        }
     })
     .await;
 }
