@@ -6,6 +6,7 @@
 mod address_book;
 mod admission;
 mod bootstrap;
+mod commit_index;
 mod database;
 mod database_file;
 mod discovery;
