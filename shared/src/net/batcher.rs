@@ -5,7 +5,7 @@
 //!
 //! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one.
 //! Callers whose batch has just returned tend to call again, so the next batch waits for the same
-//! number of calls, but no longer than the previous batch took.
+//! number of calls, but no longer than the previous batch took, or a few times that if they are many.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -28,6 +28,11 @@ const OVERLAP_AFTER: Duration = Duration::from_millis(10);
 
 /// Timers round up to a millisecond, which would multiply the latency of anything much shorter.
 const MIN_PATIENCE: Duration = Duration::from_micros(500);
+
+/// From this many callers on, a batch waits [`BUSY_PATIENCE`] times as long. They return in several groups, each
+/// of which would otherwise pay for a batch.
+const BUSY_FROM_CALLS: usize = 8;
+const BUSY_PATIENCE: u32 = 3;
 
 /// The bounds of a [`Batcher`].
 #[derive(Clone, Copy, Debug)]
@@ -137,9 +142,13 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
     /// Waits for the expected calls, after a batch that took `last`.
     async fn gather(&self, last: Duration) {
         let gathered = self.gathered.notified();
-        let patience = last.min(self.limits.patience);
-        let is_early = |state: &State<Q, A>| state.expected > 1 && !self.is_gathered(state);
-        if patience >= MIN_PATIENCE && is_early(&self.state.lock()) {
+        let (expected, is_gathered) = {
+            let state = self.state.lock();
+            (state.expected, self.is_gathered(&state))
+        };
+        let factor = if expected >= BUSY_FROM_CALLS { BUSY_PATIENCE } else { 1 };
+        let patience = (last * factor).min(self.limits.patience);
+        if patience >= MIN_PATIENCE && expected > 1 && !is_gathered {
             drop(timeout(patience, gathered).await);
         }
     }

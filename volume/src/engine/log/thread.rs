@@ -2,8 +2,8 @@
 //!
 //! This is group commit: while one batch is synced, the next gathers in the queue. Clients that
 //! were just acknowledged tend to write again at once, so the thread waits for as many writers as
-//! it last saw. It never waits longer than the last commit took, and not at all for a single
-//! writer: see `Pace`.
+//! it last saw. It never waits longer than a commit takes, and not at all for a single writer: see
+//! `Pace`.
 //!
 //! The thread starts on demand and exits when idle. A queued write completes even if its client
 //! disconnects.
@@ -33,8 +33,11 @@ use crate::engine::volume::Volume;
 
 /// The sync of a batch this large is dominated by its bytes, so adding more writes saves little.
 const FULL_BATCH_BYTES: u64 = 1 << 20;
-/// The longest that writes are delayed to share a sync, however slow syncs are.
+/// The longest that unreplicated writes are delayed to share a sync, however slow syncs are.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
+/// A replicated commit takes about this many times as long as its local part: a sync on each side, and the
+/// messages between them.
+const REPLICATED_COMMIT_FACTOR: u32 = 3;
 /// A follower is considered stalled after this time without progress.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes, which the follower has
@@ -161,7 +164,7 @@ pub fn close(volume: &Volume) {
 /// other's sync, which doubles the number of syncs.
 #[derive(Debug, Default)]
 struct Pace {
-    /// The size of the last batch plus the writes that were queued when it ended. 0 means no wait.
+    /// The writes that were unacknowledged or queued when the last batch ended. 0 means no wait.
     expected: usize,
     /// The duration of the last commit.
     commit: Duration,
@@ -173,6 +176,12 @@ impl Pace {
         // A batch that is full, by count or by bytes, gains nothing from more writes.
         let expected = if bytes >= FULL_BATCH_BYTES { 0 } else { seen.min(BATCH_WRITES) };
         Self { expected, commit }
+    }
+
+    /// How long the next batch waits for the expected writes.
+    fn delay(&self, is_replicated: bool) -> Duration {
+        let factor = if is_replicated { REPLICATED_COMMIT_FACTOR } else { 1 };
+        self.commit.min(MAX_BATCH_DELAY) * factor
     }
 }
 
@@ -187,15 +196,15 @@ fn run(volume: &Volume) {
     let _panic_guard = PanicGuard(volume);
     let mut pace = Pace::default();
     loop {
-        let (has_pending, window) = {
-            let pending = &volume.log().pending;
-            (pending.len() > 0, pending.window())
+        let (has_pending, window, delay) = {
+            let log = volume.log();
+            (log.pending.len() > 0, log.pending.window(), pace.delay(!log.replica.is_alone()))
         };
         // A volume that cannot commit refuses its queued writes at once.
         let is_stopped = window != Window::OPEN && !volume.condition().takes_deletes();
         let window = if is_stopped { Window::OPEN } else { window };
         let idle = if has_pending { IDLE_WITH_PENDING } else { IDLE };
-        match volume.queue.next(window, pace.expected, pace.commit.min(MAX_BATCH_DELAY), idle) {
+        match volume.queue.next(window, pace.expected, delay, idle) {
             Next::Batch(batch) => {
                 let (len, start) = (batch.len(), volume.clock().boot());
                 observe_waits(volume, &batch, start);
@@ -203,7 +212,9 @@ fn run(volume: &Volume) {
                 let responses = volume.log().commit_batch(volume, batch);
                 send_all(responses);
                 let commit = volume.clock().since(start);
-                pace = Pace::after(len + volume.queue.len(), bytes, commit);
+                // The writers of earlier batches may still wait for other members.
+                let unacknowledged = len.max(volume.log().pending.len());
+                pace = Pace::after(unacknowledged + volume.queue.len(), bytes, commit);
                 detect_stalled_replica(volume);
                 checkpoint_if_due(volume);
             }
