@@ -76,6 +76,10 @@ impl<'a> Collector<'a> {
         // Only now, so that a sender that announces much and sends little holds none of the budget.
         if len > large_above_bytes(self.expected) && self.lease.is_none() {
             self.lease = self.expected.and_then(|expected| Lease::take(self.budget, expected));
+            if let Some(lease) = &self.lease {
+                let received = std::mem::replace(&mut self.joined, lease.buffer());
+                self.joined.extend_from_slice(&received);
+            }
         }
         if len > self.memory_limit() {
             let mut spooler =
@@ -95,7 +99,7 @@ impl<'a> Collector<'a> {
     }
 
     fn join(&mut self, chunk: Bytes) {
-        if self.len() == 0 {
+        if self.len() == 0 && self.lease.is_none() {
             self.first = chunk;
             return;
         }

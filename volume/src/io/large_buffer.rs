@@ -1,19 +1,33 @@
 //! The memory in which large uploads wait for their volume, instead of in a spool file.
 //!
 //! Nobody waits for it: an upload that finds none is spooled, which only costs more CPU time.
+//!
+//! Faulting in a new buffer costs more than filling it. So buffers are reused for as long as any large upload is in
+//! progress. All idle ones are freed before a new one is allocated, which keeps the total within the budget.
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use dulse_shared::memory::Pool;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// So that one upload cannot take most of the budget.
 const MAX_BUFFERED_BYTES: u64 = 32 << 20;
 
+/// Lets the buffer of a needle's data hold a record with as much, and the reverse.
+const SPARE_BYTES: usize = 64 << 10;
+
 /// For all uploads and replication streams of the process.
 pub(super) static BUDGET: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(Pool::LargeUploads.bytes() as usize));
+
+static REUSE: Mutex<Reuse> = Mutex::new(Reuse { leases: 0, idle: Vec::new() });
+
+struct Reuse {
+    leases: usize,
+    idle: Vec<BytesMut>,
+}
 
 /// A share of the budget, which is returned on drop.
 #[derive(Debug)]
@@ -23,7 +37,22 @@ impl Lease {
     /// `None` if an upload of this length has to be spooled.
     pub(super) fn take(budget: &'static Semaphore, len: u64) -> Option<Self> {
         let len = u32::try_from(len).ok().filter(|_| len <= MAX_BUFFERED_BYTES)?;
-        budget.try_acquire_many(len).ok().map(Self)
+        let permit = budget.try_acquire_many(len).ok()?;
+        REUSE.lock().leases += 1;
+        Some(Self(permit))
+    }
+
+    /// An empty buffer with the lease's capacity.
+    pub(super) fn buffer(&self) -> BytesMut {
+        let len = self.0.num_permits();
+        let fits = |buffer: &BytesMut| (len..=len + 2 * SPARE_BYTES).contains(&buffer.capacity());
+        let mut reuse = REUSE.lock();
+        if let Some(position) = reuse.idle.iter().rposition(fits) {
+            return reuse.idle.remove(position);
+        }
+        let unfit = std::mem::take(&mut reuse.idle);
+        drop((reuse, unfit));
+        BytesMut::with_capacity(len + SPARE_BYTES)
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -36,6 +65,15 @@ impl Lease {
     }
 }
 
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let mut reuse = REUSE.lock();
+        reuse.leases -= 1;
+        let unneeded = (reuse.leases == 0).then(|| std::mem::take(&mut reuse.idle));
+        drop((reuse, unneeded));
+    }
+}
+
 struct Leased {
     data: Bytes,
     _lease: Lease,
@@ -44,5 +82,14 @@ struct Leased {
 impl AsRef<[u8]> for Leased {
     fn as_ref(&self) -> &[u8] {
         &self.data
+    }
+}
+
+impl Drop for Leased {
+    fn drop(&mut self) {
+        if let Ok(mut buffer) = std::mem::take(&mut self.data).try_into_mut() {
+            buffer.clear();
+            REUSE.lock().idle.push(buffer);
+        }
     }
 }

@@ -26,6 +26,9 @@ use crate::{
     replica::{Message, MessageBody},
 };
 
+/// Shorter records cost less to read back together.
+const SENT_FROM_BUFFER_BYTES: u64 = 64 << 10;
+
 impl Log {
     /// Appends the payload's records, starting at log index `first`. They stay pending until they
     /// are committed. Replicated records are verified first.
@@ -248,12 +251,14 @@ impl Log {
         Ok(())
     }
 
-    /// The volume file, overlaid with the payload's buffers if the page cache lacks its records.
+    /// The volume file, overlaid with the payload's buffers if the page cache lacks its records, or if they are
+    /// long enough to be sent one by one.
     fn file_to_send(&mut self, volume: &Volume, payload: &Payload<'_>) -> Arc<dyn VolumeFile> {
         let dat = volume.published().dat.clone();
         let Payload::Writes(batch) = payload else { return dat };
         let records = batch.records.iter().map(|record| &record.bytes);
-        if !records.clone().any(RecordBytes::is_direct) {
+        let are_long = records.clone().all(|record| record.len() >= SENT_FROM_BUFFER_BYTES);
+        if !are_long && !records.clone().any(RecordBytes::is_direct) {
             return dat;
         }
         let start = batch.end - records.clone().map(RecordBytes::len).sum::<u64>();

@@ -10,7 +10,7 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts};
 
 use crate::{
     disk::{CACHED_AS_ONE_BYTES, VolumeFile, read_exact_at},
-    format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version},
+    format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version, append_crc},
 };
 
 /// The read size. With the read-ahead, it is enough for a disk to stream.
@@ -213,7 +213,11 @@ impl<'a> Scanner<'a> {
         while done < len {
             let piece =
                 usize::try_from(len - done).unwrap_or(usize::MAX).min(self.window_bytes / 2);
-            crc = crate::format::append_crc(crc, self.bytes(start + done, piece)?);
+            let range = start + done..start + done + piece as u64;
+            crc = match self.file.shared_bytes(range).filter(|bytes| bytes.len() == piece) {
+                Some(in_memory) => append_crc(crc, &in_memory),
+                None => append_crc(crc, self.bytes(start + done, piece)?),
+            };
             done += piece as u64;
         }
         Ok(crc)
