@@ -1,6 +1,7 @@
 //! Work on a running cluster through its ports, which both commands and roles do.
 
 mod error;
+mod primaries;
 mod progress;
 mod remote;
 mod s3_data;

@@ -23,6 +23,7 @@ use http::Request;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::primaries::Primaries;
 use crate::process::{Exit, one_line};
 
 /// Between two refreshes of the list of servers.
@@ -34,7 +35,8 @@ const OVERDUE_INTERVAL: Duration = Duration::from_millis(250);
 /// A master that has not responded to the leader for this long counts as dead, as a volume server does.
 const MASTER_SILENCE_MS: u64 = 2_000;
 
-/// Servers that can each serve or forward any request. The first is used until it is unreachable.
+/// Servers that can each serve or forward any request. A volume's primary is tried first if it is known.
+/// Otherwise the first server is used until it is unreachable.
 struct ServerPool {
     http: GatewayClient,
     addresses: Mutex<Vec<ServerPorts>>,
@@ -42,12 +44,26 @@ struct ServerPool {
     dead: Mutex<Vec<String>>,
     /// Asks for an early refresh.
     overdue: Notify,
+    /// For volume servers.
+    primaries: Option<Arc<Primaries>>,
 }
 
 impl ServerPool {
-    fn new(http: GatewayClient, addresses: Vec<ServerPorts>) -> Arc<Self> {
+    fn new(http: GatewayClient, addresses: Vec<ServerPorts>) -> Self {
         let addresses = Mutex::new(addresses);
-        Arc::new(Self { http, addresses, dead: Mutex::default(), overdue: Notify::new() })
+        Self { http, addresses, dead: Mutex::default(), overdue: Notify::new(), primaries: None }
+    }
+
+    /// The servers in the order in which they are tried for `path`.
+    fn route(&self, path: &str) -> Vec<ServerPorts> {
+        let mut addresses = self.addresses.lock().clone();
+        if let Some(primary) = self.primaries.as_ref().and_then(|known| known.find(path))
+            && let Some(position) =
+                addresses.iter().position(|it| it.cluster.as_ref() == Some(&primary))
+        {
+            addresses[..=position].rotate_right(1);
+        }
+        addresses
     }
 
     /// One attempt, which is cancelled once the masters declare the server dead.
@@ -75,7 +91,7 @@ impl HttpTransport for ServerPool {
     fn ask(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
         Box::pin(async {
             let (parts, body) = request.into_parts();
-            let addresses = self.addresses.lock().clone();
+            let addresses = self.route(parts.uri.path());
             // A streamed body cannot be sent twice.
             let attempts = if parts.method.is_safe() { addresses.len() } else { 1 };
             let (mut body, mut last) = (Some(body), None);
@@ -85,6 +101,10 @@ impl HttpTransport for ServerPool {
                 match self.send(&address, request).await {
                     Ok(response) => return response,
                     Err(error) => last = Some(error),
+                }
+                if let Some((known, server)) = self.primaries.as_ref().zip(address.cluster.as_ref())
+                {
+                    known.suspend(server);
                 }
                 let mut addresses = self.addresses.lock();
                 if addresses.first() == Some(&address) {
@@ -121,8 +141,12 @@ fn connect(
     tasks: Option<&Tasks>,
 ) -> GatewayConfig {
     let http = GatewayClient::new(http, client.peers().clone());
-    let master = ServerPool::new(http.clone(), master_ports(&masters, health));
-    let volumes = ServerPool::new(http, volume_ports(health));
+    let master = Arc::new(ServerPool::new(http.clone(), master_ports(&masters, health)));
+    let masters_pool = master.clone();
+    let first_master = move || masters_pool.addresses.lock().first()?.cluster.clone();
+    let primaries =
+        tasks.map(|tasks| Primaries::new(client.peers().clone(), first_master, tasks.clone()));
+    let volumes = Arc::new(ServerPool { primaries, ..ServerPool::new(http, volume_ports(health)) });
     let catalog = Arc::new(S3Catalog::from(client.clone()));
     if let Some(tasks) = tasks {
         let refresh =
@@ -141,7 +165,8 @@ pub(crate) fn remote_masters(
     let http = GatewayClient::new(http, client.peers().clone());
     let ports =
         |at: &ServerAddress| ServerPorts { public: at.public(), cluster: Some(at.cluster()) };
-    (Arc::new(S3Catalog::from(client)), ServerPool::new(http, masters.iter().map(ports).collect()))
+    let pool = ServerPool::new(http, masters.iter().map(ports).collect());
+    (Arc::new(S3Catalog::from(client)), Arc::new(pool))
 }
 
 /// Like [`cluster`], for a gateway that may start before the masters do.

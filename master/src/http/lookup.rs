@@ -89,12 +89,13 @@ pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> 
     Ok(response)
 }
 
-/// Locates `volumeId` for a volume server that forwards a request.
+/// Locates `volumeId` for a volume server that forwards a request. With `write`, the primary comes first.
 pub(super) async fn lookup_for_peer(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> JsonReply<PeerLookup> {
-    let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
+    let params = Params::from_query(uri.query());
+    let id = volume_of(subject(&params)?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
     let mut locations: Vec<PeerLocation> = state.cluster.read(|state, topology| {
@@ -104,7 +105,9 @@ pub(super) async fn lookup_for_peer(
         };
         holders.iter().map(peer).collect()
     });
-    locations.shuffle(&mut rand::rng());
+    if !params.flag("write")? {
+        locations.shuffle(&mut rand::rng());
+    }
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
 }
 

@@ -278,7 +278,7 @@ async fn find(
     if settings.store.unserved_reason(id).is_some() || forward_count(request) > 0 {
         return Ok(Vec::new());
     }
-    let path = format!("/lookup?volumeId={id}");
+    let path = format!("/lookup?volumeId={id}&write={}", !request.method.is_safe());
     let unavailable = |text| LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text));
     for master in settings.masters.reachable() {
         let response: Result<PeerLookup, PeerError> =
