@@ -50,7 +50,7 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    http::{FeedToken, HttpSettings, PublicPort},
+    http::{FeedToken, HttpSettings, PublicPort, batched_read_routes},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -206,7 +206,9 @@ impl VolumeServer {
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
-        let routes = routes.merge(coding::routes(coding)).merge(gateway_routes(gateway_port));
+        let routes =
+            routes.merge(coding::routes(coding)).merge(gateway_routes(gateway_port.clone()));
+        let routes = routes.merge(batched_read_routes(gateway_port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }

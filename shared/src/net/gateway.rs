@@ -72,6 +72,12 @@ pub trait LocalVolumes: Send + Sync {
     /// other case, errors included: the caller then sends the GET.
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>>;
 
+    /// Like [`Self::read_whole`], for a needle of `size` bytes that only other servers have. Concurrent reads of
+    /// small ones share a request.
+    fn read_remote(&self, _fid: Fid, _size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(async { None })
+    }
+
     /// Space in a data directory for a body that the gateway must receive before it can store it. `None` if no
     /// directory is usable.
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {

@@ -8,11 +8,11 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::state::{HttpSettings, PublicPort};
-use crate::{
-    disk::SpoolClaim,
-    io::reader::{Found, read_needle},
+use super::{
+    batched_reads::{self, read_plain},
+    state::{HttpSettings, PublicPort},
 };
+use crate::disk::SpoolClaim;
 
 impl LocalVolumes for PublicPort {
     fn url(&self) -> &str {
@@ -20,24 +20,33 @@ impl LocalVolumes for PublicPort {
     }
 
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>> {
-        Box::pin(async move {
-            let HttpSettings { store, traffic, clock, .. } = &self.settings;
-            let volume = store.volume(fid.volume).filter(|_| self.caller == Caller::Gateway)?;
-            let begun = clock.boot();
-            let Ok(Found::Whole(needle)) = read_needle(&volume, fid.key, fid.cookie).await else {
-                return None;
-            };
-            if needle.meta.is_gzipped || needle.meta.is_chunk_manifest {
-                return None;
-            }
-            traffic.note(true, false, needle.data.len() as u64, clock.since(begun));
-            Some(WholeNeedle { pairs: needle.meta.pairs, data: needle.data })
-        })
+        Box::pin(self.counted(read_plain(self, fid)))
+    }
+
+    fn read_remote(&self, fid: Fid, size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(self.counted(batched_reads::read(self, fid, size)))
     }
 
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
         let usable = self.settings.store.data_dirs().iter().filter(|dir| dir.failure().is_none());
         let dir = usable.max_by_key(|dir| dir.space().available_bytes())?;
         Some(Box::new(SpoolClaim::new(dir.space())))
+    }
+}
+
+impl PublicPort {
+    /// Runs a gateway's read, and adds its success to this server's traffic.
+    async fn counted(
+        &self,
+        read: impl Future<Output = Option<WholeNeedle>>,
+    ) -> Option<WholeNeedle> {
+        let HttpSettings { traffic, clock, .. } = &self.settings;
+        if self.caller != Caller::Gateway {
+            return None;
+        }
+        let begun = clock.boot();
+        let needle = read.await?;
+        traffic.note(true, false, needle.data.len() as u64, clock.since(begun));
+        Some(needle)
     }
 }

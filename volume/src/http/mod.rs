@@ -4,6 +4,7 @@
 //! `read`, `write` and `delete` act on it, and `forward` hands it to another server. `error`
 //! converts the errors of the lower layers.
 
+mod batched_reads;
 mod byte_ranges;
 mod changes;
 mod content_headers;
@@ -36,6 +37,7 @@ mod tests;
 mod upload;
 mod write;
 
+pub(crate) use batched_reads::routes as batched_read_routes;
 pub(crate) use changes::FeedToken;
 pub use holding::Holding;
 pub use state::{HttpSettings, PublicPort};

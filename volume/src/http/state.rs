@@ -19,8 +19,8 @@ use dulse_shared::{
 };
 
 use super::{
-    changes::FeedToken, directory::Directory, holders::Holders, startup::Startup,
-    upload::UploadBudget,
+    batched_reads::BatchedReads, changes::FeedToken, directory::Directory, holders::Holders,
+    startup::Startup, upload::UploadBudget,
 };
 use crate::{
     cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
@@ -72,6 +72,7 @@ pub struct PublicPort {
     /// Calls other servers for a gateway.
     pub(super) gateway: Arc<GatewayClient>,
     pub(super) holders: Arc<Holders>,
+    pub(super) batched_reads: Arc<BatchedReads>,
     pub(super) directory: Arc<Directory>,
     pub(super) startup: Arc<Startup>,
     /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
@@ -97,6 +98,7 @@ impl PublicPort {
             http,
             gateway,
             holders,
+            batched_reads: Arc::default(),
             directory,
             startup: Arc::default(),
             caller,

@@ -257,6 +257,13 @@ impl LocalVolumes for LocalDisks {
         })
     }
 
+    fn read_remote(&self, fid: Fid, size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(async move {
+            let servers = self.live.servers_for(Some(fid.volume));
+            servers.first()?.gateway.read_remote(fid, size).await
+        })
+    }
+
     /// On the responsive disk with the most free space.
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
         let disks = (0..self.urls.len()).filter_map(|disk| self.live.volume(disk));
