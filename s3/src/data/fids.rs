@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::needles::{NeedleStore, Placement};
+use super::needles::{FidRequest, NeedleStore};
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -24,21 +24,41 @@ use crate::{
     },
 };
 
+/// One row per thousand needles costs nothing, and a sealed batch is examined in a second.
+const MAX_BATCH_FIDS: u64 = 1_000;
+/// The first batches for small needles are short, because a local volume may not exist yet.
+const MIN_BATCH_FIDS: u64 = 16;
 /// Batches that large needles use in turn.
-const SPREAD_BATCHES: usize = 4;
-/// Small needles use one batch until it is spent. The next is opened when this many fids are left, so that
+const LARGE_BATCHES: usize = 4;
+/// Such a batch takes this fraction of what the gateway has stored, within these bounds. The masters balance the
+/// disks batch by batch, so each must be small beside the total.
+const LARGE_BATCH_DIVISOR: u64 = 64;
+const MIN_LARGE_BATCH_BYTES: u64 = 16 << 20;
+const MAX_LARGE_BATCH_BYTES: u64 = 256 << 20;
+/// Small needles use one batch until it is spent. The next is opened when this fraction is left, so that
 /// no upload but one waits for it.
-const NEAR_RESERVE: u64 = 200;
-/// After the near volume failed, the masters would assign it again until they have noticed.
-const NEAR_PAUSE: Duration = Duration::from_secs(3);
+const RESERVE_DIVISOR: u64 = 5;
+/// After a volume failed, the masters would prefer it again until they have noticed.
+const LOCALITY_PAUSE: Duration = Duration::from_secs(3);
 /// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
 const MAX_RETIRED: usize = 1_000;
 /// A batch is retired long before the collector presumes its owner dead.
 const MAX_BATCH_AGE_SECS: u64 = 3_600;
 
+/// Which batches a needle's fid comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SizeClass {
+    /// One batch, so that small needles share the syncs of one volume.
+    Small,
+    /// Several, so that large needles use many disks.
+    Large,
+}
+
 struct OpenBatch {
     fence: Stored<Batch>,
-    placement: Placement,
+    class: SizeClass,
+    /// What the masters were told to expect. A batch for large needles is spent when it has taken this much.
+    total_bytes: u64,
     opened_at: BootTime,
     usage: Mutex<Usage>,
 }
@@ -46,6 +66,7 @@ struct OpenBatch {
 #[derive(Default)]
 struct Usage {
     handed_out: u64,
+    bytes: u64,
     /// Needles to release, at most one entry per fid.
     rejected: Vec<(Fid, Stage)>,
     needs_examination: bool,
@@ -138,7 +159,10 @@ struct Pool {
     active: Vec<Arc<OpenBatch>>,
     retired: Vec<Arc<OpenBatch>>,
     turn: usize,
-    near_paused_until: BootTime,
+    locality_paused_until: BootTime,
+    /// What all batches of this run have taken.
+    small_needles: u64,
+    large_bytes: u64,
 }
 
 impl Pool {
@@ -152,40 +176,59 @@ impl Pool {
             let usage = batch.usage.lock();
             usage.needs_examination
                 || batch.fence.value.fid(usage.handed_out).is_none()
+                || (batch.class == SizeClass::Large && usage.bytes >= batch.total_bytes)
                 || now.since(batch.opened_at).as_secs() >= MAX_BATCH_AGE_SECS
         });
     }
 
-    fn active_for(&self, placement: Placement) -> impl Iterator<Item = &Arc<OpenBatch>> {
-        self.active.iter().filter(move |batch| batch.placement == placement)
+    fn active_for(&self, class: SizeClass) -> impl Iterator<Item = &Arc<OpenBatch>> {
+        self.active.iter().filter(move |batch| batch.class == class)
     }
 
     /// Whether another batch should be opened.
-    fn is_low(&mut self, placement: Placement, now: BootTime) -> bool {
+    fn is_low(&mut self, class: SizeClass, now: BootTime) -> bool {
         self.retire_spent(now);
-        let batches = self.active_for(placement);
-        match placement {
-            Placement::Spread => batches.count() < SPREAD_BATCHES,
-            Placement::Near => {
-                let left = |batch: &Arc<OpenBatch>| {
-                    batch.fence.value.count.saturating_sub(batch.usage.lock().handed_out)
-                };
-                let left: Vec<u64> = batches.map(left).collect();
-                matches!(left[..], [] | [..=NEAR_RESERVE])
+        let batches: Vec<_> = self.active_for(class).collect();
+        match (class, &batches[..]) {
+            (SizeClass::Large, _) => batches.len() < LARGE_BATCHES,
+            (SizeClass::Small, [only]) => {
+                let count = only.fence.value.count;
+                count.saturating_sub(only.usage.lock().handed_out) <= count / RESERVE_DIVISOR
             }
+            (SizeClass::Small, _) => batches.is_empty(),
         }
     }
 
-    fn take(&mut self, placement: Placement) -> Option<NewNeedle> {
+    /// The request for a batch that a needle of `size` bytes opens.
+    fn next_request(&self, class: SizeClass, size: u64, now: BootTime) -> FidRequest {
+        let (count, total_bytes) = match class {
+            SizeClass::Small => {
+                let count = (4 * self.small_needles).clamp(MIN_BATCH_FIDS, MAX_BATCH_FIDS);
+                (count, count * size.max(1 << 10))
+            }
+            SizeClass::Large => {
+                let bytes = self.large_bytes / LARGE_BATCH_DIVISOR;
+                (MAX_BATCH_FIDS, bytes.clamp(MIN_LARGE_BATCH_BYTES, MAX_LARGE_BATCH_BYTES))
+            }
+        };
+        FidRequest { count, total_bytes, prefers_local: now >= self.locality_paused_until }
+    }
+
+    fn take(&mut self, class: SizeClass, size: u64) -> Option<NewNeedle> {
         let mut position = 0;
-        if placement == Placement::Spread {
-            self.turn = self.turn.wrapping_add(1);
-            position = self.turn.checked_rem(self.active_for(placement).count())?;
+        match class {
+            SizeClass::Small => self.small_needles += 1,
+            SizeClass::Large => {
+                (self.turn, self.large_bytes) =
+                    (self.turn.wrapping_add(1), self.large_bytes + size);
+                position = self.turn.checked_rem(self.active_for(class).count())?;
+            }
         }
-        let batch = self.active_for(placement).nth(position)?;
+        let batch = self.active_for(class).nth(position)?;
         let mut usage = batch.usage.lock();
         let fid = batch.fence.value.fid(usage.handed_out)?;
         usage.handed_out += 1;
+        usage.bytes += size;
         Some(NewNeedle {
             fid,
             batch: batch.clone(),
@@ -204,27 +247,28 @@ impl Fids {
         &self,
         store: &Store,
         needles: &dyn NeedleStore,
-        mut placement: Placement,
+        mut class: SizeClass,
+        size: u64,
     ) -> Result<NewNeedle> {
         // Or each retry during a migration would leave a needle that nothing can release.
         store.catalog().check_writable()?;
-        if store.clock.boot() < self.pool.lock().near_paused_until {
-            placement = Placement::Spread;
+        if store.clock.boot() < self.pool.lock().locality_paused_until {
+            class = SizeClass::Large;
         }
         loop {
             {
                 let mut pool = self.pool.lock();
                 let is_being_opened = self.opening.available_permits() == 0;
-                if (!pool.is_low(placement, store.clock.boot()) || is_being_opened)
-                    && let Some(needle) = pool.take(placement)
+                if (!pool.is_low(class, store.clock.boot()) || is_being_opened)
+                    && let Some(needle) = pool.take(class, size)
                 {
                     return Ok(needle);
                 }
             }
             let _permit = self.opening.acquire().await.map_err(Error::internal)?;
-            if self.pool.lock().is_low(placement, store.clock.boot()) {
+            if self.pool.lock().is_low(class, store.clock.boot()) {
                 // Boxed, or the future of every upload would be as large.
-                Box::pin(self.open(store, needles, placement)).await?;
+                Box::pin(self.open(store, needles, class, size)).await?;
             }
         }
     }
@@ -233,13 +277,16 @@ impl Fids {
         &self,
         store: &Store,
         needles: &dyn NeedleStore,
-        placement: Placement,
+        class: SizeClass,
+        size: u64,
     ) -> Result<()> {
-        let (first, count) = needles.assign(placement).await?;
+        let request = self.pool.lock().next_request(class, size, store.clock.boot());
+        let (first, count) = needles.assign(request).await?;
         let (opened_at, opened_secs) = (store.clock.boot(), store.now().await?.trusted_ms / 1_000);
         let batch = Batch { first, count, opened_secs, owner: (self.gateway.clone(), self.run) };
         let fence = batches::open(store, &batch).await?;
-        let batch = OpenBatch { fence, placement, opened_at, usage: Mutex::default() };
+        let total_bytes = request.total_bytes;
+        let batch = OpenBatch { fence, class, total_bytes, opened_at, usage: Mutex::default() };
         self.pool.lock().active.push(Arc::new(batch));
         Ok(())
     }
@@ -248,9 +295,7 @@ impl Fids {
     pub(crate) fn avoid(&self, needle: &NewNeedle, now: BootTime) {
         let mut pool = self.pool.lock();
         pool.retire(|batch| batch.fence.value.first.volume == needle.fid.volume);
-        if needle.batch.placement == Placement::Near {
-            pool.near_paused_until = now.plus(NEAR_PAUSE);
-        }
+        pool.locality_paused_until = now.plus(LOCALITY_PAUSE);
     }
 
     /// Commits a transaction that references new needles, fenced by their batches.

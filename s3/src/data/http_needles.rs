@@ -24,15 +24,13 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::{
-    needles::{Needle, NeedleStore, Placement},
+    needles::{BUFFERED_BYTES, FidRequest, Needle, NeedleStore},
     record::Record,
 };
 use crate::error::{Error, Result};
 
 /// The collection of all S3 needles, whatever their bucket, so that uploads share syncs.
 pub const COLLECTION: &str = "s3";
-/// One row per thousand needles costs nothing, and a sealed batch is examined in a second.
-const BATCH_FIDS: u64 = 1_000;
 /// The longest manifest that volume servers read; other JSON responses are shorter.
 const MAX_JSON_BYTES: usize = 1 << 20;
 /// For the response head of a request without a body, so that a frozen server blocks no worker.
@@ -77,9 +75,11 @@ impl HttpNeedles {
 
 #[async_trait]
 impl NeedleStore for HttpNeedles {
-    async fn assign(&self, placement: Placement) -> Result<(Fid, u64)> {
-        let mut path = format!("/dir/assign?count={BATCH_FIDS}&collection={COLLECTION}");
-        if let Some(local) = self.local.as_ref().filter(|_| placement == Placement::Near) {
+    async fn assign(&self, request: FidRequest) -> Result<(Fid, u64)> {
+        let FidRequest { count, total_bytes, prefers_local } = request;
+        let size = total_bytes / count;
+        let mut path = format!("/dir/assign?count={count}&dataSize={size}&collection={COLLECTION}");
+        if let Some(local) = self.local.as_ref().filter(|_| prefers_local) {
             path += &format!("&near={}", utf8_percent_encode(local.url(), NON_ALPHANUMERIC));
         }
         let request = Request::get(path);
@@ -89,13 +89,15 @@ impl NeedleStore for HttpNeedles {
 
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()> {
         let query = if record.is_manifest() { "?cm=true" } else { "" };
-        let request = self
+        let mut request = self
             .request(Method::PUT, fid, query, record.is_manifest())
             .header(header::CONTENT_LENGTH, size)
             .header(header::CONTENT_TYPE, "application/octet-stream")
-            // A volume that refuses then leaves the body unread for another one.
-            .header(header::EXPECT, "100-continue")
             .header(RECORD, record.encode()?);
+        if size > BUFFERED_BYTES {
+            // A volume that refuses then leaves the body unread for another one.
+            request = request.header(header::EXPECT, "100-continue");
+        }
         successful(self.volumes.ask(request.body(body).map_err(Error::internal)?).await).await?;
         Ok(())
     }
@@ -128,8 +130,12 @@ impl NeedleStore for HttpNeedles {
         Ok((record_of(&response).ok_or_else(missing)?, response.into_body()))
     }
 
-    async fn read_small(&self, fid: Fid) -> Option<(Record, Bytes)> {
-        let needle = self.local.as_ref()?.read_whole(fid).await?;
+    async fn read_small(&self, fid: Fid, size: u64) -> Option<(Record, Bytes)> {
+        let local = self.local.as_ref()?;
+        let needle = match local.read_whole(fid).await {
+            Some(needle) => needle,
+            None => local.read_remote(fid, size).await?,
+        };
         Some((Record::from_pairs(str::from_utf8(&needle.pairs).ok()?)?, needle.data))
     }
 

@@ -24,8 +24,8 @@ use tokio::sync::Notify;
 use super::{
     checksums::{self, Hasher},
     encryption::segments::{Encryptor, stored_size},
-    fids::NewNeedle,
-    needles::Placement,
+    fids::{NewNeedle, SizeClass},
+    needles::BUFFERED_BYTES,
     record::Record,
     shared_md5::SharedMd5,
     storage::Storage,
@@ -41,8 +41,6 @@ use crate::{
 
 /// Needles in flight: one receives bytes while the others are synced.
 const CONCURRENT_PIECES: usize = 4;
-/// A piece up to this size is buffered, so that it can be retried on another volume.
-const BUFFERED_BYTES: u64 = 64 << 10;
 /// Volumes that are tried for one needle.
 const MAX_ATTEMPTS: usize = 8;
 
@@ -336,11 +334,10 @@ async fn store_needle(
     body: impl Fn() -> Body,
     can_retry: impl Fn() -> bool,
 ) -> Result<NewNeedle> {
-    let is_small = size <= storage.sizes.near_bytes;
-    let placement = if is_small { Placement::Near } else { Placement::Spread };
+    let class = if size <= storage.sizes.small_bytes { SizeClass::Small } else { SizeClass::Large };
     let mut failed = Vec::new();
     loop {
-        let mut needle = storage.fids.take(&storage.store, &*storage.needles, placement).await?;
+        let mut needle = storage.fids.take(&storage.store, &*storage.needles, class, size).await?;
         let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
             needle.mark_written(failed);
             return Ok(needle);

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::record::Record;
 use crate::error::{Error, Result};
 
+/// A needle up to this size is buffered, so that it can be retried on another volume.
+pub(super) const BUFFERED_BYTES: u64 = 64 << 10;
+
 /// A stored needle, without its bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,20 +23,20 @@ pub(crate) struct Needle {
     pub(crate) record: Record,
 }
 
-/// Which volumes suit a needle.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Placement {
-    /// One volume, preferably with its primary in this process: small needles share its syncs, and are
-    /// not forwarded.
-    Near,
-    /// Several volumes anywhere, so that large needles use many disks.
-    Spread,
+/// The fids that a gateway asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FidRequest {
+    pub(crate) count: u64,
+    /// What they are expected to receive in all.
+    pub(crate) total_bytes: u64,
+    /// Whether the volume's primary should be in this process, so that writes are not forwarded.
+    pub(crate) prefers_local: bool,
 }
 
 #[async_trait]
 pub(crate) trait NeedleStore: Send + Sync {
     /// The first of some consecutive unused fids, and their number.
-    async fn assign(&self, placement: Placement) -> Result<(Fid, u64)>;
+    async fn assign(&self, request: FidRequest) -> Result<(Fid, u64)>;
 
     /// Stores a needle durably. After an error it may exist, or appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
@@ -43,8 +46,8 @@ pub(crate) trait NeedleStore: Send + Sync {
     /// The bytes of a needle, or of the needles that a manifest lists.
     async fn read(&self, fid: Fid, range: Option<Range<u64>>) -> Result<(Record, Body)>;
 
-    /// A short cut for a small needle that is at hand. `None` says nothing about the needle: `read` does.
-    async fn read_small(&self, _fid: Fid) -> Option<(Record, Bytes)> {
+    /// A short cut for a small needle. `None` says nothing about the needle: `read` does.
+    async fn read_small(&self, _fid: Fid, _size: u64) -> Option<(Record, Bytes)> {
         None
     }
 

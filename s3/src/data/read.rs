@@ -57,7 +57,7 @@ pub(super) async fn read_stored(
     Box::pin(stream(storage, path, object, range)).await
 }
 
-/// A range of an object that is one small needle at hand. Any failure is left to [`stream`] to report.
+/// A range of an object that is one small needle. Any failure is left to [`stream`] to report.
 async fn read_small(
     needles: &dyn NeedleStore,
     path: ObjectPath<'_>,
@@ -68,7 +68,7 @@ async fn read_small(
     if range.is_empty() || piece.size > SMALL_BYTES || object.upload.is_some() {
         return None;
     }
-    let (record, data) = needles.read_small(piece.fid).await?;
+    let (record, data) = needles.read_small(piece.fid, piece.size).await?;
     let is_intact = record.belongs_to(path, object, 0) && data.len() as u64 == piece.size;
     (is_intact && range.end <= piece.size)
         .then(|| data.slice(range.start as usize..range.end as usize))

@@ -18,8 +18,8 @@ pub(crate) struct Storage {
 pub(crate) struct Sizes {
     /// The largest needle: a range is served without reading much more than this.
     pub(crate) piece_bytes: u64,
-    /// The largest needle that is placed near the gateway.
-    pub(crate) near_bytes: u64,
+    /// The largest needle that shares a volume, and its syncs, with the other small ones.
+    pub(crate) small_bytes: u64,
     /// The smallest part, unless it is the last.
     pub(crate) min_part_bytes: u64,
     /// Needles in one manifest: volume servers read manifests of up to 1 MiB.
@@ -29,7 +29,7 @@ pub(crate) struct Sizes {
 impl Sizes {
     pub(crate) const STANDARD: Self = Self {
         piece_bytes: 8 << 20,
-        near_bytes: 64 << 10,
+        small_bytes: 64 << 10,
         min_part_bytes: 5 << 20,
         manifest_needles: 5_000,
     };

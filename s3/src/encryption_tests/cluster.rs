@@ -25,7 +25,7 @@ use crate::{
         completion::{self, Completion, Expected, ListedPart},
         encryption::{read::read_plaintext, segments::SEGMENT_BYTES},
         ingest::Payload,
-        needles::{Needle, NeedleStore, Placement},
+        needles::{FidRequest, Needle, NeedleStore},
         record::Record,
         storage::{Sizes, Storage},
         write,
@@ -88,7 +88,7 @@ pub(super) struct Needles {
 
 #[async_trait]
 impl NeedleStore for Needles {
-    async fn assign(&self, _: Placement) -> Result<(Fid, u64)> {
+    async fn assign(&self, _: FidRequest) -> Result<(Fid, u64)> {
         let volume = self.volumes.fetch_add(1, Ordering::Relaxed) + 1;
         Ok((format!("{volume},0100000000").parse().unwrap(), 1_000))
     }

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     data::{
-        needles::{Needle, NeedleStore, Placement},
+        needles::{FidRequest, Needle, NeedleStore},
         record::Record,
     },
     error::Result,
@@ -159,7 +159,7 @@ impl Catalog for Network {
 
 #[async_trait]
 impl NeedleStore for Network {
-    async fn assign(&self, _: Placement) -> Result<(Fid, u64)> {
+    async fn assign(&self, _: FidRequest) -> Result<(Fid, u64)> {
         let assign = |world: &mut World| {
             world.assigned += 1;
             Ok((first_of_batch(world.assigned), BATCH_FIDS))

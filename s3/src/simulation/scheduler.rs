@@ -82,7 +82,8 @@ impl Process {
         let (name, random) =
             (index.to_string(), StdRng::seed_from_u64(network.0.lock().random.random()));
         let store = Store::new(network.clone(), clock, name.clone(), GRACE, random);
-        let sizes = Sizes { piece_bytes: 8, near_bytes: 7, min_part_bytes: 1, manifest_needles: 2 };
+        let sizes =
+            Sizes { piece_bytes: 8, small_bytes: 7, min_part_bytes: 1, manifest_needles: 2 };
         let storage = Storage::new(store, network.clone(), name, sizes);
         Rc::new(Self { storage, collector: Collector::default(), network: network.clone() })
     }

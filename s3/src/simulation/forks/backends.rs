@@ -29,7 +29,7 @@ use rand::RngExt;
 use super::stores::{Delayed, Site, World};
 use crate::{
     data::{
-        needles::{Needle, NeedleStore, Placement},
+        needles::{FidRequest, Needle, NeedleStore},
         record::Record,
     },
     error::Result,
@@ -184,7 +184,7 @@ impl VolumeServers for Servers {
 
 #[async_trait]
 impl NeedleStore for Servers {
-    async fn assign(&self, _: Placement) -> Result<(Fid, u64)> {
+    async fn assign(&self, _: FidRequest) -> Result<(Fid, u64)> {
         let assign = |world: &mut World| {
             world.assigned += 1;
             Ok((format!("{},0100000000", world.assigned).parse().unwrap(), BATCH_FIDS))

@@ -66,7 +66,7 @@ impl Gateway {
         let random = StdRng::seed_from_u64(seed);
         let store = Store::new(catalog.clone(), clock.clone(), name.clone(), GRACE, random);
         let sizes =
-            Sizes { piece_bytes: 64, near_bytes: 64, min_part_bytes: 1, manifest_needles: 2 };
+            Sizes { piece_bytes: 64, small_bytes: 64, min_part_bytes: 1, manifest_needles: 2 };
         let storage = Storage::new(store, servers.clone(), name, sizes);
         let (world, collector) = (world.clone(), Collector::default());
         Rc::new(Self { site, world, catalog, servers, storage, collector })
