@@ -1,11 +1,11 @@
-//! Where a gateway's objects go on several servers, and reading them through the others.
+//! Where uploads go on several servers, and reading them through the others.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
-    harness::{Server, eventually},
+    harness::{Server, eventually, free_port, process},
     http::get,
-    masters::{Addresses, ready},
+    masters::{Addresses, ready, submit},
     needles::body,
     s3_client::Caller,
 };
@@ -36,13 +36,7 @@ fn needles(server: &Server) -> u64 {
 #[test]
 fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
     let (servers, callers) = three_gateways(&["--default-replication=000"]);
-    for server in &servers {
-        let address = server.volume_url().replace("http://", "");
-        let path = format!("/vol/grow?collection=s3&count=1&dataNode={address}");
-        eventually("a volume on each server", LIMIT, || {
-            (get(&format!("{}{path}", server.master_url())).status == 200).then_some(())
-        });
-    }
+    grow_everywhere(&servers, "s3");
     callers[0].put("/bucket", Vec::new());
     let key = |gateway: usize, n: usize| format!("/bucket/{gateway}-{n}");
     // Distinct counts, so that objects on the wrong server cannot cancel out.
@@ -102,4 +96,87 @@ fn large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
     }
     assert!(servers[1..].iter().map(needles).sum::<u64>() >= 2);
     assert!((0..30).all(|n| callers[0].get(&format!("/bucket/{n}")).body == data));
+}
+
+/// Creates a volume whose primary is on each server.
+fn grow_everywhere(servers: &[Server], collection: &str) {
+    for server in servers {
+        let (master, address) = (server.master_url(), server.volume_address());
+        let url = format!("{master}/vol/grow?collection={collection}&count=1&dataNode={address}");
+        eventually("a volume on each server", LIMIT, || (get(&url).status == 200).then_some(()));
+    }
+}
+
+fn assert_even(servers: &[Server]) {
+    let counts: Vec<u64> = servers.iter().map(needles).collect();
+    let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+    assert!(most * 10 <= least * 12, "{counts:?}");
+}
+
+#[test]
+fn uploads_at_one_master_fill_the_servers_evenly() {
+    let (servers, _) = three_gateways(&["--default-replication=000"]);
+    grow_everywhere(&servers, "");
+    for _ in 0..90 {
+        submit(&servers[1].master_url(), "the same length");
+    }
+    assert_even(&servers);
+}
+
+#[test]
+fn uploads_that_are_spread_over_the_masters_stay_on_their_servers() {
+    let (servers, _) = three_gateways(&["--default-replication=000"]);
+    grow_everywhere(&servers, "");
+    for round in 1..=5 {
+        for server in &servers {
+            submit(&server.master_url(), "the same length");
+            assert_eq!(needles(server), round);
+        }
+    }
+}
+
+#[test]
+fn concurrent_assignments_at_any_master_share_no_key_and_no_cookie() {
+    let (servers, _) = three_gateways(&[]);
+    submit(&servers[0].master_url(), "creates volumes");
+    let assign = |n: usize| {
+        let answer = get(&format!("{}/dir/assign", servers[n % 3].master_url())).json();
+        assert_eq!(answer["count"], 1);
+        answer["fid"].as_str().unwrap().split_once(',').unwrap().1.to_owned()
+    };
+    let ids: Vec<String> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..48).map(|n| scope.spawn(move || assign(n))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
+    let (keys, cookies): (BTreeSet<_>, BTreeSet<_>) =
+        ids.iter().map(|id| id.split_at(id.len() - 8)).unzip();
+    assert_eq!((keys.len(), cookies.len()), (48, 48));
+}
+
+/// The requests with this verb that a server's volume cluster port has served.
+fn cluster_requests(server: &Server, verb: &str) -> u64 {
+    let metrics = get(&format!("{}/metrics", server.volume_url())).text();
+    let labels = format!("listener=\"volume_cluster\",verb=\"{verb}\"");
+    let counts = metrics.lines().filter(|line| line.contains("_count{") && line.contains(&labels));
+    counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+}
+
+#[test]
+fn a_standalone_gateway_sends_needles_to_their_primary() {
+    let (servers, callers) = three_gateways(&["--default-replication=000"]);
+    grow_everywhere(&servers, "s3");
+    callers[0].put("/bucket", Vec::new());
+    let (port, master) = (free_port(), servers[0].master_address());
+    let args = vec!["s3".to_owned(), format!("--s3-port={port}"), format!("--master={master}")];
+    let mut gateway = process(tempfile::tempdir().unwrap(), args, Vec::new());
+    gateway.restart();
+    let caller = Caller { host: format!("127.0.0.1:{port}"), ..callers[0].clone() };
+    let received = || servers.iter().map(|server| cluster_requests(server, "PUT")).sum::<u64>();
+    let data = body(1, 100_000);
+    // Large needles take turns on several volumes, of which the first lookups are still to come.
+    eventually("no needle is forwarded", LIMIT, || {
+        let before = received();
+        (0..8).for_each(|n| drop(caller.put(&format!("/bucket/{n}"), data.clone())));
+        (received() - before == 8).then_some(())
+    });
 }

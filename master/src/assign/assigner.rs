@@ -15,6 +15,7 @@ use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
+use super::fair_share::FairShares;
 use crate::{
     cluster::{
         Cluster,
@@ -22,7 +23,7 @@ use crate::{
     },
     cluster_state::Command,
     control::growth::{Progress, Provisioner},
-    placement::LocationFilter,
+    placement::{LocationFilter, takes_volumes},
     plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
     volume_layout::{
         ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
@@ -57,8 +58,7 @@ pub(crate) struct AssignRequest {
     pub(crate) data_bytes: u64,
     /// How many volumes to create if the layout must grow. By default the plan decides.
     pub(crate) volumes_to_grow: Option<usize>,
-    /// For locality: the volume server in the requesting gateway's process, which it prefers as the
-    /// primary.
+    /// For locality: the volume server in the uploading process, which it prefers as the primary.
     #[serde(rename = "near", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
 }
@@ -78,6 +78,8 @@ pub(crate) struct Assigner {
     pub(crate) keys: KeyRange,
     /// The bytes that were recently assigned to each volume.
     expected: ExpectedBytes,
+    /// Counts the assignments that name a local server. The others are random.
+    shares: parking_lot::Mutex<FairShares>,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
     recording: Mutex<()>,
 }
@@ -90,6 +92,7 @@ impl Assigner {
             provisioner,
             keys,
             expected: ExpectedBytes::default(),
+            shares: parking_lot::Mutex::default(),
             recording: Mutex::default(),
         }
     }
@@ -122,13 +125,13 @@ impl Assigner {
             self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
         }
         let (volume, place) =
-            match self.pick_local(request, avoid).or_else(|| self.pick(request, avoid)) {
+            match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
                 Some(picked) => picked,
                 None => {
                     let anywhere = self.wait_for_writable(request, avoid).await;
                     let anywhere =
                         anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
-                    self.pick_local(request, avoid).unwrap_or(anywhere)
+                    self.pick_near(request, avoid).unwrap_or(anywhere)
                 }
             };
         self.record_creation(volume).await?;
@@ -163,28 +166,54 @@ impl Assigner {
         &self.provisioner
     }
 
-    /// Picks a volume whose primary is the request's local server. If the layout has none, one is
-    /// created for later requests.
-    fn pick_local(
+    /// For a request that names a local server: picks a volume whose primary is that server, as far as the disks
+    /// then fill evenly.
+    fn pick_near(
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
-        let (key, url) = (&request.key, request.local_server.as_ref()?);
+        let local = self.local_filter(request, request.local_server.as_ref()?);
+        let servers: Vec<_> = self.cluster.read(|state, topology| {
+            let usable = topology.alive().filter(|server| takes_volumes(state, server));
+            usable.map(|server| (server.id, server.free_bytes(&request.key.disk))).collect()
+        });
+        let bytes = request.data_bytes.saturating_mul(request.count);
+        let ahead = self.shares.lock().ahead(&servers, bytes);
+        let stopping = self.servers_about_to_stop();
+        // Every volume may have a replica on some server that is ahead.
+        let picked = [ahead.len(), ahead.len().min(1), 0].into_iter().find_map(|count| {
+            let spared = [&stopping[..], &ahead[..count]].concat();
+            let mut locations = local.iter().chain([&request.location]);
+            locations.find_map(|location| self.pick_at(request, location, avoid, &spared))
+        })?;
+        let layouts = self.cluster.layouts();
+        let holders = layouts.volumes.get(&picked.0).into_iter().flat_map(|it| it.holders.iter());
+        let holders: Vec<_> = holders.map(|holder| holder.server).collect();
+        self.shares.lock().charge(&servers, &holders, bytes);
+        Some(picked)
+    }
+
+    /// Selects the volumes whose primary is the server at `url`, unless that should get no more data. If S3 has no
+    /// such volume, one is created for later requests.
+    fn local_filter(&self, request: &AssignRequest, url: &str) -> Option<LocationFilter> {
+        let key = &request.key;
         if !self.cluster.read(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
             return None;
         }
-        let location = LocationFilter { data_node: Some(url.clone()), ..request.location.clone() };
+        let location =
+            LocationFilter { data_node: Some(url.to_owned()), ..request.location.clone() };
         let layouts = self.cluster.layouts();
         let layout = layouts.layouts.get(key)?;
         // A layout without writable volumes grows anyway, and returning ones need no replacement.
-        if layout.writable.counts(&location).volumes == 0
+        if key.collection.is_s3()
+            && layout.writable.counts(&location).volumes == 0
             && layout.returning == 0
             && !layout.writable.ids().is_empty()
         {
             self.provisioner.grow_ahead(key, &location, Some(1));
         }
-        self.pick_at(request, &location, avoid, &self.servers_about_to_stop())
+        Some(location)
     }
 
     /// Picks a volume of a server that is about to stop only if there is no other.

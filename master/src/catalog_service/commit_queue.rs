@@ -28,8 +28,8 @@ pub(super) const LIMITS: Limits = Limits {
     queued: 4_096,
     batch_weight: 192 << 10,
     in_flight: 1,
-    // On one server, waiting for a fuller batch costs throughput and saves no CPU.
-    patience: Duration::ZERO,
+    // A log entry costs a request and a sync on every master, so it pays to wait for more commits.
+    patience: Duration::from_millis(10),
 };
 /// Between two checks of whether the catalog file has caught up.
 const CROWDED_PAUSE: Duration = Duration::from_millis(20);
@@ -40,9 +40,11 @@ pub(super) type Held = Result<bool, Problem>;
 pub(super) struct CommitQueue(Batcher<Commit, Held>);
 
 impl CommitQueue {
-    pub(super) fn start(raft: Raft, tasks: &Tasks) -> Self {
+    pub(super) fn start(raft: Raft, has_peers: bool, tasks: &Tasks) -> Self {
         let inner = tasks.clone();
-        Self(Batcher::new(LIMITS, tasks, move |commits| {
+        // On one server, waiting for a fuller batch costs throughput and saves no CPU.
+        let patience = if has_peers { LIMITS.patience } else { Duration::ZERO };
+        Self(Batcher::new(Limits { patience, ..LIMITS }, tasks, move |commits| {
             propose(raft.clone(), inner.clone(), commits)
         }))
     }

@@ -8,7 +8,7 @@ use dulse_catalog::protocol::{self, COMMIT, COMMITS, CommitResult, ROWS, unknown
 use dulse_shared::{
     net::{
         address::ServerAddress,
-        batcher::{Batcher, Limits},
+        batcher::{BatchError, Batcher, Limits},
         peer::PeerClient,
         tasks::Tasks,
     },
@@ -39,7 +39,7 @@ const READ_LIMITS: Limits = Limits {
     in_flight: REQUESTS_IN_FLIGHT,
     patience: Duration::ZERO,
 };
-/// A log entry costs a sync on every master, so it pays to wait longer for more commits.
+/// A batch takes longer than at the leader, so its callers take longer to return.
 const COMMIT_LIMITS: Limits = Limits {
     in_flight: REQUESTS_IN_FLIGHT,
     patience: Duration::from_millis(20),
@@ -73,17 +73,16 @@ impl Forwarder {
             return self.link.read(&keys.iter().map(String::as_str).collect::<Vec<_>>()).await;
         }
         let weight = keys.iter().map(|key| KEY_WEIGHT + json_text_bytes(key)).sum();
-        self.reads.call(keys.to_vec(), weight).await.map_err(|error| {
-            Problem::new(
-                Code::Overloaded,
-                format!("cannot read the S3 catalog: {error}; try again"),
-            )
-        })?
+        self.reads.call(keys.to_vec(), weight).await.map_err(read_refused)?
     }
 
     pub(super) async fn commit(&self, commit: &Commit) -> Held {
         submit_to(&self.commits, commit.clone()).await
     }
+}
+
+pub(super) fn read_refused(error: BatchError) -> Problem {
+    Problem::new(Code::Overloaded, format!("cannot read the S3 catalog: {error}; try again"))
 }
 
 /// Requests to whichever master leads when they are sent.

@@ -74,7 +74,7 @@ impl LineageKeeper {
         tasks: &Tasks,
     ) -> Arc<Self> {
         let keeper = Arc::new(Self {
-            queue: CommitQueue::start(raft.clone(), tasks),
+            queue: CommitQueue::start(raft.clone(), false, tasks),
             raft,
             cluster,
             peers,

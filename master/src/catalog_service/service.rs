@@ -3,7 +3,7 @@
 //! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
 //! only while it has certainly reached no log.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use dulse_catalog::{
@@ -13,14 +13,19 @@ use dulse_catalog::{
 };
 use dulse_shared::{
     id::ClusterId,
-    net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
+    net::{
+        address::ServerAddress,
+        batcher::{Batcher, Limits},
+        peer::PeerClient,
+        tasks::Tasks,
+    },
     wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Page, Problem, Row, Scan},
 };
 use futures_util::future::BoxFuture;
 
 use super::{
     commit_queue::CommitQueue,
-    forwarder::{Forwarder, READ_LIMIT},
+    forwarder::{Forwarder, READ_LIMIT, read_refused},
     lineage::LineageKeeper,
 };
 use crate::{
@@ -33,6 +38,9 @@ use crate::{
     raft::Raft,
 };
 
+const CONFIRMATION_LIMITS: Limits =
+    Limits { queued: 32 << 10, batch_weight: 1, in_flight: 32, patience: Duration::ZERO };
+
 /// The catalog as any master has it. Cheap to clone.
 #[derive(Clone)]
 pub struct CatalogService(Arc<Parts>);
@@ -42,6 +50,8 @@ struct Parts {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     queue: CommitQueue,
+    /// Concurrent reads share one call of Raft's core, which runs on another thread.
+    confirmations: Batcher<(), Result<(), Problem>>,
     forwarder: Forwarder,
     lineage: Arc<LineageKeeper>,
 }
@@ -51,12 +61,18 @@ impl CatalogService {
         raft: Raft,
         cluster: Arc<Cluster>,
         peers: PeerClient,
+        has_peers: bool,
         tasks: &Tasks,
     ) -> Self {
-        let queue = CommitQueue::start(raft.clone(), tasks);
+        let queue = CommitQueue::start(raft.clone(), has_peers, tasks);
         let forwarder = Forwarder::new(cluster.clone(), peers.clone(), tasks);
         let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
-        Self(Arc::new(Parts { raft, cluster, peers, queue, forwarder, lineage }))
+        let confirming = raft.clone();
+        let confirmations = Batcher::new(CONFIRMATION_LIMITS, tasks, move |reads: Vec<()>| {
+            let raft = confirming.clone();
+            async move { vec![raft.confirm_leadership().await.map_err(Problem::from); reads.len()] }
+        });
+        Self(Arc::new(Parts { raft, cluster, peers, queue, confirmations, forwarder, lineage }))
     }
 
     /// The rows that have these keys, in their order, all from one state.
@@ -98,7 +114,10 @@ impl CatalogService {
 
     async fn confirm(&self) -> Result<(), Problem> {
         self.require_election()?;
-        Ok(self.0.raft.confirm_leadership().await?)
+        if self.0.raft.status.leads_nobody() {
+            return Ok(());
+        }
+        self.0.confirmations.call((), 0).await.map_err(read_refused)?
     }
 
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {

@@ -18,6 +18,7 @@ mod events;
 mod grow;
 mod health;
 mod heartbeat;
+mod local_server;
 mod location_filter;
 mod lookup;
 mod params;
@@ -37,6 +38,7 @@ mod view;
 mod volume_detail;
 
 pub(crate) use cluster::cluster_routes;
+pub(crate) use local_server::LocalServer;
 pub(crate) use relay::Relay;
 pub(crate) use routes::public_router;
 pub(crate) use state::{HttpState, Serving};

@@ -3,7 +3,13 @@
 //! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore be sent to
 //! another volume if the first one fails.
 
-use std::{io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use axum::{
     body::Body,
@@ -26,7 +32,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{client_body::ClientBody, spool::SpoolDir};
+use super::{
+    client_body::ClientBody,
+    local_server::{LocalServer, unknown_outcome},
+    spool::SpoolDir,
+};
 use crate::volume_layout::ServerLocation;
 
 /// Bodies up to this size are buffered, which covers most files.
@@ -38,6 +48,8 @@ const STALL_LIMIT: Duration = Duration::from_secs(120);
 /// Sends uploads to volume servers.
 pub(crate) struct Relay {
     pub(super) http: PeerClient,
+    /// Buffered bodies prefer it.
+    local: OnceLock<LocalServer>,
     /// One permit for each byte that buffered bodies may take. Further bodies are streamed.
     memory: Semaphore,
     pub(super) spools: Arc<SpoolDir>,
@@ -82,10 +94,22 @@ impl Relay {
         let memory_bytes = usize::try_from(Pool::Relay.bytes()).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             http: PeerClient::for_public_ports(authorities),
+            local: OnceLock::new(),
             memory: Semaphore::new(memory_bytes),
             spools: SpoolDir::new(spool_dir),
             stall_limit: STALL_LIMIT,
         }
+    }
+
+    /// Only the first server is kept.
+    pub(crate) fn attach(&self, server: LocalServer) {
+        drop(self.local.set(server));
+    }
+
+    /// The volume server that could take `upload` without a connection.
+    pub(super) fn local_url(&self, upload: &Upload<'_>) -> Option<String> {
+        let local = self.local.get().filter(|_| matches!(upload, Upload::Buffered { .. }))?;
+        Some(local.url.clone())
     }
 
     /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.
@@ -118,7 +142,13 @@ impl Relay {
         };
         match upload {
             Upload::Buffered { bytes, .. } => {
-                call(bytes.clone().into(), None, self.stall_limit).await
+                let Some(local) = self.local.get().filter(|local| local.url == *url) else {
+                    return call(bytes.clone().into(), None, self.stall_limit).await;
+                };
+                let request = target.request(bytes.clone().into(), Some(bytes.len() as u64));
+                let stored =
+                    timeout(self.stall_limit, local.upload(request.map_err(unknown_outcome)?));
+                stored.await.unwrap_or_else(|_| Err(stalled(url, self.stall_limit)))
             }
             Upload::Streamed { body, length } => {
                 let (sender, receiver) = mpsc::channel(1);
@@ -214,13 +244,7 @@ fn failure(url: &str, error: PeerError) -> Problem {
             );
             Problem::new(Code::VolumeUnavailable, message)
         }
-        error => {
-            let message = format!(
-                "the outcome of the upload is unknown: {error}; upload the file again to get a \
-                 new fid"
-            );
-            Problem::new(Code::WriteUnknown, message)
-        }
+        error => unknown_outcome(error),
     }
 }
 

@@ -22,7 +22,7 @@ use dulse_shared::{
 
 use super::relay::Relay;
 use crate::{
-    assign::{AssignRequest, Assigner, Assignment, forward::assign_anywhere},
+    assign::{AssignRequest, Assigner, Assignment, Combiner, forward::assign_anywhere},
     cluster::Cluster,
     coding::coding_status,
     control::liveness::Watches,
@@ -35,6 +35,7 @@ pub(crate) type HttpState = Arc<Serving>;
 pub(crate) struct Serving {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) assigner: Arc<Assigner>,
+    pub(crate) combiner: Combiner,
     pub(crate) assessor: Arc<Assessor>,
     pub(crate) relay: Relay,
     pub(crate) peers: PeerClient,
@@ -102,8 +103,11 @@ impl Serving {
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<Assignment, Problem> {
-        let assigned =
-            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await;
+        let assigned = if avoid.is_empty() && self.combiner.accepts(request) {
+            self.combiner.assign(request).await
+        } else {
+            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await
+        };
         // The leader counts the refusals that it decides.
         if assigned.as_ref().is_err_and(|problem| problem.code == Code::NoLeader) {
             self.cluster.convergence.note_refusal();

@@ -68,7 +68,8 @@ async fn assign_and_send(
     require_known_location(state, &wanted.location)?;
     let mut upload = state.relay.receive(body).await?;
     let data_bytes = upload.length().unwrap_or(wanted.data_bytes);
-    let wanted = AssignRequest { data_bytes, ..wanted };
+    let local_server = state.relay.local_url(&upload).filter(|_| wanted.location.is_none());
+    let wanted = AssignRequest { data_bytes, local_server, ..wanted };
     let stamp = params.value("ts");
     let (assignment, stored) = send_to_any(state, &wanted, head, stamp, &mut upload).await?;
     json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))

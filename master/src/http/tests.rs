@@ -31,7 +31,7 @@ use tower::ServiceExt;
 
 use super::{Relay, Serving, cluster_routes, public_router};
 use crate::{
-    assign::Assigner,
+    assign::{Assigner, Combiner},
     cluster::Cluster,
     cluster_state::Command,
     control::{growth::Provisioner, liveness::Watches},
@@ -193,6 +193,7 @@ impl Rig {
         let state = Arc::new(Serving {
             s3_only: false,
             cluster: cluster.clone(),
+            combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), &tasks),
             assigner,
             assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
             relay: Relay::new(None, std::env::temp_dir()),

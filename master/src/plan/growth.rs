@@ -92,8 +92,8 @@ pub(crate) fn idle_server<'a>(
     idle.max_by_key(|server| server.free_bytes(disk))
 }
 
-/// Whether the gateway beside the volume server at `url` may keep its small writes there. Not once that
-/// server has less than half of the average free space, so that one busy gateway does not fill it.
+/// Whether the process of the volume server at `url` may keep its uploads there. Not once that server has less
+/// than half of the average free space.
 pub(crate) fn may_be_preferred(
     state: &ClusterState,
     topology: &Topology,

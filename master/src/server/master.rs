@@ -22,6 +22,7 @@ use dulse_shared::{
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::Port,
+        server::Answer,
         tasks::Tasks,
     },
 };
@@ -29,7 +30,7 @@ use futures_util::future::BoxFuture;
 
 use super::{error::MasterStartError, gauges, graphs::ClusterTraffic};
 use crate::{
-    assign::Assigner,
+    assign::{Assigner, Combiner},
     catalog_service::CatalogService,
     cluster::{Cluster, boards::Settings, upgrade},
     cluster_state::desired::DefaultReplication,
@@ -41,7 +42,7 @@ use crate::{
     },
     convergence,
     health::Assessor,
-    http::{HttpState, Relay, Serving, cluster_routes, public_router},
+    http::{HttpState, LocalServer, Relay, Serving, cluster_routes, public_router},
     raft::{Raft, RaftConfig},
     recovery::continuation,
 };
@@ -114,24 +115,21 @@ impl Master {
         let (public_address, cluster_address) = (public.address, cluster.address);
         let address = advertised(&at.advertise, public_address, cluster_address)?;
         check_peers(&config.peers, &address)?;
+        let client = PeerClient::new(identity);
         let raft_config = RaftConfig {
             dir: config.dir.clone(),
             address,
             peers: config.peers.clone(),
-            // Raft needs its own client, because connections belong to the threads that opened
-            // them.
-            client: PeerClient::new(identity),
+            client: client.clone(),
             beside: config.beside.clone(),
             options,
         };
-        let (client, forwarding) = (PeerClient::new(identity), PeerClient::new(identity));
+        let has_peers = config.peers.len() > 1;
         let raft = Raft::start(raft_config, tasks).await?;
         raft.register_metrics(&metrics);
-        let http = serving(config, options, &raft, client, clock, metrics, tasks);
-        // The catalog service has its own client too, so that its connections live on the threads
-        // that use them.
-        let (agreed, peers) = (http.cluster.clone(), forwarding);
-        let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
+        let http = serving(config, options, &raft, client.clone(), clock, metrics, tasks);
+        let catalog =
+            CatalogService::start(raft.clone(), http.cluster.clone(), client, has_peers, tasks);
         spawn_loops(&http, tasks);
         tasks.spawn_loop("applied changes", follow_applied(http.cluster.clone(), raft.clone()));
         let public_routes = public_router(http.clone());
@@ -177,6 +175,12 @@ impl Master {
     /// The replica placement of an assignment that names none.
     pub fn default_replication(&self) -> ReplicaPlacement {
         self.http.cluster.convergence.default_replication()
+    }
+
+    /// Lets `/submit` call the volume server in this process, whose address is `url`, without a connection.
+    #[doc(hidden)]
+    pub fn attach_volume_server(&self, url: &str, public_routes: impl Answer) {
+        self.http.relay.attach(LocalServer::new(url, public_routes));
     }
 
     /// Tells the file browser on which port this process serves S3.
@@ -264,9 +268,11 @@ fn serving(
     tasks.spawn_in_background(recovery);
     let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
     tasks.spawn_loop("assessment", assessor.clone().keep_relaying());
+    let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner));
     Arc::new(Serving {
         assessor,
-        assigner: Arc::new(Assigner::new(cluster.clone(), provisioner)),
+        combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), tasks),
+        assigner,
         relay: Relay::new(
             config.listening.tls.as_ref().map(|tls| &tls.authorities),
             config.dir.clone(),

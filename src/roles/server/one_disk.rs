@@ -7,7 +7,8 @@ use std::{path::Path, sync::Arc};
 use dulse_master::{Colocation, Master, MasterConfig};
 use dulse_s3::GatewayConfig;
 use dulse_shared::net::{
-    address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
+    address::ServerAddress, gateway::LocalVolumes, listening::Listening, metrics::Metrics,
+    tasks::Tasks,
 };
 use dulse_volume::{
     config::DirConfig,
@@ -59,6 +60,9 @@ impl OneDisk {
         let config = plan.volume_config(dirs, &plan.volume, masters);
         let volume = start_volume(config, plan.volume_options, metrics, tasks).await?;
         report_colocation(&master, dir, listening)?;
+        if let Some(routes) = volume.public_routes() {
+            master.attach_volume_server(routes.url(), routes.clone());
+        }
         volume.ready().await;
         master.finalize_upgrade_if_alone().await;
         restore.finish().await?;

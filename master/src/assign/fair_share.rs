@@ -1,0 +1,104 @@
+//! Keeps assignments that prefer a local server from filling the disks unevenly. Pure.
+//!
+//! Each server's fair share of the assigned bytes is its share of the free space. A server that has received more
+//! is *ahead*, and is spared until the others have caught up. So a load that is spread over the servers stays
+//! local, and one that arrives at a single server is spread from there.
+
+use std::collections::HashMap;
+
+use dulse_shared::id::ServerId;
+
+/// A server may be ahead by this fraction of what it has been assigned, or by most of one assignment.
+const TOLERANCE: f64 = 0.02;
+const MAX_TOLERATED_BYTES: f64 = (512 << 20) as f64;
+/// Where replication leaves no choice of servers, their shares cannot be met. More than this is forgotten.
+const MAX_EXCESS_BYTES: f64 = 2.0 * MAX_TOLERATED_BYTES;
+
+/// The servers that take writes, each with its free bytes.
+pub(super) type FreeSpace = [(ServerId, u64)];
+
+#[derive(Default)]
+pub(super) struct FairShares(HashMap<ServerId, Account>);
+
+#[derive(Default)]
+struct Account {
+    fair_bytes: f64,
+    /// What it was assigned beyond `fair_bytes`.
+    excess_bytes: f64,
+}
+
+impl FairShares {
+    /// The servers that should not get an assignment of `bytes`, the one that is furthest ahead first.
+    pub(super) fn ahead(&self, servers: &FreeSpace, bytes: u64) -> Vec<ServerId> {
+        let excess_of = |server: &ServerId| {
+            let account = self.0.get(server)?;
+            let tolerated = (account.fair_bytes * TOLERANCE).max(0.75 * bytes as f64);
+            let is_ahead = account.excess_bytes > tolerated.min(MAX_TOLERATED_BYTES);
+            is_ahead.then_some((*server, account.excess_bytes))
+        };
+        let mut ahead: Vec<_> =
+            servers.iter().filter_map(|(server, _)| excess_of(server)).collect();
+        ahead.sort_unstable_by(|one, other| other.1.total_cmp(&one.1));
+        ahead.into_iter().map(|(server, _)| server).collect()
+    }
+
+    /// Records that each of `holders` is about to store `bytes`.
+    pub(super) fn charge(&mut self, servers: &FreeSpace, holders: &[ServerId], bytes: u64) {
+        let free_bytes: f64 = servers.iter().map(|(_, free)| *free as f64).sum();
+        let copies = servers.iter().filter(|(server, _)| holders.contains(server)).count();
+        let per_free_byte = bytes as f64 * copies as f64 / free_bytes.max(1.0);
+        for (server, free) in servers {
+            let account = self.0.entry(*server).or_default();
+            let fair = *free as f64 * per_free_byte;
+            let assigned = if holders.contains(server) { bytes as f64 } else { 0.0 };
+            account.fair_bytes += fair;
+            account.excess_bytes =
+                (account.excess_bytes + assigned - fair).clamp(-MAX_EXCESS_BYTES, MAX_EXCESS_BYTES);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::server;
+
+    const BYTES: u64 = 1 << 20;
+
+    /// Assigns one replica for each of `origins`: there, or else on the next server that is not ahead. Returns
+    /// the count of each server, and how many stayed at their origin.
+    fn assign(free: &[u64], origins: impl Iterator<Item = usize>) -> (Vec<u64>, u64) {
+        let servers: Vec<_> = (0..).map(server).zip(free.iter().copied()).collect();
+        let (mut shares, mut counts, mut local) = (FairShares::default(), vec![0; free.len()], 0);
+        for origin in origins {
+            let ahead = shares.ahead(&servers, BYTES);
+            let mut candidates = (origin..origin + free.len()).map(|n| n % free.len());
+            let chosen = candidates.find(|n| !ahead.contains(&servers[*n].0)).unwrap();
+            shares.charge(&servers, &[servers[chosen].0], BYTES);
+            counts[chosen] += 1;
+            local += u64::from(chosen == origin);
+        }
+        (counts, local)
+    }
+
+    #[test]
+    fn a_spread_load_stays_local() {
+        assert_eq!(assign(&[50, 50, 50], (0..3).cycle().take(3_000)), (vec![1_000; 3], 3_000));
+    }
+
+    #[test]
+    fn a_load_at_one_server_is_divided_by_free_space() {
+        let (counts, _) = assign(&[100, 200, 300], std::iter::repeat_n(0, 6_000));
+        for (count, fair) in counts.into_iter().zip([1_000, 2_000, 3_000]) {
+            assert!(count.abs_diff(fair) <= fair / 25, "{count} for {fair}");
+        }
+    }
+
+    #[test]
+    fn a_new_server_does_not_have_to_catch_up() {
+        let servers = [(server(1), 50), (server(2), 50)];
+        let mut shares = FairShares::default();
+        (0..1_000).for_each(|_| shares.charge(&servers[..1], &[server(1)], BYTES));
+        assert_eq!(shares.ahead(&servers, BYTES), []);
+    }
+}
