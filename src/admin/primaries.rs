@@ -2,13 +2,10 @@
 //!
 //! An entry is only a hint, because every volume server can forward. So no request waits for a lookup.
 
-use std::{
-    collections::HashMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
+    clock::{BootTime, Clock},
     id::{Fid, VolumeId},
     net::{peer::PeerClient, tasks::Tasks},
     wire::PeerLookup,
@@ -27,7 +24,7 @@ pub(super) struct Primaries {
     master: Box<dyn Fn() -> Option<String> + Send + Sync>,
     tasks: Tasks,
     /// When the last lookup began, and the primary's cluster address.
-    entries: Mutex<HashMap<VolumeId, (Instant, Option<String>)>>,
+    entries: Mutex<HashMap<VolumeId, (BootTime, Option<String>)>>,
 }
 
 impl Primaries {
@@ -42,14 +39,14 @@ impl Primaries {
     /// The primary of the needle at `path`, as last looked up.
     pub(super) fn find(self: &Arc<Self>, path: &str) -> Option<String> {
         let volume = path.strip_prefix('/')?.parse::<Fid>().ok()?.volume;
-        let mut entries = self.entries.lock();
+        let (now, mut entries) = (Clock::System.boot(), self.entries.lock());
         let (asked, primary) = entries.get(&volume).cloned().unzip();
         let primary = primary.flatten();
-        if asked.is_none_or(|asked| asked.elapsed() >= REFRESH_AFTER) {
+        if asked.is_none_or(|asked| now.since(asked) >= REFRESH_AFTER) {
             if entries.len() >= MAX_ENTRIES {
                 entries.clear();
             }
-            entries.insert(volume, (Instant::now(), primary.clone()));
+            entries.insert(volume, (now, primary.clone()));
             self.tasks.spawn_in_background(self.clone().look_up(volume));
         }
         primary

@@ -22,10 +22,12 @@ const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// More than a server has runtimes. It bounds the pools of a program that starts a runtime for each call.
 const MAX_POOLS: usize = 1_024;
 
+type HttpClient = Client<Connector, Body>;
+
 pub(super) struct Pools {
     connector: Connector,
     /// The oldest first.
-    clients: RwLock<Vec<(Option<Id>, Client<Connector, Body>)>>,
+    clients: RwLock<Vec<(Option<Id>, HttpClient)>>,
 }
 
 impl Pools {
