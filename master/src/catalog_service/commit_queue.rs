@@ -117,7 +117,7 @@ mod tests {
             options: Default::default(),
         };
         let raft = Raft::start(config, &tasks).await.unwrap();
-        let queue = CommitQueue::start(raft.clone(), &tasks);
+        let queue = CommitQueue::start(raft.clone(), false, &tasks);
         // A control character takes six bytes.
         let submitted = [1, 50_000, 50_000, 1, 100_000, 1].map(|length| {
             let rows = vec![("key".into(), Some("\u{1}".repeat(length).into()))];
