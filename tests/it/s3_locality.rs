@@ -101,7 +101,7 @@ fn large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
 /// Creates a volume whose primary is on each server.
 fn grow_everywhere(servers: &[Server], collection: &str) {
     for server in servers {
-        let (master, address) = (server.master_url(), server.volume_address());
+        let (master, address) = (server.master_url(), server.volume_url().replace("http://", ""));
         let url = format!("{master}/vol/grow?collection={collection}&count=1&dataNode={address}");
         eventually("a volume on each server", LIMIT, || (get(&url).status == 200).then_some(()));
     }
@@ -130,7 +130,7 @@ fn uploads_that_are_spread_over_the_masters_stay_on_their_servers() {
     for round in 1..=5 {
         for server in &servers {
             submit(&server.master_url(), "the same length");
-            assert_eq!(needles(server), round);
+            assert_eq!((needles(server), requests(server, "volume", "POST")), (round, round));
         }
     }
 }
@@ -153,10 +153,10 @@ fn concurrent_assignments_at_any_master_share_no_key_and_no_cookie() {
     assert_eq!((keys.len(), cookies.len()), (48, 48));
 }
 
-/// The requests with this verb that a server's volume cluster port has served.
-fn cluster_requests(server: &Server, verb: &str) -> u64 {
+/// The requests with this verb that a listener of the server has served.
+fn requests(server: &Server, listener: &str, verb: &str) -> u64 {
     let metrics = get(&format!("{}/metrics", server.volume_url())).text();
-    let labels = format!("listener=\"volume_cluster\",verb=\"{verb}\"");
+    let labels = format!("listener=\"{listener}\",verb=\"{verb}\"");
     let counts = metrics.lines().filter(|line| line.contains("_count{") && line.contains(&labels));
     counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
@@ -171,7 +171,8 @@ fn a_standalone_gateway_sends_needles_to_their_primary() {
     let mut gateway = process(tempfile::tempdir().unwrap(), args, Vec::new());
     gateway.restart();
     let caller = Caller { host: format!("127.0.0.1:{port}"), ..callers[0].clone() };
-    let received = || servers.iter().map(|server| cluster_requests(server, "PUT")).sum::<u64>();
+    let received =
+        || servers.iter().map(|server| requests(server, "volume_cluster", "PUT")).sum::<u64>();
     let data = body(1, 100_000);
     // Large needles take turns on several volumes, of which the first lookups are still to come.
     eventually("no needle is forwarded", LIMIT, || {

@@ -18,6 +18,7 @@ use dulse_shared::{
     history::{History, Look},
     net::{
         gateway::gateway_routes,
+        metered::Metered,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::{BindError, Port},
@@ -107,6 +108,7 @@ pub struct VolumeServer {
     incarnation: Incarnation,
     gateway_port: Option<PublicPort>,
     routes: Option<PublicPort>,
+    metered_routes: Option<Metered<PublicPort>>,
     traffic: Arc<TrafficCounter>,
 }
 
@@ -174,6 +176,7 @@ impl VolumeServer {
             incarnation: run,
             gateway_port: None,
             routes: None,
+            metered_routes: None,
             traffic: Arc::default(),
         };
         let history = server.keep_history(&clock, tasks);
@@ -203,6 +206,7 @@ impl VolumeServer {
         let gateway_port = port.for_gateways();
         server.gateway_port = Some(gateway_port.clone());
         let port = server.routes.insert(port.with_access(options.s3_only, options.feed_token));
+        server.metered_routes = Some(Metered::new(port.clone(), requests.clone(), clock.clone()));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
@@ -281,6 +285,12 @@ impl VolumeServer {
     /// What the public port serves, for a process that serves it on another port too.
     pub fn public_routes(&self) -> Option<PublicPort> {
         self.routes.clone()
+    }
+
+    /// The same for a caller in this process. Its requests count in the port's metrics.
+    #[doc(hidden)]
+    pub fn metered_routes(&self) -> Option<Metered<PublicPort>> {
+        self.metered_routes.clone()
     }
 
     /// Replaces the warnings that heartbeats carry on behalf of the process. Masters show them as findings.

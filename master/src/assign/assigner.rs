@@ -59,7 +59,8 @@ pub(crate) struct AssignRequest {
     /// How many volumes to create if the layout must grow. By default the plan decides.
     pub(crate) volumes_to_grow: Option<usize>,
     /// For locality: the volume server in the uploading process, which it prefers as the primary.
-    #[serde(rename = "near", default, skip_serializing_if = "Option::is_none")]
+    /// Older leaders do not balance the disks, so they must ignore it. Their followers send `near`.
+    #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
 }
 

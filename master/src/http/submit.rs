@@ -104,7 +104,9 @@ async fn send_to_any(
         }
         tokio::time::sleep(FIRST_PAUSE * (1 << failed.len())).await;
         failed.push(volume);
-        assignment = match assign(state, wanted, &failed).await {
+        // The local server may be the one that fails.
+        let anywhere = AssignRequest { local_server: None, ..wanted.clone() };
+        assignment = match assign(state, &anywhere, &failed).await {
             // Volumes may still take smaller uploads, so the refusal of this one says more.
             Err(_) if matches!(upload, Upload::Streamed { .. }) => return Err(problem),
             assigned => assigned?,

@@ -3,6 +3,9 @@
 //! A needle ends in one of three ways. A commit references it; or its upload fails for certain, and it is
 //! released; or nobody knows, and its batch is sealed and examined. A crash is the third case.
 
+#[cfg(test)]
+mod tests;
+
 use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
@@ -40,6 +43,8 @@ const MAX_LARGE_BATCH_BYTES: u64 = 256 << 20;
 const RESERVE_DIVISOR: u64 = 5;
 /// After a volume failed, the masters would prefer it again until they have noticed.
 const LOCALITY_PAUSE: Duration = Duration::from_secs(3);
+/// After a batch could not be opened, the open ones are used for this long without another attempt.
+const OPENING_PAUSE: Duration = Duration::from_secs(5);
 /// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
 const MAX_RETIRED: usize = 1_000;
 /// A batch is retired long before the collector presumes its owner dead.
@@ -57,7 +62,7 @@ pub(crate) enum SizeClass {
 struct OpenBatch {
     fence: Stored<Batch>,
     class: SizeClass,
-    /// What the masters were told to expect. A batch for large needles is spent when it has taken this much.
+    /// What the masters were told to expect. A batch for large needles is replaced when it has taken this much.
     total_bytes: u64,
     opened_at: BootTime,
     usage: Mutex<Usage>,
@@ -160,6 +165,7 @@ struct Pool {
     retired: Vec<Arc<OpenBatch>>,
     turn: usize,
     locality_paused_until: BootTime,
+    opening_paused_until: BootTime,
     /// What all batches of this run have taken.
     small_needles: u64,
     large_bytes: u64,
@@ -176,7 +182,6 @@ impl Pool {
             let usage = batch.usage.lock();
             usage.needs_examination
                 || batch.fence.value.fid(usage.handed_out).is_none()
-                || (batch.class == SizeClass::Large && usage.bytes >= batch.total_bytes)
                 || now.since(batch.opened_at).as_secs() >= MAX_BATCH_AGE_SECS
         });
     }
@@ -190,7 +195,9 @@ impl Pool {
         self.retire_spent(now);
         let batches: Vec<_> = self.active_for(class).collect();
         match (class, &batches[..]) {
-            (SizeClass::Large, _) => batches.len() < LARGE_BATCHES,
+            (SizeClass::Large, _) => {
+                batches.iter().filter(|batch| !batch.is_overdrawn()).count() < LARGE_BATCHES
+            }
             (SizeClass::Small, [only]) => {
                 let count = only.fence.value.count;
                 count.saturating_sub(only.usage.lock().handed_out) <= count / RESERVE_DIVISOR
@@ -257,9 +264,10 @@ impl Fids {
         }
         loop {
             {
-                let mut pool = self.pool.lock();
-                let is_being_opened = self.opening.available_permits() == 0;
-                if (!pool.is_low(class, store.clock.boot()) || is_being_opened)
+                let (mut pool, now) = (self.pool.lock(), store.clock.boot());
+                let may_open =
+                    self.opening.available_permits() > 0 && now >= pool.opening_paused_until;
+                if !(pool.is_low(class, now) && may_open)
                     && let Some(needle) = pool.take(class, size)
                 {
                     return Ok(needle);
@@ -268,7 +276,11 @@ impl Fids {
             let _permit = self.opening.acquire().await.map_err(Error::internal)?;
             if self.pool.lock().is_low(class, store.clock.boot()) {
                 // Boxed, or the future of every upload would be as large.
-                Box::pin(self.open(store, needles, class, size)).await?;
+                if let Err(error) = Box::pin(self.open(store, needles, class, size)).await {
+                    let mut pool = self.pool.lock();
+                    pool.opening_paused_until = store.clock.boot().plus(OPENING_PAUSE);
+                    return pool.take(class, size).ok_or(error);
+                }
             }
         }
     }
@@ -287,15 +299,22 @@ impl Fids {
         let fence = batches::open(store, &batch).await?;
         let total_bytes = request.total_bytes;
         let batch = OpenBatch { fence, class, total_bytes, opened_at, usage: Mutex::default() };
-        self.pool.lock().active.push(Arc::new(batch));
+        let mut pool = self.pool.lock();
+        if class == SizeClass::Large {
+            pool.retire(OpenBatch::is_overdrawn);
+        }
+        pool.active.push(Arc::new(batch));
         Ok(())
     }
 
     /// Stops using the volume that refused this needle.
-    pub(crate) fn avoid(&self, needle: &NewNeedle, now: BootTime) {
-        let mut pool = self.pool.lock();
-        pool.retire(|batch| batch.fence.value.first.volume == needle.fid.volume);
-        pool.locality_paused_until = now.plus(LOCALITY_PAUSE);
+    pub(crate) fn avoid(&self, needle: &NewNeedle) {
+        self.pool.lock().retire(|batch| batch.fence.value.first.volume == needle.fid.volume);
+    }
+
+    /// Takes the next fids from any volumes, because the local ones may all be failing.
+    pub(crate) fn pause_locality(&self, now: BootTime) {
+        self.pool.lock().locality_paused_until = now.plus(LOCALITY_PAUSE);
     }
 
     /// Commits a transaction that references new needles, fenced by their batches.
@@ -380,6 +399,11 @@ impl Fids {
 }
 
 impl OpenBatch {
+    /// Such a batch is used only until another can be opened, so that uploads outlast an outage of the masters.
+    fn is_overdrawn(&self) -> bool {
+        self.class == SizeClass::Large && self.usage.lock().bytes >= self.total_bytes
+    }
+
     /// Fenced, because a rebuild may have adopted the needles of a sealed batch.
     async fn release_rejected(&self, store: &Store) -> Result<()> {
         let rejected = self.usage.lock().rejected.clone();

@@ -342,10 +342,11 @@ async fn store_needle(
             needle.mark_written(failed);
             return Ok(needle);
         };
-        storage.fids.avoid(&needle, storage.store.clock.boot());
+        storage.fids.avoid(&needle);
         failed.push(needle);
         if failed.len() == MAX_ATTEMPTS || !can_retry() {
             return Err(error);
         }
+        storage.fids.pause_locality(storage.store.clock.boot());
     }
 }

@@ -14,6 +14,8 @@ pub mod gateway;
 mod head_timer;
 pub mod incoming;
 pub mod listening;
+#[doc(hidden)]
+pub mod metered;
 pub mod metrics;
 pub mod origin;
 mod own_ports;

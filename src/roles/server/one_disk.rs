@@ -60,8 +60,8 @@ impl OneDisk {
         let config = plan.volume_config(dirs, &plan.volume, masters);
         let volume = start_volume(config, plan.volume_options, metrics, tasks).await?;
         report_colocation(&master, dir, listening)?;
-        if let Some(routes) = volume.public_routes() {
-            master.attach_volume_server(routes.url(), routes.clone());
+        if let Some((port, routes)) = volume.public_routes().zip(volume.metered_routes()) {
+            master.attach_volume_server(port.url(), routes);
         }
         volume.ready().await;
         master.finalize_upgrade_if_alone().await;

@@ -1,0 +1,72 @@
+use std::{
+    collections::HashMap,
+    ops::Range,
+    sync::atomic::{AtomicBool, AtomicU32, Ordering},
+};
+
+use async_trait::async_trait;
+use axum::body::Body;
+use bytes::Bytes;
+use dulse_catalog::MemoryCatalog;
+use dulse_shared::clock::Clock;
+use rand::{SeedableRng, rngs::StdRng};
+
+use super::*;
+use crate::data::{needles::Needle, record::Record};
+
+const NEEDLE_BYTES: u64 = 8 << 20;
+
+/// Assigns each batch in a new volume, and stores nothing.
+#[derive(Default)]
+struct Masters {
+    volumes: AtomicU32,
+    are_down: AtomicBool,
+}
+
+#[async_trait]
+impl NeedleStore for Masters {
+    async fn assign(&self, request: FidRequest) -> Result<(Fid, u64)> {
+        if self.are_down.load(Ordering::Relaxed) {
+            return Err(Problem::new(Code::NoLeader, "no master leads").into());
+        }
+        let volume = self.volumes.fetch_add(1, Ordering::Relaxed) + 1;
+        Ok((format!("{volume},0100000000").parse().unwrap(), request.count))
+    }
+
+    async fn put(&self, _: Fid, _: &Record, _: Body, _: u64) -> Result<()> {
+        unreachable!()
+    }
+
+    async fn describe(&self, _: Fid) -> Result<Option<Needle>> {
+        unreachable!()
+    }
+
+    async fn read(&self, _: Fid, _: Option<Range<u64>>) -> Result<(Record, Body)> {
+        unreachable!()
+    }
+
+    async fn manifest_json(&self, _: Fid) -> Result<Bytes> {
+        unreachable!()
+    }
+
+    async fn delete(&self, _: Fid) -> Result<()> {
+        unreachable!()
+    }
+}
+
+#[tokio::test]
+async fn large_batches_end_by_their_bytes_but_outlast_an_outage_of_the_masters() {
+    let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(1));
+    let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
+    let (fids, masters) = (Fids::new("gateway".to_owned(), 1), Masters::default());
+    let take = async || fids.take(&store, &masters, SizeClass::Large, NEEDLE_BYTES).await;
+    let mut bytes = HashMap::new();
+    for _ in 0..40 {
+        *bytes.entry(take().await.unwrap().fid.volume).or_insert(0) += NEEDLE_BYTES;
+    }
+    assert_eq!(bytes.into_values().max(), Some(MIN_LARGE_BATCH_BYTES));
+    masters.are_down.store(true, Ordering::Relaxed);
+    for _ in 0..40 {
+        take().await.unwrap();
+    }
+}

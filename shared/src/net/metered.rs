@@ -1,0 +1,29 @@
+//! A listener's request metrics, for callers in its own process.
+
+use axum::{extract::Request, response::Response};
+
+use super::{metrics::RequestMetrics, server::Answer};
+use crate::clock::Clock;
+
+/// Routes whose requests are counted as those of a listener are.
+#[derive(Clone, Debug)]
+pub struct Metered<A> {
+    routes: A,
+    metrics: RequestMetrics,
+    clock: Clock,
+}
+
+impl<A> Metered<A> {
+    pub fn new(routes: A, metrics: RequestMetrics, clock: Clock) -> Self {
+        Self { routes, metrics, clock }
+    }
+}
+
+impl<A: Answer> Answer for Metered<A> {
+    async fn answer(&self, request: Request) -> Response {
+        let (start, verb) = (self.clock.boot(), request.method().clone());
+        let response = self.routes.answer(request).await;
+        self.metrics.observe(&verb, response.status(), self.clock.since(start).as_secs_f64());
+        response
+    }
+}
