@@ -15,7 +15,7 @@ from servers import assign
 # About as many as dulse assigns in one volume before another has its turn.
 FIDS_PER_ASSIGN = 500
 # Signing takes time, so a round gets targets for this multiple of the highest throughput so far.
-HEADROOM, MIN_TARGETS = 2, 4000
+HEADROOM, MIN_TARGETS = 3, 4000
 # The working sets of all systems must fit in the page cache together.
 MAX_READ_OBJECTS, MAX_READ_BYTES = 5000, 256 * MIB
 # The kernel may evict pages, and a GET may go to another replica. A round that reads more from disk is repeated.

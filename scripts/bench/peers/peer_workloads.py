@@ -34,9 +34,9 @@ def _s3(selection: Selection, workload: str) -> None:
     for servers in selection.servers:
         puts = [Case(workload, servers, "PUT", size) for size in sizes]
         with schedule.deployed(S3_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
-            limit = schedule.round_limit_bytes(len(stores) * min(servers, 2) * max(sum(s > KIB for s in sizes), 1))
             at_start = [store.cpu_seconds() for store in stores]
             for put in puts:
+                limit = schedule.round_limit_bytes(len(stores) * min(servers, 2))
                 schedule.compare([S3Client(store, put.size_bytes, limit) for store in stores], put)
             for store, start in zip(stores, at_start, strict=True):
                 if not store.has_exited():
@@ -48,8 +48,8 @@ def _s3(selection: Selection, workload: str) -> None:
 def _one_gateway(selection: Selection, workload: str) -> None:
     schedule, puts = selection.schedule, [Case(workload, 3, "PUT", size) for size in selection.sizes]
     with schedule.deployed(OWN_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
-        limit = schedule.round_limit_bytes(len(stores) * 2 * len(puts))
         for put in puts:
+            limit = schedule.round_limit_bytes(len(stores) * 2)
             schedule.compare([OneGatewayClient(store, put.size_bytes, limit) for store in stores], put)
 
 

@@ -44,7 +44,7 @@ figure. The check fails if a figure of dulse is invalid.
 Needs wrk, iproute2, and root or user namespaces: all servers run in a network namespace that has only loopback.
 The workload `database` needs root and PostgreSQL.
 WEED, MINIO and GARAGE name the peers' binaries; missing ones are installed with pip and micromamba. The data goes to
-TMPDIR, and takes up to 48 GiB or 60% of the free space: a PUT round ends early once it has written its share.
+TMPDIR. Each figure takes up to 48 GiB or 60% of the free space: a PUT round ends early once it has written its share.
 """
 
 import argparse

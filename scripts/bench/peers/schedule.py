@@ -19,7 +19,7 @@ from servers import say
 
 FAILURES = (ScriptError, OSError, http.client.HTTPException)
 WARM_UP_S = 0.3
-# A deployment's objects take at most this, and at most 60% of the free space.
+# The objects of one figure take at most this, and at most 60% of the free space.
 MAX_DISK_BYTES = 48 << 30
 
 

@@ -49,7 +49,7 @@ HEADLINES = [
         for operation in ("PUT", "GET")
         for size in (KIB, 128 * KIB)
     ),
-    *(Headline(Case("s3", 3, operation, size), "efficiency") for size in (KIB, 16 * MIB) for operation in ("PUT", "GET")),
+    *(Headline(Case("s3", 3, verb, size), "efficiency") for size in (KIB, 16 * MIB) for verb in ("PUT", "GET")),
     Headline(Case("database", DATABASE_GATEWAYS, "PUT", KIB), "batches_per_second", over_one_server=True),
     *_of("range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("range-multipart", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),

@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from store import ACCESS_KEY, BUCKET, SECRET_KEY, Store
+from store import ACCESS_KEY, BUCKET, READY_LIMIT_S, SECRET_KEY, Store
 
-from launcher import reserve_port
+from launcher import reserve_port, wait_until
 from s3_client import S3
 from servers import get_json, request
 
@@ -109,9 +109,15 @@ class SeaweedFs(Store):
             self.spawn(["server", f"-dir={data}", *flags, *(f"-{role}.port={_port(at)}" for role, at in ports.items())])
 
     def form_cluster(self) -> None:
-        self.wait("all servers have joined", lambda: _volume_server_count(self.master) == self.servers)
-        if self.s3:
-            self.wait("all gateways listen", lambda: all(request(each, "GET", "/") for each in self.gateways))
+        wait_until(f"{self.name}: all servers have joined", self._has_formed, READY_LIMIT_S)
+
+    def _has_formed(self) -> bool:
+        # A filer exits if the peer that it first copies from does not listen yet.
+        for process in self.processes:
+            if process.exit_code is not None:
+                process.launch()
+        gateways = self.gateways if self.s3 else []
+        return _volume_server_count(self.master) == self.servers and all(request(at, "GET", "/") for at in gateways)
 
     def stop(self) -> None:
         super().stop()
