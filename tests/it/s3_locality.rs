@@ -181,3 +181,17 @@ fn a_standalone_gateway_sends_needles_to_their_primary() {
         (received() - before == 8).then_some(())
     });
 }
+
+#[test]
+fn a_volume_server_that_joins_gets_s3_objects() {
+    let first = Server::builder().start();
+    let (caller, data) = (Caller::of(&first), body(1, 8 << 20));
+    caller.put("/bucket", Vec::new());
+    caller.put("/bucket/before", data.clone());
+    let second = first.volume_server().start();
+    let is_used = (0..40).any(|n| {
+        caller.put(&format!("/bucket/{n}"), data.clone());
+        needles(&second) > 0
+    });
+    assert!(is_used);
+}

@@ -183,7 +183,7 @@ impl Assigner {
         let ahead = self.shares.lock().ahead(&servers, bytes);
         let stopping = self.servers_about_to_stop();
         // Every volume may have a replica on some server that is ahead.
-        let picked = [ahead.len(), ahead.len().min(1), 0].into_iter().find_map(|count| {
+        let picked = fewer_and_fewer(ahead.len()).find_map(|count| {
             let spared = [&stopping[..], &ahead[..count]].concat();
             let mut locations = local.iter().chain([&request.location]);
             locations.find_map(|location| self.pick_at(request, location, avoid, &spared))
@@ -191,7 +191,14 @@ impl Assigner {
         let layouts = self.cluster.layouts();
         let holders = layouts.volumes.get(&picked.0).into_iter().flat_map(|it| it.holders.iter());
         let holders: Vec<_> = holders.map(|holder| holder.server).collect();
-        self.shares.lock().charge(&servers, &holders, bytes);
+        let is_any_starved = {
+            let mut shares = self.shares.lock();
+            shares.charge(&servers, &holders, bytes);
+            shares.is_any_starved(&servers)
+        };
+        if let Some(layout) = layouts.layouts.get(&request.key).filter(|_| is_any_starved) {
+            self.spread(request, layout);
+        }
         Some(picked)
     }
 
@@ -355,6 +362,11 @@ impl Assigner {
             }
         }
     }
+}
+
+/// From `count` down to 0: by halves while it is large, and then by ones.
+fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(count), |&n| if n > 8 { Some(n / 2) } else { n.checked_sub(1) })
 }
 
 /// Waits for a growth to end. Its task disappears only when the process stops.

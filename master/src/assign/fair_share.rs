@@ -13,6 +13,8 @@ const TOLERANCE: f64 = 0.02;
 const MAX_TOLERATED_BYTES: f64 = (512 << 20) as f64;
 /// Where replication leaves no choice of servers, their shares cannot be met. More than this is forgotten.
 const MAX_EXCESS_BYTES: f64 = 2.0 * MAX_TOLERATED_BYTES;
+/// A server that is this far behind probably has no writable volume.
+const STARVED_BYTES: f64 = (64 << 20) as f64;
 
 /// The servers that take writes, each with its free bytes.
 pub(super) type FreeSpace = [(ServerId, u64)];
@@ -40,6 +42,11 @@ impl FairShares {
             servers.iter().filter_map(|(server, _)| excess_of(server)).collect();
         ahead.sort_unstable_by(|one, other| other.1.total_cmp(&one.1));
         ahead.into_iter().map(|(server, _)| server).collect()
+    }
+
+    pub(super) fn is_any_starved(&self, servers: &FreeSpace) -> bool {
+        let mut accounts = servers.iter().filter_map(|(server, _)| self.0.get(server));
+        accounts.any(|account| account.excess_bytes < -STARVED_BYTES)
     }
 
     /// Records that each of `holders` is about to store `bytes`.
