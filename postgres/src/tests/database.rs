@@ -431,7 +431,7 @@ async fn a_listing_of_many_folders_is_one_transaction() {
 async fn blocked_by(schema: &Schema, pid: &str) -> String {
     let query =
         format!("SELECT pid FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))");
-    for _ in 0..2_000 {
+    for _ in 0..500 {
         if let Some(blocked) = schema.execute(&query).await {
             return blocked;
         }
@@ -452,15 +452,16 @@ async fn a_commit_waits_for_those_that_conflict_with_it_and_for_no_other() {
         for conflicting in [in_range, writing("fence", Some(""))] {
             // A row lock holds the slow commit up after it has taken its own locks.
             let blocker = schema.admin.connect().await;
-            let lock =
-                "BEGIN; SELECT pg_backend_pid() FROM dulse_rows WHERE key = 'slow' FOR UPDATE";
-            let blocker_pid = first_value(&blocker.execute(lock).await.unwrap()).unwrap();
+            let lock = blocker.begin("READ COMMITTED")
+                + "SELECT pg_backend_pid() FROM dulse_rows WHERE key = 'slow' FOR UPDATE";
+            let blocker_pid =
+                first_value(&blocker.client.simple_query(&lock).await.unwrap()).unwrap();
             let meanwhile = async {
                 let slow_pid = blocked_by(schema, &blocker_pid).await;
                 assert_eq!(other.commit(&depending("quick")).await, Ok(CommitOutcome::Committed));
                 let release = async {
                     blocked_by(schema, &slow_pid).await;
-                    blocker.execute("COMMIT").await.unwrap();
+                    blocker.client.batch_execute("COMMIT").await.unwrap();
                 };
                 join(other.commit(&conflicting), release).await.0
             };
