@@ -1,3 +1,5 @@
+//! When batches of fids end.
+
 use std::{
     collections::HashMap,
     ops::Range,
