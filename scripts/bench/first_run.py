@@ -1,13 +1,13 @@
 """Times the README's two commands from cold, for the last release and for HEAD.
 
-    scripts/check first-run [--only release|head] [--command run|test]
+    scripts/check first-run [--before COMMIT] [--only before|head] [--command run|test]
 
 Each command runs in a fresh export of its commit, with an empty target directory and with the crates already
 downloaded. `cargo run --release -- server` is timed until the server listens, and `cargo test --workspace` until
 it ends. The release binaries, the logs and Cargo's timing reports stay in target/checks/first-run.
 
-It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --only measures one
-commit, and compares it with the saved result of the other. --command measures one command.
+It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --before replaces the last
+release. --only measures one commit, and compares it with the saved result of the other. --command measures one command.
 """
 
 import argparse
@@ -29,7 +29,6 @@ from process import ScriptError
 from release import RELEASE
 
 ROOT = Path(__file__).resolve().parents[2]
-REVISIONS = {"release": RELEASE, "head": "HEAD"}
 COMMANDS = {
     "run": ["cargo", "run", "--timings", "--release", "--", "server"],
     "test": ["cargo", "test", "--timings", "--workspace", "--no-fail-fast"],
@@ -46,9 +45,12 @@ class Cost:
     succeeded: bool
 
 
-def export(revision: str, tree: Path) -> None:
+def resolve(revision: str) -> str:
+    return subprocess.check_output(["git", "rev-parse", "--short=8", "--verify", revision], cwd=ROOT, text=True).strip()
+
+
+def export(commit: str, tree: Path) -> None:
     """Clones, because some tests list the tracked files."""
-    commit = subprocess.check_output(["git", "rev-parse", revision], cwd=ROOT, text=True).strip()
     subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
     subprocess.run(["git", "checkout", "--quiet", "--detach", commit], cwd=tree, check=True)
     subprocess.run(["cargo", "fetch", "--quiet", "--locked"], cwd=tree, check=True)
@@ -97,36 +99,39 @@ def measure_command(command: str, tree: Path, results: Path) -> None:
     (results / f"{command}.json").write_text(json.dumps(asdict(cost)))
 
 
-def report(cache: Path, command: str) -> bool:
+def report(cache: Path, commits: dict[str, str], command: str) -> bool:
     """Prints the saved results of a command, and returns whether it succeeded in each."""
-    saved = {name: cache / name / f"{command}.json" for name in REVISIONS}
+    saved = {name: cache / commit / f"{command}.json" for name, commit in commits.items()}
     costs = {name: Cost(**json.loads(path.read_text())) for name, path in saved.items() if path.exists()}
     for name, cost in costs.items():
-        outcome = "" if cost.succeeded else f"  FAILED: see {cache / name / command}.log"
-        print(f"{command:5}{name:8}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
-    if costs.keys() == REVISIONS.keys():
-        head, release = costs["head"], costs["release"]
-        print(f"{command:5}{'ratio':8}{head.wall_s / release.wall_s:6.2f}  {head.cpu_s / release.cpu_s:6.2f}")
+        outcome = "" if cost.succeeded else f"  FAILED: see {cache / commits[name] / command}.log"
+        print(f"{command:5}{commits[name]:9}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
+    if costs.keys() == commits.keys():
+        head, before = costs["head"], costs["before"]
+        print(f"{command:5}{'ratio':9}{head.wall_s / before.wall_s:6.2f}  {head.cpu_s / before.cpu_s:6.2f}")
     return all(cost.succeeded for cost in costs.values())
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--only", choices=REVISIONS)
+    parser.add_argument("--before", default=RELEASE)
+    # `release` is an older name of `before`.
+    parser.add_argument("--only", choices=("before", "release", "head"))
     parser.add_argument("--command", choices=COMMANDS)
     options = parser.parse_args()
-    names = [options.only] if options.only else list(REVISIONS)
+    commits = {"before": resolve(options.before), "head": resolve("HEAD")}
+    measured = [commits.get(options.only, commits["before"])] if options.only else list(dict.fromkeys(commits.values()))
     commands = [options.command] if options.command else list(COMMANDS)
     scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
-    for name in names:
-        export(REVISIONS[name], scratch / name)
+    for commit in measured:
+        export(commit, scratch / commit)
     # The server takes its default ports.
     isolate(scratch)
-    for name in names:
+    for commit in measured:
         for command in commands:
-            measure_command(command, scratch / name, cache / name)
-        shutil.rmtree(scratch / name)
-    succeeded = [report(cache, command) for command in commands]
+            measure_command(command, scratch / commit, cache / commit)
+        shutil.rmtree(scratch / commit)
+    succeeded = [report(cache, commits, command) for command in commands]
     sys.exit(0 if all(succeeded) else 1)
 
 
