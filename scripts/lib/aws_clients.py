@@ -56,8 +56,8 @@ def create_user(iam: Any, name: str) -> Credentials:
     return Credentials(key["AccessKeyId"], key["SecretAccessKey"])
 
 
-def assume_role(sts: Any, seconds: int, policy: Sequence[Statement] = ()) -> Credentials:
+def assume_role(sts: Any, seconds: int, policy: Sequence[Statement] = (), role: str = ROLE_ARN) -> Credentials:
     narrowing = {"Policy": policy_document(policy)} if policy else {}
-    response = sts.assume_role(RoleArn=ROLE_ARN, RoleSessionName="check", DurationSeconds=seconds, **narrowing)
+    response = sts.assume_role(RoleArn=role, RoleSessionName="check", DurationSeconds=seconds, **narrowing)
     issued = response["Credentials"]
     return Credentials(issued["AccessKeyId"], issued["SecretAccessKey"], issued["SessionToken"])

@@ -6,9 +6,10 @@
     --seconds N       length of a round (default 1.5)
     --rounds N        rounds per figure (default 7)
 
-policies: server CPU per presigned GET of 1 KiB, for a key with the `read` permission and no policy, for a user who
-depends on a bucket policy, and for one who depends on a user policy. Each policy has 20 statements with wildcards and
-conditions, and only the last one allows the request.
+policies: server CPU per presigned GET of 1 KiB, for the root key, a key with the `read` permission and no policy, a
+user who depends on a bucket policy, one who depends on a user policy, and a role's session. Each policy has 20
+statements with wildcards and conditions, and only the last one allows the request. The role has the same statements in
+ten managed policies.
 
 encryption: throughput of 16 MiB PUTs and GETs with SSE-S3, on one server of dulse and one of MinIO. Every object must
 be reported as encrypted, and the content of a sample object must not appear in the server's files.
