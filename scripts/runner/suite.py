@@ -1,7 +1,6 @@
 """Runs many checks, and keeps their logs and results in one directory. What has passed there is not repeated."""
 
 import contextlib
-import hashlib
 import os
 import signal
 import subprocess
@@ -24,28 +23,15 @@ class Skip:
 
 # By name, each check's command, or why it does not run.
 Plan = Mapping[str, Sequence[str] | Skip]
-
-
-def state_name(root: Path, binary: Path | None) -> str:
-    """The commit, and a digest of the uncommitted changes and of a binary that may come from other sources."""
-
-    def git(*words: str) -> bytes:
-        return subprocess.check_output(["git", *words], cwd=root)
-
-    digest = hashlib.sha256(git("diff", "--binary", "HEAD"))
-    untracked = git("ls-files", "-z", "--others", "--exclude-standard")
-    digest.update(untracked)
-    for path in (*(root / os.fsdecode(name) for name in untracked.split(b"\0")), binary):
-        if path and path.is_file():
-            digest.update(path.read_bytes())
-    return f"{git('rev-parse', '--short', 'HEAD').decode().strip()}-{digest.hexdigest()[:8]}"
+# The digest of what the named check's result depends on, at the time of the call.
+Inputs = Callable[[str], str]
 
 
 class _Run:
     """A check in a process group of its own, so that nothing that it starts outlives it."""
 
-    def __init__(self, name: str, command: Sequence[str], directory: Path) -> None:
-        self.name, self.began = name, time.monotonic()
+    def __init__(self, name: str, command: Sequence[str], directory: Path, inputs: Inputs) -> None:
+        self.name, self.inputs, self.digest, self.began = name, inputs, inputs(name), time.monotonic()
         self.log, self.mark = directory / f"{name}.log", directory / f"{name}.passed"
         self.mark.unlink(missing_ok=True)
         if self.log.exists():
@@ -63,7 +49,7 @@ class _Run:
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
 
-    def result(self, limit_s: float, is_unchanged: Callable[[], bool]) -> tuple[str, str] | None:
+    def result(self, limit_s: float) -> tuple[str, str] | None:
         """The outcome and its detail. None while the check runs within its limit."""
         # A child's CPU time is added to this process's counters when it is reaped.
         cpu_before_s = sum(os.times()[2:4])
@@ -71,18 +57,17 @@ class _Run:
         if code is None and seconds < limit_s:
             return None
         self.end()
-        if code == 0 and not is_unchanged():
+        cpu_s = sum(os.times()[2:4]) - cpu_before_s
+        if code == 0 and self.inputs(self.name) != self.digest:
             return "FAILED", "the sources or the binary changed meanwhile: repeat the command"
         if code == 0:
-            self.mark.touch()
-            return "passed", f"{seconds:.0f} s, {sum(os.times()[2:4]) - cpu_before_s:.0f} s of CPU"
+            self.mark.write_text(self.digest)
+            return "passed", f"{seconds:.0f} s, {cpu_s:.0f} s of CPU"
         print(*self.log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:], sep="\n")
         return "FAILED", f"{'no end' if code is None else f'exit status {code}'} after {seconds:.0f} s: see {self.log}"
 
 
-def run_suite(
-    plan: Plan, directory: Path, jobs: int, limit_s: float, is_unchanged: Callable[[], bool], resumes: bool = True
-) -> int:
+def run_suite(plan: Plan, directory: Path, jobs: int, limit_s: float, inputs: Inputs, resumes: bool = True) -> int:
     """Runs `jobs` checks at a time, in the plan's order. Returns the exit status, which is 1 if none has passed."""
     directory.mkdir(parents=True, exist_ok=True)
     print(f"logs and results: {directory}", flush=True)
@@ -90,18 +75,18 @@ def run_suite(
     for name, command in plan.items():
         if isinstance(command, Skip):
             results[name] = "skipped", command.reason
-        elif resumes and (directory / f"{name}.passed").exists():
+        elif resumes and (mark := directory / f"{name}.passed").exists() and mark.read_text() == inputs(name):
             results[name] = "passed", "in an earlier run"
         else:
             waiting.append((name, command))
     try:
         while waiting or running:
             if waiting and len(running) < jobs:
-                running.append(_Run(*waiting.pop(0), directory))
+                running.append(_Run(*waiting.pop(0), directory, inputs))
                 print(_line(running[-1].name, "started", ""), flush=True)
             time.sleep(POLL_S)
             for run in running.copy():
-                if result := run.result(limit_s, is_unchanged):
+                if result := run.result(limit_s):
                     running.remove(run)
                     results[run.name] = result
                     print(_line(run.name, *result), flush=True)

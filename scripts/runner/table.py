@@ -155,7 +155,7 @@ GROUPS = {
         "s3-minio-go": Check("checks/s3_minio_go.py", DOWNLOAD, f"{ISOLATED} go"),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        "s3-sdks": Check("checks/s3_sdks/run.py", DOWNLOAD, f"{ISOLATED} npm go javac mvn mc nginx curl openssl"),
+        "s3-sdks": Check("checks/s3_sdks/run.py", DOWNLOAD, f"{WITH_MINIO} npm go javac mvn nginx curl openssl"),
         **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, asks_for="a checkout of ceph/s3-tests"),
     },
     "The fid API": {

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import re
 import signal
 import subprocess
 import tempfile
@@ -10,16 +11,19 @@ import unittest
 from pathlib import Path
 
 from .check import SCRIPTS, Check, NoSmall, Small
+from .inputs import IMPORTED, digest_of_inputs, unit_of
 from .plans import release_plan, small_plan
-from .suite import Skip, run_suite, state_name
+from .suite import Skip, run_suite
 from .table import CHECKS
 
 
 class SuiteTest(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.source = self.directory / "source"
+        self.source.write_text("1")
 
-    def run_fakes(self, limit_s=60, resumes=True, is_unchanged=True, **scripts):
+    def run_fakes(self, limit_s=60, resumes=True, **scripts):
         """Returns the exit status and the names of the checks that ran."""
         ran = self.directory / "ran"
         ran.write_text("")
@@ -28,7 +32,7 @@ class SuiteTest(unittest.TestCase):
             for name, script in scripts.items()
         }
         with contextlib.redirect_stdout(io.StringIO()) as output:
-            status = run_suite(plan, self.directory, 1, limit_s, lambda: is_unchanged, resumes)
+            status = run_suite(plan, self.directory, 1, limit_s, lambda _: self.source.read_text(), resumes)
         self.output = output.getvalue()
         return status, ran.read_text().split()
 
@@ -51,7 +55,9 @@ class SuiteTest(unittest.TestCase):
         self.assertEqual(self.run_fakes(a="true", b="true", c="true"), (0, ["b", "c"]))
 
     def test_a_pass_does_not_count_if_the_sources_have_changed(self):
-        self.assertEqual(self.run_fakes(is_unchanged=False, a="true"), (1, ["a"]))
+        self.assertEqual(self.run_fakes(a=f"echo 2 >{self.source}"), (1, ["a"]))
+        self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
+        self.source.write_text("3")
         self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
 
     def test_a_check_that_hangs_fails(self):
@@ -63,16 +69,43 @@ class SuiteTest(unittest.TestCase):
         self.assertRegex(self.output, "skipped +a +needs root")
         self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
 
-    def test_each_state_of_the_tree_and_each_binary_has_its_own_results(self):
-        (self.directory / "tracked").write_text("1")
-        script = "git init -q && git add . && git -c user.name=a -c user.email=a commit -qm a"
-        subprocess.run(script, shell=True, cwd=self.directory, env={"PATH": os.environ["PATH"]}, check=True)
-        names = [state_name(self.directory, binary) for binary in (None, Path(__file__))]
-        for file, text in (("tracked", "2"), ("untracked", "1"), ("untracked", "2")):
-            (self.directory / file).write_text(text)
-            names.append(state_name(self.directory, None))
-        self.assertEqual(len(set(names)), 5)
-        self.assertEqual(state_name(self.directory, None), names[-1])
+
+class InputsTest(unittest.TestCase):
+    PROGRAMS = ("own-check.sh", "other-check.sh", "checks/group/first.py", "power-cuts.sh")
+
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (self.root / "tracked").write_text("1")
+        script = "git init -q && git add ."
+        subprocess.run(script, shell=True, cwd=self.root, env={"PATH": os.environ["PATH"]}, check=True)
+
+    def digest(self, binary=None):
+        return digest_of_inputs(self.root, binary, "own-check.sh", self.PROGRAMS)
+
+    def counts(self, name):
+        before, path = self.digest(), self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("a") as file:
+            file.write("more")
+        return self.digest() != before
+
+    def test_sources_the_binary_and_the_scripts_that_a_check_may_use_count(self):
+        scripts = ["own-check.sh", "checks/own_check.py", "checks/power_cuts.py", "checks/unknown.py", "lib/group.py"]
+        for name in ("tracked", "untracked", "untracked", "docs/s3.md", *(f"scripts/{each}" for each in scripts)):
+            self.assertTrue(self.counts(name), name)
+        self.assertNotEqual(self.digest(Path(__file__)), self.digest())
+
+    def test_reports_and_the_scripts_of_other_checks_do_not_count(self):
+        scripts = ["other-check.sh", "checks/other_check.py", "checks/group/second.py"]
+        for name in ("docs/benchmarks.md", "docs/pictures/a.png", *(f"scripts/{each}" for each in scripts)):
+            self.assertFalse(self.counts(name), name)
+
+    def test_every_program_that_another_check_imports_is_listed(self):
+        units, imported = {unit_of(check.program) for check in CHECKS.values()}, set()
+        for script in (*SCRIPTS.glob("checks/*.py"), *SCRIPTS.glob("bench/*.py")):
+            modules = re.findall(r"^(?:from|import) (\w+)", script.read_text(), re.MULTILINE)
+            imported |= {name for name in modules if name in units and script.with_name(f"{name}.py").exists()}
+        self.assertEqual(imported, set(IMPORTED))
 
 
 class PlanTest(unittest.TestCase):

@@ -7,7 +7,8 @@ Each client gets an endpoint on localhost, a bucket and a key prefix. It creates
 it prints a presigned PUT for `presigned` and a presigned GET for `small`. The check uses both URLs, and reads every
 object again in path style, to see that it is in the right bucket.
 
-Needs Node.js, Go, a JDK, Maven, MinIO's mc, nginx, curl, openssl, iproute2, and root or user namespaces.
+Needs Node.js, Go, a JDK, Maven, nginx, curl, openssl, iproute2, and root or user namespaces. MC names MinIO's client;
+by default it is installed with micromamba.
 """
 
 import argparse
@@ -28,6 +29,7 @@ from entry import run_check
 from isolation import isolate
 from launcher import attempt
 from process import ScriptError
+from programs import find_program
 from s3_client import S3
 from s3_endpoints import Certificates, nginx
 from s3_server import ACCESS_KEY, SECRET_KEY
@@ -49,6 +51,8 @@ BUILD_COMMANDS = {
 
 def install(client: str, cache: Path, tls: Certificates) -> list[str]:
     """Builds a client unless the cache has it, and returns its command."""
+    if client == "mc":
+        os.environ["PATH"] = f"{Path(find_program('mc')).parent}:{os.environ['PATH']}"
     if client not in BUILD_COMMANDS:
         return [sys.executable, str(HERE / "python_clients.py"), client]
     source, build = HERE / client, cache / client
