@@ -127,7 +127,11 @@ impl Head {
         if self.headers.len() != self.headers.keys_len() || !self.headers.values().all(is_utf8) {
             self.headers = combined(&self.headers)?;
         }
-        for (name, value) in combined(&self.headers_in_query()?)?.iter() {
+        let mut moved = self.headers_in_query()?;
+        if moved.len() != moved.keys_len() {
+            moved = combined(&moved)?;
+        }
+        for (name, value) in &moved {
             if is_placeholder(name.as_str(), value) {
                 continue;
             }
