@@ -254,7 +254,8 @@ def logs(trial: Trial, access_log: Path) -> None:
         text = path.read_text()
         found = [secret for secret in secrets if secret in text] + ANY_TOKEN.findall(text)
         trial.expect.equal(f"tokens and secrets in {path.name}", found, [])
-    trial.expect.contains("the log", trial.server.log_path.read_text(), "has assumed the role staff")
+    for line in ("has assumed the role staff, with access key DULSETMP", 'does not admit the claims {"groups": ['):
+        trial.expect.contains("the log", trial.server.log_path.read_text(), line)
     entries = [json.loads(line) for line in access_log.read_text().splitlines()]
     subjects = {entry["subject"] for entry in entries if entry["operation"] == "ListBuckets" and entry.get("subject")}
     trial.expect.equal("the people who have listed buckets, by the access log", len(subjects), 2)

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use super::call::{Call, invalid};
 use crate::{
     api::{
-        errors::{S3Result, s3_error},
+        errors::{S3Error, S3Result, s3_error},
         request::origin::format_time,
         response::{access_log::Entry, xml::Xml},
     },
@@ -115,14 +115,7 @@ pub(super) async fn assume_role_with_web_identity(
         {
             role
         }
-        _ => {
-            return Err(s3_error!(
-                AccessDenied,
-                "access denied: the role {name:?} does not exist, or its trust policy does not admit the subject {:?} of {}",
-                token.subject,
-                provider.url
-            ));
-        }
+        other => return Err(refusal(name, other.as_ref(), &identity)?),
     };
     let claims = RoleClaims {
         provider: Some((provider_name.clone(), provider.id)),
@@ -132,9 +125,10 @@ pub(super) async fn assume_role_with_web_identity(
     };
     let session = claims.issue(store, None).await?;
     tracing::info!(
-        "S3: the subject {:?} of {} has assumed the role {name}",
+        "S3: the subject {:?} of {} has assumed the role {name}, with access key {}",
         token.subject,
-        provider.url
+        provider.url,
+        session.0.access_key
     );
     (entry.principal, entry.user) =
         (Some(session.0.access_key.clone()), Some(session.0.user.name.clone()));
@@ -143,6 +137,25 @@ pub(super) async fn assume_role_with_web_identity(
         .text("Audience", &token.audience)
         .text("Provider", &iam_arn(IdentityKind::Provider, provider_name));
     Ok(xml)
+}
+
+/// Only the log has the cause, so that a token's holder learns nothing about the roles.
+fn refusal(name: &str, role: Option<&Entity>, identity: &WebIdentity) -> Result<S3Error> {
+    let WebIdentity { provider, token, .. } = identity;
+    let caller = format!("the subject {:?} of {}", token.subject, provider.url);
+    let cause = match role {
+        Some(role) => {
+            let claims = trust_policy(name, role)?.tested_claims(&token.claims);
+            format!("its trust policy does not admit the claims {claims}")
+        }
+        None => "it does not exist".to_owned(),
+    };
+    tracing::info!("S3: {caller} cannot assume the role {name:?}: {cause}");
+    Ok(s3_error!(
+        AccessDenied,
+        "access denied: the role {name:?} does not exist, or its trust policy does not admit {caller}. \
+         The gateway's log has the cause"
+    ))
 }
 
 /// A request as a trust policy sees it.
@@ -169,6 +182,11 @@ impl Context for WithClaims<'_> {
     }
 }
 
+fn trust_policy(name: &str, role: &Entity) -> Result<TrustPolicy> {
+    TrustPolicy::parse(&settings_of(name, role)?.trust)
+        .map_err(|cause| Error::Corrupt(format!("invalid trust policy of role {name}: {cause}")))
+}
+
 fn trust(
     name: &str,
     role: &Entity,
@@ -176,10 +194,7 @@ fn trust(
     caller: &str,
     request: &dyn Context,
 ) -> Result<Trust> {
-    let policy = TrustPolicy::parse(&settings_of(name, role)?.trust);
-    let policy = policy
-        .map_err(|cause| Error::Corrupt(format!("invalid trust policy of role {name}: {cause}")))?;
-    Ok(policy.decide(&Query {
+    Ok(trust_policy(name, role)?.decide(&Query {
         user: Some(caller),
         is_session: false,
         role_session: None,

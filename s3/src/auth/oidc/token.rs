@@ -110,9 +110,9 @@ impl<'a> Token<'a> {
         let mut claims = flatten(self.claims);
         let audience =
             claims.iter().find(|(name, value)| name == "aud" && provider.audiences.contains(value));
-        let audience = audience
-            .cloned()
-            .ok_or_else(|| invalid("aud contains none of the provider's audiences"))?;
+        let audience = audience.cloned().ok_or_else(|| {
+            invalid("aud contains none of the provider's audiences: if this is an access token, send the ID token")
+        })?;
         claims.retain(|(name, _)| name != "aud");
         claims.push(audience.clone());
         Ok(Verified { subject, audience: audience.1, claims })

@@ -1,5 +1,7 @@
 //! A role's trust policy, which says who may assume it.
 
+use std::collections::BTreeSet;
+
 use super::{
     action::Action,
     arn::{name_in_arn, principal_name, split_iam, split_principal},
@@ -57,6 +59,21 @@ impl TrustPolicy {
             _ => Trust::Refused,
         };
         if query.work.aborted().is_some() { Trust::Refused } else { trust }
+    }
+
+    /// What a token has for each claim that it tests, to explain a refusal to an administrator.
+    pub(crate) fn tested_claims(&self, claims: &[(String, String)]) -> String {
+        let conditions = self.0.statements.iter().flat_map(|statement| &statement.conditions);
+        let names = conditions.filter_map(|condition| match &condition.key {
+            Key::Claim(name) => Some(name),
+            _ => None,
+        });
+        let describe = |name: &String| {
+            let values = claims.iter().filter(|(found, _)| found == name).map(|(_, value)| value);
+            format!("{name:?}: {:?}", values.collect::<Vec<_>>())
+        };
+        let described: BTreeSet<_> = names.map(describe).collect();
+        format!("{{{}}}", Vec::from_iter(described).join(", "))
     }
 
     /// The users that its Deny statements name.
