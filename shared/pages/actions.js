@@ -3,10 +3,11 @@
 //
 // Single sign-on is left to the S3 console, so that these pages need not be allowed to reach other origins.
 
-import { forgetCredentials, holderOf, sessionOf, storedCredentials } from './session.js';
+import { ACTIONS_STORAGE_KEY as STORED, forgetCredentials, holderOf, sessionOf, storedCredentials } from './session.js';
 import { hmac, sha256, utf8 } from './sha256.js';
 
-const POLL_MS = 1000, STORED = 'dulse-admin', INTERRUPTED = 'dulse-action';
+const POLL_MS = 1000, INTERRUPTED = 'dulse-action';
+const CONTINUES = 'The work continues, but a balance starts no further round.';
 
 const dialog = document.getElementById('action');
 const form = dialog.querySelector('form');
@@ -57,7 +58,7 @@ async function send(request) {
   // A proxy's error is not JSON.
   const { error } = await response.json().catch(() => ({ error: `status ${response.status}` }));
   const message = response.status === 403 ? giveUp(used, error) : error;
-  throw Object.assign(new Error(message), { isFinal: response.status < 500 });
+  throw Object.assign(new Error(message), { status: response.status, isFinal: response.status < 500 });
 }
 
 function chosenAction({ action, server, volume }) {
@@ -132,6 +133,8 @@ async function start() {
       if (attempt !== mine) return;
       // The work outlasts an election, and a restart of this master.
       outcome = await send({ step: 'progress', action, ticket }).catch(error => {
+        // A drain can outlast a session.
+        if (error.status === 403) error.message += `\n${CONTINUES}`;
         if (error.isFinal) throw error;
         return { ...outcome, message: `Cannot get the progress, retrying: ${error.message}` };
       });
@@ -165,7 +168,6 @@ form.addEventListener('input', event => event.target.closest('[data-for]') && re
 part('next').addEventListener('click', event => event.detail > 1 && event.preventDefault());
 
 part('sign-out').addEventListener('click', () => {
-  sessionStorage.removeItem(STORED);
   forgetCredentials();
   reset(attempt.target);
 });

@@ -4,6 +4,7 @@ import json
 from typing import Any
 from urllib.parse import quote, unquote
 
+from launcher import run
 from s3_client import S3
 
 from .gateway import Gateway, allow, policy_of, texts
@@ -105,6 +106,8 @@ def groups(page: Page, gateway: Gateway) -> None:
     page.press("#tabs", "Groups")
     page.require_text("#rows", "Disabled")
     page.picture("groups")
+    page.press("#view", "Delete", group, error="has members")
+    gateway.iam("RemoveUserFromGroup", GroupName=group, UserName=other)
     page.press("#view", "Delete", group, asks=True)
     gateway.expect("the deleted group", group in texts(gateway.iam("ListGroups"), "GroupName"), False)
     gateway.expect("its member", other in texts(gateway.iam("ListUsers"), "UserName"), True)
@@ -140,6 +143,54 @@ def roles(page: Page, gateway: Gateway) -> None:
     page.picture("roles")
     page.press("#view", "Delete", role, asks=True)
     gateway.expect("the deleted role", role in texts(gateway.iam("ListRoles"), "RoleName"), False)
+
+
+def refused_deletion(page: Page, gateway: Gateway) -> None:
+    """An operator who may detach a role's Deny, but not delete the role, must not leave its sessions the Allow."""
+    user, client, path = powerless_user(gateway)
+    role, deny = iam_name(), {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "*"}
+    gateway.iam("CreateRole", RoleName=role, AssumeRolePolicyDocument=json.dumps(trust_of(f"user/{user}")))
+    everything = json.dumps(policy_of(allow("s3:*", "*")))
+    gateway.iam("PutRolePolicy", RoleName=role, PolicyName="all", PolicyDocument=everything)
+    gateway.iam("CreatePolicy", PolicyName=role, PolicyDocument=json.dumps(policy_of(deny)))
+    gateway.iam("AttachRolePolicy", RoleName=role, PolicyArn=f"{ACCOUNT_ARN}:policy/{role}")
+    issued = Gateway(client, gateway.admin).iam("AssumeRole", RoleArn=f"{ACCOUNT_ARN}:role/{role}")
+
+    _, operator = gateway.create_user(allow(["iam:List*", "iam:DetachRolePolicy"], "*"))
+    page.sign_in(operator.access_key, operator.secret_key)
+    page.go(view="roles")
+    page.press("#view", "Delete", role, error=DENIED)
+    page.sign_in(*(texts(issued, name)[0] for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")))
+    status = page.browser.run("return fetch(link('GET', arguments[0]), { method: 'GET' }).then(it => it.status)", path)
+    gateway.expect("the session's read", status, 403)
+
+
+def own_deletion(page: Page, gateway: Gateway) -> None:
+    user, client = gateway.create_user(allow("*", "*"))
+    page.sign_in(client.access_key, client.secret_key)
+    page.go(view="users")
+    page.press("#view", "Delete", user, asks=True)
+    gateway.expect("a user that deleted itself", user in texts(gateway.iam("ListUsers"), "UserName"), False)
+
+
+def deleted_while_edited(page: Page, gateway: Gateway) -> None:
+    user, _, _ = powerless_user(gateway)
+    page.go(view=f"users={quote(user, safe='')}")
+    page.press("#policies", "Edit", "initial")
+    gateway.iam("DeleteUserPolicy", UserName=user, PolicyName="initial")
+    page.press("#policies", "Save policy", error="was deleted since it was loaded")
+    gateway.expect("the revoked policy", texts(gateway.iam("ListUserPolicies", UserName=user), "member"), [])
+
+
+def minio_policy(page: Page, gateway: Gateway) -> None:
+    document, s3 = json.dumps(policy_of(allow("s3:ListBucket", "arn:aws:s3:::photos/*"))), gateway.s3
+    # Unlike the gateway's client, curl signs the body, which the admin API requires.
+    signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{s3.access_key}:{s3.secret_key}")
+    url = f"http://{s3.address}/minio/admin/v3/add-canned-policy?name=of-minio"
+    run("curl", "--silent", "--fail-with-body", *signing, "--request", "PUT", "--data-binary", document, url)
+    page.go(view="policies=of-minio")
+    page.press("#policies", "Save policy")
+    gateway.expect("the mark of an edited policy", page.texts("#policies .badge"), ["MinIO"])
 
 
 def read_only(page: Page, gateway: Gateway) -> None:

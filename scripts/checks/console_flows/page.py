@@ -126,6 +126,11 @@ class Page:
             self.browser._command("Input.dispatchDragEvent", type=kind, x=DESKTOP_PX // 2, y=400, data=data)
         self._finish_step("drop", "")
 
+    def limit_uploads(self, bytes_per_s: int) -> None:
+        """-1 lifts the limit."""
+        others = {"offline": False, "latency": 0, "downloadThroughput": -1}
+        self.browser._command("Network.emulateNetworkConditions", uploadThroughput=bytes_per_s, **others)
+
     def allow_downloads(self, directory: Path) -> None:
         self.browser._command("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(directory))
 

@@ -118,6 +118,7 @@ export async function listManagedPolicies() {
   const policies = (await listAll('ListPolicies', {}, 'Policies')).map(xml => ({
     name: textOf(xml, 'PolicyName'),
     isBuiltIn: textOf(xml, 'Arn').startsWith('arn:aws:iam::aws:'),
+    dialect: textOf(xml, 'Dialect'),
     attachments: textOf(xml, 'AttachmentCount'),
   }));
   return policies.sort((a, b) => a.isBuiltIn - b.isBuiltIn);
@@ -153,21 +154,5 @@ export function setAttached(identity, policy, isAttached) {
   return iam(...about(identity, isAttached ? 'Attach*Policy' : 'Detach*Policy', { PolicyArn: policyArn(policy) }));
 }
 
-/// The server deletes only an identity that has nothing left. Keys and members go first, so that they cannot use the
-/// moment in which a Deny is gone and an Allow is not.
-export async function deleteIdentity(identity) {
-  const { kind, name } = identity;
-  const [keys, groups, members, attached, inline] = await Promise.all([
-    kind === 'User' ? listKeys(name) : [],
-    kind === 'User' ? listGroupsOf(name) : [],
-    kind === 'Group' ? listMembers(name) : [],
-    listAttached(identity),
-    listPolicies(identity),
-  ]);
-  for (const key of keys) await iam('DeleteAccessKey', { UserName: name, AccessKeyId: key.id });
-  for (const group of groups) await setMember(group, name, false);
-  for (const user of members) await setMember(name, user, false);
-  for (const policy of attached) await setAttached(identity, policy, false);
-  for (const policy of inline) await deletePolicy(identity, policy);
-  await iam(...about(identity, 'Delete*'));
-}
+/// With its keys, memberships and policies, or not at all. The server refuses a group that has members.
+export const deleteIdentity = identity => iam(...about(identity, 'Delete*', { Force: true }));

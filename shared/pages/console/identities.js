@@ -15,7 +15,8 @@ const KINDS = {
   Group: {
     heading: 'Status',
     detailOf: ({ isDisabled }) => isDisabled ? '' : badge('Enabled', 'good'),
-    consequence: 'with its inline policies? Its policies no longer apply to its members.',
+    consequence: 'with its inline policies? It must have no members. Sessions from single sign-on lose its '
+      + 'policies, also those that deny.',
     none: 'No groups yet. A group gives its policies to all its members.',
   },
   Role: {

@@ -11,6 +11,7 @@ import { formatPolicy, parsePolicy, userPolicy } from './policies.js';
 import { identityHref } from './routes.js';
 
 export const CHANGED = 'The policy has changed since it was loaded. Copy your edits and open it again.';
+const DELETED = 'The policy was deleted since it was loaded. To restore it, copy your edits and add it again.';
 
 export function showInlinePolicies(card, identity) {
   const policies = new PoliciesCard(card, {
@@ -24,9 +25,10 @@ export function showInlinePolicies(card, identity) {
   loadCard(card, () => policies.fill());
 }
 
-function managedCells({ name, isBuiltIn, attachments }) {
+function managedCells({ name, isBuiltIn, dialect, attachments }) {
   const anchor = element('a', { href: identityHref({ kind: 'Policy', name }) }, name);
-  return [element('span', {}, anchor, ' ', isBuiltIn ? badge('Built-in') : ''), attachments];
+  const label = isBuiltIn ? 'Built-in' : dialect;
+  return [element('span', {}, anchor, ' ', label && badge(label)), attachments];
 }
 
 async function describeHolders(notice, policy) {
@@ -138,9 +140,8 @@ class PoliciesCard {
     const name = this.fields.policy.value.trim();
     const policy = parsePolicy(this.fields.json.value);
     const exists = (await this.store.list()).some(other => other.name === name);
-    if (exists && this.#opened && formatPolicy(await this.store.read(name)) !== this.#opened.text) {
-      throw new Error(CHANGED);
-    }
+    if (this.#opened && !exists) throw new Error(DELETED);
+    if (this.#opened && formatPolicy(await this.store.read(name)) !== this.#opened.text) throw new Error(CHANGED);
     if (exists && !this.#opened && !confirm(`Replace the existing policy ${name}?`)) return '';
     await this.store.write(name, policy, exists);
     this.form.hidden = true;

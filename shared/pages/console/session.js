@@ -1,6 +1,8 @@
 // The credentials that this tab is signed in with. The console and the admin pages' actions share them.
 
 const STORAGE_KEY = 'dulse';
+/// Of those that were entered in the dialog of an action.
+export const ACTIONS_STORAGE_KEY = 'dulse-admin';
 
 /// As `{ address, access, secret, token }`, or null. `token` is empty unless they are temporary.
 export function storedCredentials() {
@@ -14,7 +16,10 @@ export function storeCredentials({ address, access, secret, token }) {
   sessionStorage.setItem(STORAGE_KEY, JSON.stringify([address, access, secret, token]));
 }
 
-export const forgetCredentials = () => sessionStorage.removeItem(STORAGE_KEY);
+export function forgetCredentials() {
+  sessionStorage.removeItem(STORAGE_KEY);
+  sessionStorage.removeItem(ACTIONS_STORAGE_KEY);
+}
 
 /// Reads JSON in base64url, or returns null.
 export function decodeClaims(text) {

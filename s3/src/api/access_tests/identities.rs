@@ -9,7 +9,7 @@ use dulse_catalog::{Catalog, Commit};
 use futures_util::FutureExt;
 
 use super::{
-    cluster::{Cluster, policy},
+    cluster::{Cluster, policy, trusting},
     interposed::{Call, Interposed},
 };
 use crate::{AccessAdmin, IdentityKind};
@@ -41,6 +41,9 @@ async fn what_is_in_use_is_not_deleted_and_what_is_missing_is_not_attached() {
     for (action, parameters, status, code) in [
         ("DeleteUser", &[bob][..], 409, "DeleteConflict"),
         ("DeleteGroup", &[staff], 409, "DeleteConflict"),
+        ("DeleteGroup", &[staff, ("Force", "true")], 409, "DeleteConflict"),
+        ("DeleteUser", &[bob, ("Force", "false")], 409, "DeleteConflict"),
+        ("DeleteUser", &[bob, ("Force", "yes")], 400, "ValidationError"),
         ("DeletePolicy", &[list], 409, "DeleteConflict"),
         ("DeletePolicy", &[built_in], 400, "ValidationError"),
         ("CreateGroup", &[staff], 409, "EntityAlreadyExists"),
@@ -76,6 +79,22 @@ async fn what_is_in_use_is_not_deleted_and_what_is_missing_is_not_attached() {
         cluster.call(&cluster.root, action, parameters).await.refused(status, code);
         assert!(cluster.catalog.snapshot() == before, "{action}");
     }
+}
+
+#[tokio::test]
+async fn a_forced_deletion_takes_keys_policies_and_sessions_with_it() {
+    let (cluster, force) = (Cluster::new().await, ("Force", "true"));
+    let bob = cluster.user("bob", &["Allow s3:* *"]).await;
+    cluster.group("staff", &["Deny s3:PutObject *"], &["bob"]).await;
+    let role = cluster.role("app", &trusting("bob"), &["Allow s3:* *"]).await;
+    let session = cluster.session(&bob, &[("RoleArn", &role)]).await;
+    for (kind, name, caller) in [("Role", "app", &session), ("User", "bob", &bob)] {
+        cluster.plain(caller, "GET /bucket").await.ok();
+        cluster.iam(&format!("Delete{kind}"), &[(&format!("{kind}Name"), name), force]).await;
+        cluster.plain(caller, "GET /bucket").await.refused(403, "InvalidAccessKeyId");
+    }
+    cluster.iam("DeleteGroup", &[("GroupName", "staff"), force]).await;
+    assert!(cluster.admin.identities(IdentityKind::Group).await.unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ use crate::{
     auth::{
         authorize::{Resource, authorize},
         decision::Decision,
+        entities::Dependents,
         policy::{
             action::Action,
             arn::{iam_arn, name_in_arn},
@@ -116,6 +117,14 @@ impl Call<'_> {
         chosen
             .copied()
             .ok_or_else(|| invalid(format!("{name} must be one of {}", choices.join(", "))))
+    }
+
+    /// `Force` is dulse's own. In separate requests, a session could lose a Deny and keep an Allow.
+    pub(super) fn dependents(&self) -> S3Result<Dependents> {
+        Ok(match self.choice("Force", &["false", "true"])? {
+            "true" => Dependents::Delete,
+            _ => Dependents::Refuse,
+        })
     }
 
     /// A whole number from 1 to `max`.

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     api::{errors::S3Result, request::origin::format_time, response::xml::Xml},
     auth::{
-        entities::{self, Dependents, no_such_policy},
+        entities::{self, no_such_policy},
         policy::{
             action::Action::{self, *},
             arn::iam_arn,
@@ -55,7 +55,7 @@ pub(super) async fn perform(
         DetachUserPolicy | DetachGroupPolicy | DetachRolePolicy => {
             entities::detach(store, holder, call.named_by("PolicyArn", Policy)?).await?;
         }
-        DeleteGroup | DeleteRole => entities::delete(store, kind, name, Dependents::Refuse).await?,
+        DeleteGroup | DeleteRole => entities::delete(store, kind, name, call.dependents()?).await?,
         _ => return Err(unhandled(action).into()),
     }
     Ok(Xml::default())

@@ -10,7 +10,6 @@ use crate::{
     auth::{
         self,
         accounts::{self, Holder, KeyChange},
-        entities::Dependents,
         policy::action::Action,
     },
     error::{AccountFault, Error},
@@ -31,7 +30,7 @@ pub(super) async fn perform(call: &Call<'_>, action: Action, user: &str) -> S3Re
         Action::ListAccessKeys => return list_keys(call, user).await,
         Action::CreateAccessKey => return create_key(call, user).await,
         Action::ListGroupsForUser => return list_groups(call, user).await,
-        Action::DeleteUser => accounts::delete_user(call.store(), user, Dependents::Refuse).await?,
+        Action::DeleteUser => accounts::delete_user(call.store(), user, call.dependents()?).await?,
         Action::UpdateAccessKey | Action::DeleteAccessKey => {
             let change = match call.optional("Status") {
                 _ if action == Action::DeleteAccessKey => KeyChange::Delete,
