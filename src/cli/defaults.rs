@@ -6,11 +6,12 @@
 use std::{env, ffi::OsStr, path::Path};
 
 use clap::Command;
+use dulse_volume::disk::IDENTITY_FILE;
 
 use super::settings::{SET_BY_IP, Settings, find_flag};
 use crate::{
     flags::DEFAULTS_VARIABLE,
-    roles::{is_initialized, is_unspecified},
+    roles::{MASTER_DATABASE, is_unspecified},
 };
 
 /// Adds the defaults that a command has flags for. `server` is the command whose flags may be named.
@@ -56,9 +57,10 @@ fn refuse_to_leave_data(settings: &Settings<'_>, default: &Path) -> Result<(), S
         let dirs = list.split(',').flat_map(|dir| [dir, dir.split(':').next().unwrap_or(dir)]);
         dirs.chain([&*list]).any(|dir| Path::new(dir.trim()).canonicalize().ok() == real)
     };
-    // A master and a volume server on one machine may share the package.
+    // A master and a volume server on one machine may share the package, and even its directory.
     let is_master = settings.flag("max-volumes").is_none();
-    let has_own_data = is_initialized(default) && default.join("raft.redb").exists() == is_master;
+    let has_own_data =
+        default.join(if is_master { MASTER_DATABASE } else { IDENTITY_FILE }).exists();
     let is_from_file = !settings.is_given("dir") && !lists.is_empty();
     if !is_from_file || !has_own_data || lists.iter().any(names_default) {
         return Ok(());

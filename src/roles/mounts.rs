@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 /// Created by an operator: this empty directory is to be used, although it seems to lack its disk.
 pub(super) const REPLACEMENT_FILE: &str = "replacement";
-/// One of these is in every directory that a volume server or a master has used.
-const MARKERS: [&str; 2] = [IDENTITY_FILE, "raft.redb"];
+/// In every directory that a master has used.
+pub(crate) const MASTER_DATABASE: &str = "raft.redb";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One file for each directory, so that processes need no lock.
@@ -59,7 +59,7 @@ pub(super) fn await_master_disk(dir: &Path) {
 
 /// Whether a volume server or a master has used `dir`.
 pub(crate) fn is_initialized(dir: &Path) -> bool {
-    MARKERS.iter().any(|name| dir.join(name).exists())
+    [IDENTITY_FILE, MASTER_DATABASE].iter().any(|name| dir.join(name).exists())
 }
 
 /// Refuses a directory without data whose disk is not mounted. `known` is a mount point recorded elsewhere.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::{
-    harness::{Server, ServerBuilder, free_port},
+    harness::{Role, Server, ServerBuilder, free_port},
     http::get,
 };
 
@@ -73,6 +73,26 @@ fn the_files_directory_overrides_the_packages_unless_that_would_leave_its_data()
     }
     configure(&package);
     drop(packaged().start());
+}
+
+#[test]
+fn neither_a_master_nor_a_volume_server_leaves_a_directory_that_they_share() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (package, file) = (scratch.path(), scratch.path().join("dulse.toml"));
+    fs::write(&file, format!("dir = '{}'", package.join("other").display())).unwrap();
+    for marker in ["dulse.json", "raft.redb"] {
+        fs::write(package.join(marker), "").unwrap();
+    }
+    for role in [Role::Master, Role::Volume] {
+        let builder = Server::builder().role(role).no_dir();
+        let output = builder
+            .flag(format!("--config={}", file.display()))
+            .env("DULSE_DEFAULTS", &format!("dir={}", package.display()))
+            .env("DULSE_MASTER", &format!("127.0.0.1:{}", free_port()))
+            .run_to_exit();
+        let refusal = String::from_utf8(output.stderr).unwrap();
+        assert!(refusal.contains("holds this server's data"), "{refusal}");
+    }
 }
 
 #[test]
