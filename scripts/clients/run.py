@@ -130,7 +130,7 @@ def from_pypi(client, directory):
     run_or_fail([sys.executable, "-m", "venv", "venv"], directory)
     python = os.path.join(directory, "venv", "bin", "python")
     pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-    run_or_fail([*pip, f"{client.name}=={client.version}"], directory)
+    run_or_fail([*pip, "--use-pep517", f"{client.name}=={client.version}"], directory)
     return [python, os.path.join(HERE, client.program)], {}
 
 
