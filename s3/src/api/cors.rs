@@ -107,10 +107,9 @@ impl CorsRequest {
     /// Of a request that comes from a page, or asks whether another may.
     pub(super) fn of(head: &Head) -> Option<Self> {
         let text = |name: HeaderName| head.header(name.as_str()).map(str::to_owned);
-        let method = match head.method {
-            Method::OPTIONS => text(header::ACCESS_CONTROL_REQUEST_METHOD)?,
-            ref method => method.to_string(),
-        };
+        // AWS follows this header outside preflights too. No page can set it.
+        let own_method = || (head.method != Method::OPTIONS).then(|| head.method.to_string());
+        let method = text(header::ACCESS_CONTROL_REQUEST_METHOD).or_else(own_method)?;
         let headers = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
         let headers = headers.split(',').map(|name| name.trim().to_ascii_lowercase());
         Some(Self {

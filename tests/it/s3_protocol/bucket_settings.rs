@@ -48,6 +48,19 @@ fn only_a_named_origin_may_send_credentials() {
 }
 
 #[test]
+fn the_method_that_a_request_names_selects_the_cors_rule() {
+    let store = Store::start();
+    let rules = "<CORSConfiguration><CORSRule><AllowedMethod>PUT</AllowedMethod><AllowedOrigin>*</AllowedOrigin>\
+        </CORSRule></CORSConfiguration>";
+    store.ok("PUT /bucket?cors", &[], rules);
+    let headers = [("origin", "https://app.test"), ("access-control-request-method", "PUT")];
+    let allowed = |headers| {
+        store.unsigned("GET /bucket/a", headers, "").header("access-control-allow-methods")
+    };
+    assert_eq!((allowed(&headers[..1]), allowed(&headers)), (None, Some("PUT".to_owned())));
+}
+
+#[test]
 fn a_bucket_can_be_created_with_tags() {
     let store = Store::start();
     let tags = "<Tags><Tag><Key>k</Key><Value>v</Value></Tag></Tags>";
