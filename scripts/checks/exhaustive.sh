@@ -4,5 +4,5 @@
 #   scripts/check exhaustive
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-scripts/lib/selected_tests.sh --workspace --tests -- --ignored exhaustive_
+scripts/lib/selected_tests.sh --workspace --tests --no-fail-fast -- --ignored exhaustive_
 bash .ci/postgres --exhaustive

@@ -1,6 +1,9 @@
 //! Where uploads go on several servers, and reading them through the others.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use crate::{
     harness::{Server, eventually, free_port, process},
@@ -28,9 +31,15 @@ fn volumes(server: &Server) -> Vec<serde_json::Value> {
     status["Volumes"].as_array().cloned().unwrap_or_default()
 }
 
+/// By volume id.
+fn file_counts(server: &Server) -> BTreeMap<u64, u64> {
+    let pair = |it: serde_json::Value| it["Id"].as_u64().zip(it["FileCount"].as_u64()).unwrap();
+    volumes(server).into_iter().map(pair).collect()
+}
+
 /// The needles in a server's volumes.
 fn needles(server: &Server) -> u64 {
-    volumes(server).iter().map(|volume| volume["FileCount"].as_u64().unwrap()).sum()
+    file_counts(server).values().sum()
 }
 
 #[test]
@@ -65,23 +74,29 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
     let flags = ["--default-replication=001", "--repair-delay=1s", "--repair-rate=1MB"];
     let (mut servers, callers) = three_gateways(&flags);
     callers[0].put("/bucket", Vec::new());
-    // They share a volume, which takes seconds to copy.
-    for n in 0..60 {
+    // The fullest volume takes seconds to copy, and its last object arrives last.
+    let (mut all, mut last_objects) = (BTreeMap::new(), BTreeMap::new());
+    for n in 0..90 {
         callers[0].put(&format!("/bucket/{n}"), body(n, 60_000));
+        for (id, count) in servers.iter().flat_map(file_counts) {
+            if count > all.insert(id, count).unwrap_or(0) {
+                last_objects.insert(id, n);
+            }
+        }
     }
-    let find = |count| servers.iter().position(|server| needles(server) == count);
-    let (holder, target) = eventually("two replicas", LIMIT, || find(60).zip(find(0)));
-    let volume = volumes(&servers[holder]).into_iter().find(|volume| volume["FileCount"] == 60);
-    let id = volume.unwrap()["Id"].clone();
+    let (id, count) = all.into_iter().max_by_key(|(_, count)| *count).unwrap();
+    let find =
+        |has| servers.iter().position(|it| file_counts(it).contains_key(&id) == has).unwrap();
+    let (holder, target, last) = (find(true), find(false), last_objects[&id]);
     servers[holder].kill9();
     let copied = || volumes(&servers[target]).into_iter().find(|volume| volume["Id"] == id);
     eventually("the copy begins", LIMIT, copied);
     let mut reads = 0;
     eventually("the copy ends", LIMIT, || {
-        let answer = callers[target].get("/bucket/59");
-        assert!(answer.body == body(59, 60_000), "read {reads}: {}", answer.text());
+        let answer = callers[target].get(&format!("/bucket/{last}"));
+        assert!(answer.body == body(last, 60_000), "read {reads}: {}", answer.text());
         reads += 1;
-        copied().filter(|volume| volume["FileCount"] == 60)
+        copied().filter(|volume| volume["FileCount"] == count)
     });
     assert!(reads > 1, "the copy ended before a read");
 }
