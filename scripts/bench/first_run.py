@@ -7,7 +7,8 @@ downloaded. `cargo run --release -- server` is timed until the server listens, a
 it ends. The release binaries, the logs and Cargo's timing reports stay in target/checks/first-run.
 
 It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --before replaces the last
-release. --only measures one commit, and compares it with the saved result of the other. --command measures one command.
+release. --only measures one commit, and compares it with the saved result of the other. --command measures one
+command. Where the machine's speed drifts, start both `--only` runs at once, and compare their CPU times.
 """
 
 import argparse
