@@ -6,7 +6,8 @@
 #
 # The volume servers are one process that speaks as all of them: it answers `dulse cluster recover`, so
 # that the master takes the volumes over, and reports twice a second for each. Exits 1 when a figure
-# misses its goal. Needs wrk and python3; DULSE names the program, otherwise it is built.
+# misses its goal. Needs wrk, python3, iproute2, and root or user namespaces. DULSE names the program,
+# otherwise it is built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib/programs.sh

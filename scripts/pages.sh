@@ -5,8 +5,8 @@
 #
 #   scripts/pages.sh [--pictures docs/pictures] [--dir DIR] [--only night|files|many-volumes]...
 #
-# Needs the packages chromium and chromium-driver. --pictures says where screenshots go. DULSE names the program,
-# otherwise it is built.
+# Needs the packages chromium, chromium-driver and iproute2, and root or user namespaces. --pictures says where
+# screenshots go. DULSE names the program, otherwise it is built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib/programs.sh

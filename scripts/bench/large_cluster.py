@@ -9,11 +9,13 @@ import statistics
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cluster import Node  # noqa: E402
+from isolation import isolate  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
 from servers import ScriptError, free_port, get_json, request, say  # noqa: E402
 
@@ -36,6 +38,9 @@ def main():
     parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
     options = parser.parse_args()
     directory = os.path.join(options.dir, f"large-cluster-{os.getpid()}")
+    os.makedirs(directory)
+    # The master probes the simulated servers, whose addresses may belong to something else on this machine.
+    isolate(Path(directory))
     clusters = {}
     try:
         for name, size in {"small": SMALL, "large": (options.servers, options.volumes)}.items():

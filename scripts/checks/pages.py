@@ -9,12 +9,14 @@ import sys
 import tempfile
 import threading
 import time
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from browser import Browser  # noqa: E402
 from cluster import Cluster, Node  # noqa: E402
+from isolation import isolate  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
 from s3_client import S3  # noqa: E402
 from servers import ScriptError, Server, free_port, get_json, request, say  # noqa: E402
@@ -55,6 +57,8 @@ def main():
     parser.add_argument("--only", action="append", choices=["night", "files", "many-volumes"])
     options = parser.parse_args()
     directory = os.path.abspath(tempfile.mkdtemp(prefix="pages-", dir=options.dir))
+    # The master probes the simulated servers, whose addresses may belong to something else on this machine.
+    isolate(Path(directory))
     pages = Pages(options.pictures and os.path.abspath(options.pictures))
     # The status page shows the data directory as it was given.
     os.chdir(directory)

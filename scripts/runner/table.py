@@ -186,7 +186,10 @@ GROUPS = {
             "checks/sso/sso.py", DOWNLOAD, f"{ISOLATED} java mvn chromedriver openssl", requirements=AWS_CLIENTS
         ),
         **standalone(
-            "pages", "Follows a server's failure and repair on the status pages, in Chromium", SPEED, "chromedriver"
+            "pages",
+            "Follows a server's failure and repair on the status pages, in Chromium",
+            SPEED,
+            f"{ISOLATED} chromedriver",
         ),
     },
     "Benchmarks against other stores": {
@@ -235,7 +238,7 @@ GROUPS = {
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False, only_measures=True),
         **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
         **standalone(
-            "large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, "wrk"
+            "large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK
         ),
         **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
         "memory-limit": Check(
