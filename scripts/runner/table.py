@@ -237,9 +237,7 @@ GROUPS = {
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False, only_measures=True),
         **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
-        **standalone(
-            "large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK
-        ),
+        **standalone("large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK),
         **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
