@@ -11,6 +11,7 @@
 use std::{
     collections::BTreeMap,
     io,
+    ops::Bound::{Excluded, Unbounded},
     path::{Path, PathBuf},
 };
 
@@ -316,6 +317,24 @@ fn put<T: serde::Serialize>(
     Ok(())
 }
 
+/// redb copies a whole page to change one of its values, so the snapshot must not share its page with the
+/// positions. A large value that is inserted before all others keeps a page to itself.
+fn put_snapshot(write: &WriteTransaction, snapshot: &[u8]) -> Result<(), redb::Error> {
+    let (meta, mut others) = (write.open_table(META)?, Vec::new());
+    for item in meta.range(..SNAPSHOT)?.chain(meta.range::<&str>((Excluded(SNAPSHOT), Unbounded))?)
+    {
+        let (key, value) = item?;
+        others.push((key.value().to_owned(), value.value().to_vec()));
+    }
+    write.delete_table(meta)?;
+    let mut meta = write.open_table(META)?;
+    meta.insert(SNAPSHOT, snapshot)?;
+    for (key, value) in others {
+        meta.insert(key.as_str(), value.as_slice())?;
+    }
+    Ok(())
+}
+
 fn apply(write: &WriteTransaction, change: &Change) -> Result<(), DatabaseError> {
     match change {
         Change::Append(entries) => append(write, entries),
@@ -328,7 +347,7 @@ fn apply(write: &WriteTransaction, change: &Change) -> Result<(), DatabaseError>
         }
         Change::Vote(vote) => put(write, VOTE, &VoteJson::from(vote)),
         Change::Committed(log_id) => put(write, COMMITTED, &PositionJson::from(log_id.as_ref())),
-        Change::Snapshot(snapshot) => put(write, SNAPSHOT, snapshot),
+        Change::Snapshot(snapshot) => Ok(put_snapshot(write, &encode(snapshot)?)?),
     }
 }
 

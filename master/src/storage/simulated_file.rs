@@ -44,6 +44,7 @@ struct State {
     is_off: bool,
     /// The operation that will fail, after so many others of its kind.
     fault: Option<(Operation, u64)>,
+    written_bytes: usize,
 }
 
 enum Change {
@@ -70,6 +71,7 @@ impl SimulatedFile {
             charge: None,
             is_off: false,
             fault: None,
+            written_bytes: 0,
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -124,6 +126,10 @@ impl SimulatedFile {
         state.sync();
         state.cache = state.disk.clone();
     }
+
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.state().written_bytes
+    }
 }
 
 impl State {
@@ -157,6 +163,9 @@ impl State {
     }
 
     fn change(&mut self, change: Change) {
+        if let Change::Write { bytes, .. } = &change {
+            self.written_bytes += bytes.len();
+        }
         change.apply(&mut self.cache);
         self.pending.push(change);
     }

@@ -12,6 +12,7 @@ mod single;
 mod storage_model;
 mod storage_thread_cuts;
 mod suite;
+mod write_cost;
 
 use std::{
     net::TcpListener,
