@@ -88,11 +88,10 @@ async fn commit(
             placement: request.placement,
             volumes: batch.to_vec(),
         };
-        if let Outcome::Changed { ids } = cluster.log.propose_desired(change).await? {
+        if let Outcome::Changed { ids } = cluster.change_default(change).await? {
             skipped -= ids.len();
         }
     }
-    cluster.refresh();
     Ok(skipped)
 }
 

@@ -22,7 +22,7 @@ use crate::{
         key_range::{KeyRange, MAX_GRANT},
     },
     cluster_state::Command,
-    control::growth::{Progress, Provisioner},
+    control::growth::{Demand, Progress, Provisioner},
     placement::{LocationFilter, takes_volumes},
     plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
     volume_layout::{
@@ -62,6 +62,12 @@ pub(crate) struct AssignRequest {
     /// Older leaders do not balance the disks, so they must ignore it. Their followers send `near`.
     #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
+}
+
+impl AssignRequest {
+    fn demand(&self, volumes: Option<usize>) -> Demand {
+        Demand { volumes, follows_default: self.follows_default }
+    }
 }
 
 /// `count` consecutive fids, from `fid` on.
@@ -132,7 +138,7 @@ impl Assigner {
                     let anywhere = self.wait_for_writable(request, avoid).await;
                     let anywhere =
                         anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
-                    self.pick_near(request, avoid).unwrap_or(anywhere)
+                    self.pick_near(&self.with_current_default(request), avoid).unwrap_or(anywhere)
                 }
             };
         self.record_creation(volume).await?;
@@ -219,7 +225,7 @@ impl Assigner {
             && layout.returning == 0
             && !layout.writable.ids().is_empty()
         {
-            self.provisioner.grow_ahead(key, &location, Some(1));
+            self.provisioner.grow_ahead(key, &location, request.demand(Some(1)));
         }
         Some(location)
     }
@@ -274,13 +280,14 @@ impl Assigner {
 
     /// Gives a busy layout a volume on a server that is the primary of none of its writable
     /// volumes.
-    fn spread(&self, AssignRequest { key, location, .. }: &AssignRequest, layout: &VolumeLayout) {
+    fn spread(&self, request: &AssignRequest, layout: &VolumeLayout) {
+        let AssignRequest { key, location, .. } = request;
         let idle = self.cluster.read(|state, topology| {
             let server = idle_server(state, topology, &layout.writable, &key.disk, location)?;
             Some(LocationFilter { data_node: Some(server.url.clone()), ..location.clone() })
         });
         if let Some(there) = idle {
-            self.provisioner.grow_ahead(key, &there, Some(1));
+            self.provisioner.grow_ahead(key, &there, request.demand(Some(1)));
         }
     }
 
@@ -307,7 +314,8 @@ impl Assigner {
     }
 
     fn grow_ahead(&self, request: &AssignRequest) {
-        self.provisioner.grow_ahead(&request.key, &request.location, request.volumes_to_grow);
+        let demand = request.demand(request.volumes_to_grow);
+        self.provisioner.grow_ahead(&request.key, &request.location, demand);
     }
 
     async fn wait_for_writable(
@@ -330,11 +338,13 @@ impl Assigner {
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
-        let AssignRequest { key, location, volumes_to_grow, .. } = request;
         let mut layouts = self.cluster.watch_layouts();
         let (mut has_grown, begun) = (false, self.cluster.clock.boot());
+        let demand = request.demand(request.volumes_to_grow);
         loop {
             let current = layouts.borrow_and_update().clone();
+            let request = &*self.with_current_default(request);
+            let AssignRequest { key, location, .. } = request;
             if let Some(picked) = self.pick(request, avoid) {
                 return Ok(picked);
             }
@@ -348,17 +358,12 @@ impl Assigner {
             if has_grown {
                 return Err(all_refuse());
             }
-            let Some(mut progress) =
-                self.provisioner.grow(&current, key, location, *volumes_to_grow)
-            else {
+            let Some(mut progress) = self.provisioner.grow(&current, key, location, demand) else {
                 continue;
             };
             tokio::select! {
                 _ = layouts.changed() => {}
-                ended = end_of(&mut progress) => {
-                    ended?;
-                    has_grown = true;
-                }
+                ended = end_of(&mut progress) => has_grown = ended?,
             }
         }
     }
@@ -369,11 +374,13 @@ fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(count), |&n| if n > 8 { Some(n / 2) } else { n.checked_sub(1) })
 }
 
-/// Waits for a growth to end. Its task disappears only when the process stops.
-async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<(), Problem> {
+/// Waits for a growth to end, and returns whether it created volumes. Its task disappears only when the process
+/// stops.
+async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<bool, Problem> {
     let is_over = |progress: &Progress| *progress != Progress::Running;
     match progress.wait_for(is_over).await.as_deref() {
-        Ok(Progress::Ended(result)) => result.clone(),
+        Ok(Progress::Ended(result)) => result.clone().map(|()| true),
+        Ok(Progress::Obsolete) => Ok(false),
         Ok(Progress::Running) | Err(_) => {
             let message = "cannot assign a fid: the master is shutting down; use another master, \
                            or try again";

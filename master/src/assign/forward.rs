@@ -41,6 +41,9 @@ pub(crate) struct GrowCall {
     #[serde(rename = "wish")]
     pub(crate) location: LocationFilter,
     pub(crate) volumes: usize,
+    /// As in [`AssignRequest`].
+    #[serde(default)]
+    pub(crate) follows_default: bool,
 }
 
 /// The response to a [`GrowCall`].
@@ -63,8 +66,8 @@ pub(crate) async fn grow_anywhere(
 
 /// Creates volumes. Fails unless this master leads.
 pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, Problem> {
-    let GrowCall { key, location, volumes } = call;
-    let count = assigner.provisioner().grow_by(key, location, *volumes).await?;
+    let GrowCall { key, location, volumes, follows_default } = call;
+    let count = assigner.provisioner().grow_by(key, location, *volumes, *follows_default).await?;
     Ok(Grown { count })
 }
 

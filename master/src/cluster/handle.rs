@@ -33,7 +33,8 @@ use super::{
     rollback,
 };
 use crate::{
-    cluster_state::ClusterState,
+    cluster_state::{ClusterState, Outcome, desired::DesiredChange},
+    raft::ProposeError,
     topology::{Change, SILENCE_LIMIT, Topology},
     volume_layout::{LayoutKey, Layouts},
 };
@@ -67,6 +68,9 @@ pub(crate) struct Cluster {
     /// Serializes operator decisions that must not interleave: keeping one replica, restoring a
     /// volume and moving a master.
     pub(crate) decisions: tokio::sync::Mutex<()>,
+    /// Held from planning new volumes until they are committed, so that no volume slot is promised twice, and
+    /// the default replication stays meanwhile.
+    pub(crate) planning: tokio::sync::Mutex<()>,
     /// `--volume-size-limit`, if it is set.
     volume_size_limit_bytes: Option<u64>,
     topology: Mutex<Topology>,
@@ -105,6 +109,7 @@ impl Cluster {
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),
+            planning: tokio::sync::Mutex::default(),
             topology: Mutex::default(),
             layouts: watch::Sender::new(Arc::default()),
             layouts_index: watch::Sender::new(0),
@@ -143,6 +148,18 @@ impl Cluster {
     pub(crate) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.layouts.borrow().placements.get(collection).copied();
         placement.unwrap_or_else(|| self.convergence.default_replication())
+    }
+
+    /// Commits a change that may set the default replication. It decides which volumes follow a raise, so every
+    /// volume that was planned under the previous default is committed before it.
+    pub(crate) async fn change_default(
+        &self,
+        change: DesiredChange,
+    ) -> Result<Outcome, ProposeError> {
+        let _planning = self.planning.lock().await;
+        let outcome = self.log.propose_desired(change).await;
+        self.refresh();
+        outcome
     }
 
     pub(crate) fn feature_level(&self) -> FeatureLevel {

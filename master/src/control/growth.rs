@@ -68,6 +68,17 @@ const GROW_AHEAD_PAUSE: Duration = Duration::from_secs(2);
 pub(crate) enum Progress {
     Running,
     Ended(Result<(), Problem>),
+    /// It created nothing, because it followed a default replication that has changed since.
+    Obsolete,
+}
+
+/// What an assignment asks of a growth, besides the layout and the location.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demand {
+    /// By default the plan decides.
+    pub(crate) volumes: Option<usize>,
+    /// The layout has the default replication, because the client named none.
+    pub(crate) follows_default: bool,
 }
 
 /// Creates and expires volumes on the leader.
@@ -76,8 +87,6 @@ pub(crate) struct Provisioner {
     peers: PeerClient,
     tasks: Tasks,
     work: Mutex<Work>,
-    /// Held from planning until the plan is committed, so that no volume slot is promised twice.
-    planning: tokio::sync::Mutex<()>,
 }
 
 /// A layout, and the location in which it grows.
@@ -110,20 +119,14 @@ impl Drop for CreationGuard<'_> {
 
 impl Provisioner {
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) -> Self {
-        Self {
-            cluster,
-            peers,
-            tasks,
-            work: Mutex::default(),
-            planning: tokio::sync::Mutex::default(),
-        }
+        Self { cluster, peers, tasks, work: Mutex::default() }
     }
 
     fn join_or_begin_growth(
         self: &Arc<Self>,
         mut work: MutexGuard<'_, Work>,
         growth: GrowthKey,
-        requested: Option<usize>,
+        demand: Demand,
     ) -> watch::Receiver<Progress> {
         if let Some(progress) = work.growing.get(&growth) {
             return progress.clone();
@@ -132,9 +135,10 @@ impl Provisioner {
         work.growing.insert(growth.clone(), progress.clone());
         let provisioner = self.clone();
         self.tasks.spawn_in_background(async move {
-            let result = provisioner.grow_layout(&growth, requested).await;
-            provisioner.note_growth(growth, &result);
-            report.send_replace(Progress::Ended(result));
+            let progress = provisioner.grow_layout(&growth, demand).await;
+            let progress = progress.unwrap_or_else(|problem| Progress::Ended(Err(problem)));
+            provisioner.note_growth(growth, &progress);
+            report.send_replace(progress);
         });
         progress
     }
@@ -147,12 +151,12 @@ impl Provisioner {
         seen: &Arc<Layouts>,
         key: &LayoutKey,
         location: &LocationFilter,
-        requested: Option<usize>,
+        demand: Demand,
     ) -> Option<watch::Receiver<Progress>> {
         let work = self.work.lock();
         let growth = (key.clone(), location.clone());
         (work.growing.contains_key(&growth) || Arc::ptr_eq(seen, &self.cluster.layouts()))
-            .then(|| self.join_or_begin_growth(work, growth, requested))
+            .then(|| self.join_or_begin_growth(work, growth, demand))
     }
 
     /// Grows the layout in the background, unless that failed recently and no slot has become free
@@ -161,7 +165,7 @@ impl Provisioner {
         self: &Arc<Self>,
         key: &LayoutKey,
         location: &LocationFilter,
-        requested: Option<usize>,
+        demand: Demand,
     ) {
         let now = self.cluster.clock.boot();
         let failed = self.work.lock().failed_ahead.get(&(key.clone(), location.clone())).copied();
@@ -170,7 +174,7 @@ impl Provisioner {
                 || self.cluster.layouts().capacity.free_slots > free_slots
         });
         if is_due {
-            self.join_or_begin_growth(self.work.lock(), (key.clone(), location.clone()), requested);
+            self.join_or_begin_growth(self.work.lock(), (key.clone(), location.clone()), demand);
         }
     }
 
@@ -180,8 +184,15 @@ impl Provisioner {
         key: &LayoutKey,
         location: &LocationFilter,
         count: usize,
+        follows_default: bool,
     ) -> Result<usize, Problem> {
-        let planning = self.planning.lock().await;
+        let planning = self.cluster.planning.lock().await;
+        let key = &match follows_default {
+            true => {
+                LayoutKey { placement: self.cluster.placement_of(&key.collection), ..key.clone() }
+            }
+            false => key.clone(),
+        };
         let command = self.plan_growth(key, location, |_| count)?;
         let planned = match &command {
             Command::CreateVolumes { members, .. } => members.len(),
@@ -200,13 +211,13 @@ impl Provisioner {
         self.create_first_then_rest(creations).await.map(|()| replicas)
     }
 
-    fn note_growth(&self, growth: GrowthKey, result: &Result<(), Problem>) {
+    fn note_growth(&self, growth: GrowthKey, progress: &Progress) {
         let now = self.cluster.clock.boot();
         let free_slots = self.cluster.layouts().capacity.free_slots;
         let mut work = self.work.lock();
         work.growing.remove(&growth);
         work.failed_ahead.retain(|_, (failed, _)| now.since(*failed) < GROW_AHEAD_PAUSE);
-        if result.is_err() {
+        if matches!(progress, Progress::Ended(Err(_))) {
             work.failed_ahead.insert(growth, (now, free_slots));
         }
     }
@@ -214,15 +225,18 @@ impl Provisioner {
     async fn grow_layout(
         &self,
         (key, location): &GrowthKey,
-        requested: Option<usize>,
-    ) -> Result<(), Problem> {
+        demand: Demand,
+    ) -> Result<Progress, Problem> {
         self.check_unused(key)?;
-        let count = |servers| volumes_to_grow(key.placement, servers, requested);
-        let planning = self.planning.lock().await;
+        let count = |servers| volumes_to_grow(key.placement, servers, demand.volumes);
+        let planning = self.cluster.planning.lock().await;
+        if demand.follows_default && key.placement != self.cluster.placement_of(&key.collection) {
+            return Ok(Progress::Obsolete);
+        }
         let command = self.plan_growth(key, location, count)?;
         let creations = self.commit_growth(key, command).await?;
         drop(planning);
-        self.create_first_then_rest(creations).await
+        Ok(Progress::Ended(self.create_first_then_rest(creations).await))
     }
 
     /// Any client that may assign can name new collections. This keeps unused ones from exhausting

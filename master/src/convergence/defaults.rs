@@ -39,14 +39,11 @@ pub(crate) async fn record_default(cluster: &Cluster, peers: &PeerClient) {
     }
     // A restore may be recording its backup's default, which implicit flags must not replace.
     let _alone = cluster.decisions.lock().await;
-    if is_due(cluster, flags) {
-        match cluster.log.propose_desired(DesiredChange::RecordReplication { default: flags }).await
-        {
-            Ok(_) => cluster.refresh(),
-            Err(error) => {
-                tracing::warn!("cannot record the default replication, will retry: {error}")
-            }
-        }
+    let change = DesiredChange::RecordReplication { default: flags };
+    if is_due(cluster, flags)
+        && let Err(error) = cluster.change_default(change).await
+    {
+        tracing::warn!("cannot record the default replication, will retry: {error}");
     }
 }
 

@@ -82,8 +82,7 @@ async fn restore_settings(
     let message = "a restore needs feature level 4: run `dulse cluster finalize-upgrade` first";
     cluster.require_level(FeatureLevel::VERIFIED_COPIES, message)?;
     let _alone = cluster.decisions.lock().await;
-    cluster.log.propose_desired(DesiredChange::RestoreSettings { settings }).await?;
-    cluster.refresh();
+    cluster.change_default(DesiredChange::RestoreSettings { settings }).await?;
     Ok(Json(()))
 }
 

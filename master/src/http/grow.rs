@@ -23,7 +23,7 @@ pub(super) async fn grow(State(state): State<HttpState>, request: Request) -> Re
     let location = params.location_filter();
     let volumes = volume_count(&params)?;
     require_known_servers(&state, &params)?;
-    let call = GrowCall { key, location, volumes };
+    let call = GrowCall { key, location, volumes, follows_default: params.follows_default() };
     let grown = grow_anywhere(&state.cluster, &state.assigner, &state.peers, &call).await?;
     params.reply(&grown)
 }

@@ -145,12 +145,16 @@ impl Params {
                 |collection| state.cluster.placement_of(collection),
                 state.default_disk(),
             )?,
-            follows_default: self.value("replication").is_none(),
+            follows_default: self.follows_default(),
             location: self.location_filter(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,
             local_server: None,
         })
+    }
+
+    pub(super) fn follows_default(&self) -> bool {
+        self.value("replication").is_none()
     }
 
     /// The number of fids, at least 1.

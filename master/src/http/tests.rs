@@ -33,7 +33,10 @@ use super::{Relay, Serving, cluster_routes, public_router};
 use crate::{
     assign::{Assigner, Combiner},
     cluster::Cluster,
-    cluster_state::Command,
+    cluster_state::{
+        Command,
+        desired::{DefaultReplication, DesiredChange},
+    },
     control::{growth::Provisioner, liveness::Watches},
     health::Assessor,
     testing::{
@@ -332,13 +335,39 @@ async fn the_first_assign_grows_and_responds_and_the_rest_follows() {
 }
 
 #[tokio::test]
+async fn no_volume_is_created_under_a_default_that_has_just_been_replaced() {
+    for request in ["/dir/assign", "/vol/grow?count=1"] {
+        let rig = Rig::new().await;
+        rig.join(20).await;
+        let record = |placement: &str| {
+            let placement = placement.parse().unwrap();
+            let default = DefaultReplication { placement, is_implicit: true };
+            DesiredChange::RecordReplication { default }
+        };
+        rig.cluster.change_default(record("000")).await.unwrap();
+        // The raise is committed after the request has read the default, and before its growth.
+        let planning = rig.cluster.planning.lock().await;
+        let raise = rig.cluster.change_default(record("001"));
+        let (raised, response, ()) = tokio::join!(raise, rig.fetch(request), async {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            drop(planning);
+        });
+        raised.unwrap();
+        assert_eq!(rig.at_rest().await, 0, "{request}");
+        let problem = response.unwrap_err();
+        assert!(problem.message.contains("001"), "{request}: {problem}");
+    }
+}
+
+#[tokio::test]
 async fn a_caller_that_missed_the_end_of_a_growth_begins_no_other() {
     let rig = Rig::new().await;
     rig.join(20).await;
     let seen = rig.cluster.layouts();
     rig.assign("").await.unwrap();
     assert_eq!(rig.at_rest().await, 1);
-    assert!(rig.provisioner.grow(&seen, &plain_layout(), &Default::default(), None).is_none());
+    let (anywhere, demand) = Default::default();
+    assert!(rig.provisioner.grow(&seen, &plain_layout(), &anywhere, demand).is_none());
     assert_eq!(rig.at_rest().await, 1);
 }
 
