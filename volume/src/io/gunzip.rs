@@ -57,7 +57,9 @@ pub(crate) fn is_gzip(data: &[u8]) -> bool {
 
 /// The whole output, or `None` if it is more than `limit`.
 pub(crate) fn collect(data: &[u8], limit: usize) -> io::Result<Option<Bytes>> {
-    let mut output = Vec::new();
+    // The trailer's length is only a hint, which spares the copies of a growing buffer.
+    let declared = data.last_chunk().map_or(0, |trailer| u32::from_le_bytes(*trailer) as usize);
+    let mut output = Vec::with_capacity(declared.min(limit) + 1);
     let beyond = (limit as u64).saturating_add(1);
     MultiGzDecoder::new(data).take(beyond).read_to_end(&mut output)?;
     Ok((output.len() <= limit).then(|| output.into()))
