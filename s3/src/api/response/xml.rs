@@ -130,16 +130,19 @@ impl Xml {
         if !text.bytes().fold(false, |seen, byte| seen | is_special(byte)) {
             return self.push([text]);
         }
-        for char in text.chars() {
-            match char {
-                '<' => self.push(["&lt;"]),
-                '>' => self.push(["&gt;"]),
-                '&' => self.push(["&amp;"]),
-                ..' ' => self.display(format_args!("&#{};", u32::from(char))),
-                _ => self.push([char.encode_utf8(&mut [0; 4])]),
+        // Special bytes are ASCII, so they lie on character boundaries.
+        let mut copied = 0;
+        for (at, byte) in text.bytes().enumerate().filter(|(_, byte)| is_special(*byte)) {
+            self.push([&text[copied..at]]);
+            copied = at + 1;
+            match byte {
+                b'<' => self.push(["&lt;"]),
+                b'>' => self.push(["&gt;"]),
+                b'&' => self.push(["&amp;"]),
+                _ => self.display(format_args!("&#{byte};")),
             };
         }
-        self
+        self.push([&text[copied..]])
     }
 }
 

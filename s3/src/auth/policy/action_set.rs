@@ -4,8 +4,11 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use super::{action::Action, pattern::Pattern};
 
-static LOWERCASE_NAMES: LazyLock<Vec<String>> =
-    LazyLock::new(|| Action::ALL.iter().map(|action| action.name().to_ascii_lowercase()).collect());
+/// The name of each action in lowercase, and its [`alphabet`].
+static NAMES: LazyLock<Vec<(String, u128)>> = LazyLock::new(|| {
+    let names = Action::ALL.iter().map(|action| action.name().to_ascii_lowercase());
+    names.map(|name| (name.clone(), alphabet(&name))).collect()
+});
 
 const WORD_BITS: usize = u64::BITS as usize;
 
@@ -20,11 +23,21 @@ impl Expansions {
     /// The actions that a name with wildcards means. Names are not case-sensitive.
     pub(super) fn expand(&mut self, name: &str) -> ActionSet {
         *self.0.entry(name.to_ascii_lowercase()).or_insert_with_key(|name| {
-            let pattern = Pattern::wildcards(name);
-            let known = Action::ALL.iter().zip(&*LOWERCASE_NAMES);
-            known.filter(|(_, name)| pattern.matches_plain(name)).map(|(it, _)| *it).collect()
+            let (pattern, required) = (Pattern::wildcards(name), alphabet(name));
+            let known = Action::ALL.iter().zip(&*NAMES);
+            let possible = known.filter(|(_, (_, present))| required & !present == 0);
+            possible
+                .filter(|(_, (name, _))| pattern.matches_plain(name))
+                .map(|(it, _)| *it)
+                .collect()
         })
     }
+}
+
+/// A bit for each byte that is no wildcard. A pattern matches only names that have all of its bits.
+fn alphabet(name: &str) -> u128 {
+    let literal = name.bytes().filter(|byte| !matches!(byte, b'*' | b'?'));
+    literal.fold(0, |bits, byte| bits | 1 << byte.min(127))
 }
 
 impl ActionSet {
