@@ -2,12 +2,15 @@
 
 import hashlib
 import os
+import re
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
 # They are written from the checks' results.
 REPORTS = ("docs/benchmarks.md", "docs/chaos.md", "docs/pictures/")
+# The README repeats some of them, in the table under this heading.
+HEADLINE_FIGURES = re.compile(rb"^## Figures\n\n(\|.*\n)+", re.MULTILINE)
 # The programs of checks that other checks import.
 IMPORTED = ("power_cuts",)
 
@@ -32,5 +35,6 @@ def digest_of_inputs(root: Path, binary: Path | None, program: str, programs: It
     digest = hashlib.sha256(binary.read_bytes() if binary else b"")
     for name, path in sorted(files.items()):
         if path.is_file():
-            digest.update(os.fsencode(name) + hashlib.sha256(path.read_bytes()).digest())
+            content = HEADLINE_FIGURES.sub(b"", path.read_bytes()) if name == "README.md" else path.read_bytes()
+            digest.update(os.fsencode(name) + hashlib.sha256(content).digest())
     return digest.hexdigest()

@@ -95,6 +95,14 @@ class InputsTest(unittest.TestCase):
             self.assertTrue(self.counts(name), name)
         self.assertNotEqual(self.digest(Path(__file__)), self.digest())
 
+    def test_the_readme_counts_except_for_its_figures(self):
+        def digest_with(figure, command):
+            (self.root / "README.md").write_text(f"## Figures\n\n| Speed | {figure} |\n\n## Use\n\n| {command} |\n")
+            return self.digest()
+
+        self.assertEqual(digest_with(1, "run"), digest_with(2, "run"))
+        self.assertNotEqual(digest_with(1, "run"), digest_with(1, "walk"))
+
     def test_reports_and_the_scripts_of_other_checks_do_not_count(self):
         scripts = ["other-check.sh", "checks/other_check.py", "checks/group/second.py"]
         for name in ("docs/benchmarks.md", "docs/pictures/a.png", *(f"scripts/{each}" for each in scripts)):
