@@ -104,6 +104,15 @@ impl Clock {
     pub fn since(&self, start: BootTime) -> Duration {
         self.boot().since(start)
     }
+
+    /// The time until boot time is a multiple of `period`, which is at most `period`. Periodic tasks that pause
+    /// this long wake together, and so cost an idle process less. A manual clock gives the whole period.
+    pub fn until_tick(&self, period: Duration) -> Duration {
+        match self {
+            Self::System => self.boot().until_multiple_of(period),
+            Self::Manual(_) => period,
+        }
+    }
 }
 
 impl ManualClock {
@@ -124,6 +133,11 @@ impl BootTime {
     pub fn plus(self, by: Duration) -> Self {
         Self(self.0.saturating_add(by))
     }
+
+    fn until_multiple_of(self, period: Duration) -> Duration {
+        let passed_ns = whole_ns(self.0).checked_rem(whole_ns(period)).unwrap_or(0);
+        period - Duration::from_nanos(passed_ns)
+    }
 }
 
 fn whole_ns(time: Duration) -> u64 {
@@ -139,6 +153,16 @@ fn nanoseconds(time: Timespec) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_next_tick_is_in_the_future_and_at_most_a_period_away() {
+        let ms = Duration::from_millis;
+        for (now, period, left) in
+            [(1_200, 500, 300), (1_499, 500, 1), (1_500, 500, 500), (7, 0, 0)]
+        {
+            assert_eq!(BootTime(ms(now)).until_multiple_of(ms(period)), ms(left));
+        }
+    }
 
     #[test]
     fn a_manual_clock_advances_only_on_request() {

@@ -28,6 +28,7 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::{commit_queue::CommitQueue, offer_deadlines::OfferDeadlines};
 use crate::{
@@ -38,6 +39,8 @@ use crate::{
 /// Between two anchors that nobody waits for. A rollback by less can lose uploads unnoticed.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// While no commit awaits an anchor, and the cluster does not change.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// For the last anchor, before a leader stops without a successor.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 /// The keys of S3's buckets.
@@ -63,6 +66,8 @@ pub(super) struct LineageKeeper {
     demanded: AtomicU64,
     /// The count that the last anchor covers.
     anchored: AtomicU64,
+    /// Ends an idle period.
+    wake: Notify,
     asked: Mutex<Asked>,
 }
 
@@ -82,6 +87,7 @@ impl LineageKeeper {
             deadlines: OfferDeadlines::default(),
             demanded: AtomicU64::new(0),
             anchored: AtomicU64::new(0),
+            wake: Notify::new(),
             asked: Mutex::default(),
         });
         let (background, inner) = (keeper.clone(), tasks.clone());
@@ -101,6 +107,7 @@ impl LineageKeeper {
     /// Call it after each commit.
     pub(super) fn note_change(&self) {
         self.demanded.fetch_add(1, Ordering::SeqCst);
+        self.wake.notify_one();
     }
 
     /// Afterwards the marker shows any rollback that a running server knows of, and a later one is detected.
@@ -118,19 +125,28 @@ impl LineageKeeper {
 
     /// Before a leader stops without a successor.
     pub(super) async fn anchor_last_commits(&self) {
-        if self.is_in_force() && self.cluster.log.leads() && self.has_changed() {
+        if self.awaits_anchor() {
             drop(tokio::time::timeout(STOP_LIMIT, self.try_round()).await);
         }
     }
 
     async fn keep_up(&self) {
         let mut last_round = self.cluster.clock.boot();
+        let (mut layouts, mut applied) =
+            (self.cluster.watch_layouts(), self.cluster.watch_layouts_index());
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let is_due = self.cluster.clock.since(last_round) >= ANCHOR_INTERVAL
-                && self.has_changed()
-                && self.is_in_force()
-                && self.cluster.log.leads();
+            let is_active = self.awaits_anchor()
+                || tokio::select! {
+                    () = self.wake.notified() => true,
+                    _ = layouts.changed() => true,
+                    _ = applied.changed() => true,
+                    () = tokio::time::sleep(self.cluster.clock.until_tick(IDLE_INTERVAL)) => false,
+                };
+            if is_active {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            let is_due =
+                self.cluster.clock.since(last_round) >= ANCHOR_INTERVAL && self.awaits_anchor();
             if is_due || self.has_new_servers() {
                 self.try_round().await;
                 last_round = self.cluster.clock.boot();
@@ -145,8 +161,10 @@ impl LineageKeeper {
         }
     }
 
-    fn has_changed(&self) -> bool {
+    fn awaits_anchor(&self) -> bool {
         self.demanded.load(Ordering::SeqCst) > self.anchored.load(Ordering::SeqCst)
+            && self.is_in_force()
+            && self.cluster.log.leads()
     }
 
     fn has_new_servers(&self) -> bool {

@@ -51,7 +51,8 @@ impl Coordinator {
 
     pub(crate) async fn run(mut self) {
         loop {
-            let pause = self.round().await;
+            let period = self.round().await;
+            let pause = self.cluster.clock.until_tick(period);
             if tokio::time::timeout(pause, self.cluster.coding.wake.notified()).await.is_ok() {
                 self.rounds_since_change = 0;
             }

@@ -21,7 +21,7 @@ const MAX_MISSES: u32 = 3;
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(prober.cluster.clock.until_tick(INTERVAL)).await;
         prober.round().await;
     }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
             tracing::warn!("cannot begin to copy a volume, will retry: {error}");
             planner = ConvergencePlanner::default();
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(cluster.clock.until_tick(PAUSE)).await;
     }
 }
 

@@ -93,7 +93,7 @@ impl Assessor {
     /// Keeps [`Assessor::latest`] fresh on a follower.
     pub(crate) async fn keep_relaying(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(RELAY_INTERVAL).await;
+            tokio::time::sleep(self.cluster.clock.until_tick(RELAY_INTERVAL)).await;
             if !self.cluster.log.leads() {
                 self.current().await;
             }

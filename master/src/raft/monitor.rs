@@ -5,6 +5,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::{
+    clock::Clock,
     net::{address::ServerAddress, peer::PeerError},
     wire::FindingCode,
 };
@@ -47,7 +48,7 @@ pub(super) async fn run(raft: &Raft) {
             tracing::warn!("{}", finding.sentence);
         }
         logged = findings;
-        tokio::time::sleep(ROUND_PAUSE).await;
+        tokio::time::sleep(Clock::System.until_tick(ROUND_PAUSE)).await;
     }
 }
 

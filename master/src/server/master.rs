@@ -300,7 +300,7 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
     tasks.spawn_loop("master tick", async move {
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(cluster.clock.until_tick(TICK)).await;
             cluster.tick();
         }
     });
@@ -321,8 +321,9 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
     tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
+    let clock = http.cluster.clock.clone();
     tasks.spawn("unfinished volumes", async move {
-        while inner.pause(UNFINISHED_TICK).await {
+        while inner.pause(clock.until_tick(UNFINISHED_TICK)).await {
             assigner.provisioner().complete_creations().await;
             assigner.provisioner().delete_expired().await;
         }

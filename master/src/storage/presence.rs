@@ -4,7 +4,7 @@
 
 use std::{future::pending, io, path::Path, time::Duration};
 
-use dulse_shared::disk::PinnedPath;
+use dulse_shared::{clock::Clock, disk::PinnedPath};
 use tokio::{task::spawn_blocking, time::sleep};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -15,7 +15,7 @@ pub(crate) async fn await_loss(path: &Path) -> String {
     let Ok(pinned) = PinnedPath::new(path) else { return pending().await };
     let mut has_failed = false;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        sleep(Clock::System.until_tick(CHECK_INTERVAL)).await;
         let pinned = pinned.clone();
         match spawn_blocking(move || pinned.check()).await {
             Ok(Err(error)) if has_failed => return describe_loss(&error),

@@ -74,7 +74,7 @@ impl Reporter {
             if !learned.is_empty() {
                 masters = given.iter().cloned().chain(learned).collect();
             }
-            if !tasks.pause(INTERVAL).await {
+            if !tasks.pause(self.gateway.storage.store.clock.until_tick(INTERVAL)).await {
                 break;
             }
         }

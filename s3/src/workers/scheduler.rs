@@ -184,7 +184,7 @@ impl Scheduler {
 
     async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
         let mut last_error = None;
-        while tasks.pause(master_keys::POLL_INTERVAL).await {
+        while tasks.pause(self.storage.store.clock.until_tick(master_keys::POLL_INTERVAL)).await {
             let error = tokio::select! {
                 () = tasks.stopped() => break,
                 result = keys.poll() => result.err(),
@@ -198,7 +198,7 @@ impl Scheduler {
 
     async fn deliver_events(self: Arc<Self>, tasks: Tasks) {
         let (mut supervisor, mut last_error) = (Supervisor::default(), None);
-        while tasks.pause(supervisor::POLL_INTERVAL).await {
+        while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
             let state = *self.state.lock();
             if !state.has_lease || state.is_restoring {
                 supervisor = Supervisor::default();

@@ -280,7 +280,7 @@ impl Reporter {
             // The master lacks the base of this delta, usually after its restart. It cannot use
             // this server until it has a full report.
             0 if heartbeat.since != 0 => Duration::ZERO,
-            _ => INTERVAL,
+            _ => self.context.store.shared().clock.until_tick(INTERVAL),
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;

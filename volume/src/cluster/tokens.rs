@@ -113,7 +113,7 @@ impl TokenKeeper {
 
     pub(super) async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(self.store.shared().clock.until_tick(TICK)).await;
             self.clone().draw_after(INTERVAL).await;
         }
     }

@@ -16,7 +16,7 @@ const PAUSES_PER_EXPIRY: u64 = 60;
 /// Empties the trash until the process stops.
 pub async fn run(store: Store, tasks: Tasks) {
     for turn in 1_u64.. {
-        if !tasks.pause(PAUSE).await {
+        if !tasks.pause(store.shared().clock.until_tick(PAUSE)).await {
             return;
         }
         let is_expiry_due = turn.is_multiple_of(PAUSES_PER_EXPIRY);

@@ -32,7 +32,7 @@ pub(crate) async fn warn_primaries(replicator: Replicator) {
         // Earlier releases lack the route, and the masters report a server that is unreachable.
         drop(join_all(posts).await);
         tokio::select! {
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = tokio::time::sleep(replicator.store.shared().clock.until_tick(INTERVAL)) => {}
             () = replicator.tasks.stopped() => return,
         }
     }
