@@ -339,7 +339,8 @@ impl Assigner {
         avoid: &[VolumeId],
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
         let mut layouts = self.cluster.watch_layouts();
-        let (mut has_grown, begun) = (false, self.cluster.clock.boot());
+        // The replication of the layout that has grown. The default may have changed since.
+        let (mut grown, begun) = (None, self.cluster.clock.boot());
         let demand = request.demand(request.volumes_to_grow);
         loop {
             let current = layouts.borrow_and_update().clone();
@@ -355,7 +356,7 @@ impl Assigner {
                 let _ = tokio::time::timeout(JOIN_PAUSE, layouts.changed()).await;
                 continue;
             }
-            if has_grown {
+            if grown == Some(key.placement) {
                 return Err(all_refuse());
             }
             let Some(mut progress) = self.provisioner.grow(&current, key, location, demand) else {
@@ -363,7 +364,7 @@ impl Assigner {
             };
             tokio::select! {
                 _ = layouts.changed() => {}
-                ended = end_of(&mut progress) => has_grown = ended?,
+                ended = end_of(&mut progress) => grown = ended?.then_some(key.placement),
             }
         }
     }

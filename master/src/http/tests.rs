@@ -334,20 +334,20 @@ async fn the_first_assign_grows_and_responds_and_the_rest_follows() {
     rig.grown(7).await;
 }
 
+fn implicit_default(placement: &str) -> DesiredChange {
+    let default = DefaultReplication { placement: placement.parse().unwrap(), is_implicit: true };
+    DesiredChange::RecordReplication { default }
+}
+
 #[tokio::test]
 async fn no_volume_is_created_under_a_default_that_has_just_been_replaced() {
     for request in ["/dir/assign", "/vol/grow?count=1"] {
         let rig = Rig::new().await;
         rig.join(20).await;
-        let record = |placement: &str| {
-            let placement = placement.parse().unwrap();
-            let default = DefaultReplication { placement, is_implicit: true };
-            DesiredChange::RecordReplication { default }
-        };
-        rig.cluster.change_default(record("000")).await.unwrap();
+        rig.cluster.change_default(implicit_default("000")).await.unwrap();
         // The raise is committed after the request has read the default, and before its growth.
         let planning = rig.cluster.planning.lock().await;
-        let raise = rig.cluster.change_default(record("001"));
+        let raise = rig.cluster.change_default(implicit_default("001"));
         let (raised, response, ()) = tokio::join!(raise, rig.fetch(request), async {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             drop(planning);
@@ -356,6 +356,29 @@ async fn no_volume_is_created_under_a_default_that_has_just_been_replaced() {
         assert_eq!(rig.at_rest().await, 0, "{request}");
         let problem = response.unwrap_err();
         assert!(problem.message.contains("001"), "{request}: {problem}");
+    }
+}
+
+#[tokio::test]
+async fn an_assignment_grows_the_new_default_if_that_rose_during_its_growth() {
+    // Which of two simultaneous events wakes the assignment is random.
+    for _ in 0..10 {
+        let rig = Rig::new().await;
+        rig.join(20).await;
+        rig.cluster.change_default(implicit_default("000")).await.unwrap();
+        rig.fake.joining.store(u32::MAX, Ordering::SeqCst);
+        let (assigned, ()) = tokio::join!(rig.assign(""), async {
+            while rig.fake.joining.load(Ordering::SeqCst) == u32::MAX {
+                tokio::task::yield_now().await;
+            }
+            // So that the assignment has seen the new volume, and the raise does not wake it.
+            rig.cluster.refresh();
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            rig.cluster.change_default(implicit_default("001")).await.unwrap();
+            rig.fake.joining.store(0, Ordering::SeqCst);
+        });
+        let problem = assigned.unwrap_err();
+        assert!(problem.message.contains("001"), "{problem}");
     }
 }
 
