@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    action_set::Expansions,
+    action_set::{ActionSet, Expansions},
     arn::S3_ARN,
     json::{Json, Members, refuse_remaining},
     minio_dialect,
@@ -27,6 +27,8 @@ pub(crate) struct Policy {
     pub(super) statements: Vec<Statement>,
     /// The position of each statement with that of its resource, by the resource's literal start.
     resources: PrefixIndex<(usize, usize)>,
+    /// Those that any statement covers.
+    actions: ActionSet,
 }
 
 impl Policy {
@@ -113,7 +115,8 @@ impl Policy {
                 by_prefix.entry(pattern.literal_start()).or_default().push((position, index));
             }
         }
-        Self { resources: PrefixIndex::new(by_prefix), statements }
+        let actions = statements.iter().fold(ActionSet::default(), |all, it| all.union(it.actions));
+        Self { resources: PrefixIndex::new(by_prefix), statements, actions }
     }
 
     /// The first Deny statement that applies, or else the first Allow statement that does and may grant.
@@ -124,6 +127,9 @@ impl Policy {
         query: &Query<'_>,
         may_grant: impl Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
+        if !(query.work.spend(4) && self.actions.contains(query.action)) {
+            return None;
+        }
         let candidates = self.resources.candidates(query.arn, query.work);
         let mut found = None;
         for &(position, resource) in candidates.take_while(|_| query.work.spend(4)) {
