@@ -11,11 +11,14 @@ use dulse_shared::{
     wire::{CodingPoll, CodingReport, Incarnation, Neighbour},
 };
 use futures_util::future::join_all;
+use tokio::sync::Semaphore;
 
 use crate::cluster::{Cluster, boards::Survey};
 
 /// A server that takes longer counts as unreachable in this poll.
 const LIMIT: Duration = Duration::from_secs(3);
+/// Over all polls in flight. Telling every server about every other at once would take quadratic memory.
+const MAX_NEIGHBOURS_SENT: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Poller {
@@ -39,9 +42,13 @@ impl Poller {
         if servers != self.servers {
             (self.servers, self.told) = (servers, HashMap::new());
         }
+        let turns = Semaphore::new(MAX_NEIGHBOURS_SENT.div_ceil(self.servers.len().max(1)));
         let ask = async |known: &Neighbour| {
             let is_told = self.told.get(&known.server) == runs.get(&known.server);
-            let servers = if is_told { Vec::new() } else { self.servers.clone() };
+            let (_turn, servers) = match is_told {
+                true => (None, Vec::new()),
+                false => (turns.acquire().await.ok(), self.servers.clone()),
+            };
             let poll = CodingPoll { cluster: id, servers, with_replicas };
             let report = peers.post(&known.cluster_url, CodingPoll::ROUTE, &poll, LIMIT).await;
             let report =

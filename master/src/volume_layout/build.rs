@@ -13,7 +13,7 @@ use dulse_shared::{
 
 use super::{
     Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, Repairs, ServerLocation, VolumeLayout,
-    VolumeStatus, Writable, WritableVolume,
+    VolumeStatus, WritableVolume, writable::WritableBuilder,
 };
 use crate::{
     cluster_state::ClusterState,
@@ -89,7 +89,7 @@ type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 /// A layout under construction.
 #[derive(Default)]
 struct Draft {
-    writable: Vec<(WritableVolume, DiskId, Arc<ServerLocation>)>,
+    writable: WritableBuilder,
     unreported: usize,
     returning: usize,
     needles: u64,
@@ -186,7 +186,10 @@ impl<'a> Builder<'a> {
         draft.returning += usize::from(is_returning(config, &members, status));
         draft.needles += seen_needles.0;
         draft.needle_bytes += seen_needles.1;
-        draft.writable.extend(with_space.filter(|_| status == VolumeStatus::Writable));
+        if let Some((volume, disk, place)) = with_space.filter(|_| status == VolumeStatus::Writable)
+        {
+            draft.writable.push(volume, disk, place);
+        }
         *self.built.status_counts.entry(status).or_default() += 1;
         self.built.volumes.insert(config.id, placed);
     }
@@ -206,7 +209,7 @@ impl<'a> Builder<'a> {
 impl Draft {
     fn finish(self, limit_bytes: u64) -> VolumeLayout {
         let seen = self.needle_bytes.checked_div(self.needles).unwrap_or(UNSEEN_NEEDLE_BYTES);
-        let writable = Writable::of(self.writable);
+        let writable = self.writable.finish();
         VolumeLayout {
             remaining_bytes: writable.volumes().map(|volume| volume.remaining_bytes).sum(),
             needle_bytes: seen.min(limit_bytes / MAX_NEEDLE_SHARE).max(1),

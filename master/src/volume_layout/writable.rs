@@ -102,27 +102,49 @@ impl Turn {
     }
 }
 
-impl Writable {
-    /// Collects `volumes`, each with the disk and the location of its primary.
-    pub(crate) fn of(
-        volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
-    ) -> Self {
-        let mut writable = Self::default();
-        let mut known_disks = HashMap::new();
-        for (volume, disk, place) in volumes {
-            let new = writable.disks.len();
-            let index = *known_disks.entry(disk).or_insert(new);
-            if index == new {
-                writable.disks.push(Disk::at(place));
-            }
-            if let Some(disk) = writable.disks.get_mut(index) {
-                disk.push(volume);
-            }
-            writable.ids.push(volume.id);
+/// Collects the writable volumes of a layout.
+#[derive(Default)]
+pub(super) struct WritableBuilder {
+    writable: Writable,
+    /// The position of each in `writable.disks`.
+    known_disks: HashMap<DiskId, usize>,
+}
+
+impl WritableBuilder {
+    /// Adds a volume, with the disk and the location of its primary.
+    pub(super) fn push(
+        &mut self,
+        volume: WritableVolume,
+        disk: DiskId,
+        place: Arc<ServerLocation>,
+    ) {
+        let disks = &mut self.writable.disks;
+        let index = *self.known_disks.entry(disk).or_insert(disks.len());
+        if index == disks.len() {
+            disks.push(Disk::at(place));
         }
+        if let Some(disk) = disks.get_mut(index) {
+            disk.push(volume);
+        }
+        self.writable.ids.push(volume.id);
+    }
+
+    pub(super) fn finish(self) -> Writable {
+        let mut writable = self.writable;
         writable.weight_up_to = running_sums(writable.disks.iter().map(Disk::weight));
         writable.counts = total_counts(writable.disks.iter());
         writable
+    }
+}
+
+impl Writable {
+    #[cfg(test)]
+    pub(crate) fn of(
+        volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
+    ) -> Self {
+        let mut builder = WritableBuilder::default();
+        volumes.into_iter().for_each(|(volume, disk, place)| builder.push(volume, disk, place));
+        builder.finish()
     }
 
     /// The servers that are the primary of any of these volumes.
