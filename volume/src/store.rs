@@ -37,7 +37,7 @@ pub use self::{
 };
 use self::{level::StoredLevel, parallel::in_parallel, presence::ProbeCursor, unserved::Unserved};
 pub(crate) use self::{
-    presence::restore_files,
+    presence::{has_displaced_files, restore_files},
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},

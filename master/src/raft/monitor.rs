@@ -5,7 +5,6 @@
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::{
-    clock::Clock,
     net::{address::ServerAddress, peer::PeerError},
     wire::FindingCode,
 };
@@ -48,7 +47,7 @@ pub(super) async fn run(raft: &Raft) {
             tracing::warn!("{}", finding.sentence);
         }
         logged = findings;
-        tokio::time::sleep(Clock::System.until_tick(ROUND_PAUSE)).await;
+        tokio::time::sleep(ROUND_PAUSE).await;
     }
 }
 

@@ -136,10 +136,10 @@ impl CodingService {
 
 /// Probes the shards' files and restores the displaced ones, a last time when the process stops.
 async fn keep_on_disk(shards: Arc<ShardStore>, tasks: Tasks) {
-    let (probed, restored) = (shards.clone(), shards.clone());
+    let has_shards = |shards: &Arc<ShardStore>| !shards.is_empty();
     tokio::join!(
-        repeat(tasks.clone(), move || probed.probe_next()),
-        repeat(tasks, move || restored.restore_due()),
+        repeat(tasks.clone(), shards.clone(), has_shards, |shards| shards.probe_next()),
+        repeat(tasks, shards.clone(), has_shards, ShardStore::restore_due),
     );
     if let Err(error) = spawn_blocking(move || shards.restore_now()).await {
         tracing::error!("cannot check the shard files before stopping: {error}");

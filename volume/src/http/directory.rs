@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
-    clock::Clock,
     net::gateway::ServerPorts,
     wire::{Neighbour, route},
 };
@@ -43,8 +42,7 @@ impl PublicPort {
                 let before = std::mem::replace(&mut listed, fetched);
                 self.directory.replace(&listed, before);
             }
-            let period = MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32);
-            tokio::time::sleep(Clock::System.until_tick(period)).await;
+            tokio::time::sleep(MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32)).await;
         }
     }
 }

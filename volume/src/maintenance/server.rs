@@ -23,7 +23,7 @@ use super::{
 use crate::{
     config::Routine,
     engine::{base::base_of, volume::Volume},
-    store::{Store, restore_files},
+    store::{Store, has_displaced_files, restore_files},
 };
 
 /// The background work of a server. Cheap to clone.
@@ -50,7 +50,7 @@ impl Maintenance {
         let store = self.store.clone();
         tasks.spawn(
             "displaced files",
-            presence::repeat(tasks.clone(), move || restore_files(&store)),
+            presence::repeat(tasks.clone(), store, has_displaced_files, restore_files),
         );
     }
 

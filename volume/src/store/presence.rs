@@ -37,6 +37,12 @@ pub(super) fn probe_files(store: &Store) {
     *cursor = ProbeCursor { after, due_at: now.plus(TURN_INTERVAL) };
 }
 
+/// Whether [`restore_files`] has anything to do. It does not block.
+pub(crate) fn has_displaced_files(store: &Store) -> bool {
+    store.0.dirs.iter().any(|dir| dir.failure().is_some())
+        || store.0.volumes.read().values().any(|volume| is_displaced(volume))
+}
+
 /// Restores the files that the probes have found displaced. Blocks while they are copied.
 pub(crate) fn restore_files(store: &Store) {
     // One that has not failed yet may still return.

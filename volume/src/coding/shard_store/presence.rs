@@ -18,6 +18,10 @@ use crate::disk::{
 const SHARDS_PER_TURN: usize = 1_000;
 
 impl ShardStore {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.shards.read().is_empty()
+    }
+
     /// Probes the next shards in turn.
     pub(crate) fn probe_next(&self) {
         let mut after = self.probed_last.lock();
