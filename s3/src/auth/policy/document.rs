@@ -135,7 +135,8 @@ impl Policy {
         for &(position, resource) in candidates.take_while(|_| query.work.spend(4)) {
             let statement = &self.statements[position];
             let rank = (statement.effect, position);
-            if found.is_none_or(|best| rank < best)
+            if statement.actions.contains(query.action)
+                && found.is_none_or(|best| rank < best)
                 && (statement.effect == Effect::Deny || may_grant(statement))
                 && statement.applies_by(resource, query)
             {

@@ -115,11 +115,11 @@ impl Statement {
         })
     }
 
-    /// Whether it applies by its resource at this position. `NotResource` applies only as a whole.
+    /// For a query whose action it covers: whether it applies by its resource at this position. `NotResource`
+    /// applies only as a whole.
     pub(super) fn applies_by(&self, resource: usize, query: &Query<'_>) -> bool {
         let matches = |pattern: &Pattern| pattern.matches(query.arn, query);
-        self.actions.contains(query.action)
-            && self.names_caller(query)
+        self.names_caller(query)
             && match &self.resources {
                 Selection { items, is_negated: true } => !items.iter().any(matches),
                 Selection { items, is_negated: false } => matches(&items[resource]),
