@@ -28,7 +28,7 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::{commit_queue::CommitQueue, offer_deadlines::OfferDeadlines};
 use crate::{
@@ -43,6 +43,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// For the last anchor, before a leader stops without a successor.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
+/// Bounds the memory of a round in a large cluster.
+const OFFERS_AT_ONCE: usize = 128;
 /// The keys of S3's buckets.
 const BUCKET_ROWS: (&str, &str) = ("b", "c");
 
@@ -264,6 +266,7 @@ struct LiveServers<'a> {
     by_id: BTreeMap<ServerId, (Incarnation, String)>,
     /// Whether volume ids were skipped for the rollback that the marker stands for.
     has_skipped_ids: AtomicBool,
+    turns: Semaphore,
 }
 
 impl<'a> LiveServers<'a> {
@@ -275,7 +278,8 @@ impl<'a> LiveServers<'a> {
                 .collect()
         });
         let is_marked = keeper.cluster.log.catalog_row(OUTDATED_KEY).is_some();
-        Self { keeper, by_id, has_skipped_ids: AtomicBool::new(is_marked) }
+        let turns = Semaphore::new(OFFERS_AT_ONCE);
+        Self { keeper, by_id, has_skipped_ids: AtomicBool::new(is_marked), turns }
     }
 
     fn runs(&self) -> impl Iterator<Item = (ServerId, Incarnation)> {
@@ -288,6 +292,7 @@ impl VolumeServers for LiveServers<'_> {
         Box::pin(async move {
             let (incarnation, address) = self.by_id.get(&offer.server)?;
             let (run, deadlines) = ((offer.server, *incarnation), &self.keeper.deadlines);
+            let _turn = self.turns.acquire().await;
             let limit = deadlines.limit(run, self.runs());
             let reply = self.keeper.peers.post(address, LineageOffer::ROUTE, &offer, limit);
             let log = |error: &_| tracing::debug!("cannot send the S3 catalog's lineage: {error}");

@@ -76,7 +76,9 @@ impl ReplicationController {
         let (cluster, due) = match self.planner.begin_round() {
             Round::Follower => return PAUSE,
             Round::AwaitsServers => return BUSY_PAUSE,
-            Round::Due(_, due) if due.is_empty() => return IDLE_PAUSE,
+            Round::Due(_, due) if due.is_empty() => {
+                return self.cluster.clock.until_tick(IDLE_PAUSE);
+            }
             Round::Due(cluster, due) => (cluster, due),
         };
         self.poll_servers(cluster, &due).await;
