@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
 # They are written from the checks' results.
-REPORTS = ("docs/benchmarks.md", "docs/chaos.md", "docs/pictures/")
+REPORTS = ("docs/benchmarks.md", "docs/chaos.md", "docs/pictures/", "docs/platforms.md", "docs/sizing.md")
 # The README repeats some of them, in the table under this heading.
 HEADLINE_FIGURES = re.compile(rb"^## Figures\n\n(\|.*\n)+", re.MULTILINE)
 # The programs of checks that other checks import.
