@@ -152,7 +152,8 @@ def arm_build(command: str, *arguments: str) -> dict[str, str]:
 
 def run_emulated(title: str, filters: tuple[str, ...]) -> bool:
     """The tests run on this machine, and start the emulator where they would start the program."""
-    program = shlex.join([*emulator(), arm_build("build", "--bin=dulse")["dulse"]])
+    # Five unoptimized servers under emulation saturate two cores with their heartbeats alone.
+    program = shlex.join([*emulator(), arm_build("build", "--release", "--bin=dulse")["dulse"]])
     emulated = write_script("arm-dulse", f'exec {program} "$@"')
     tests = [native_build()["it tests"]]
     return run_tests(title, tests, *filters, DULSE_TEST_BINARY=emulated, RUST_TEST_THREADS="1")
