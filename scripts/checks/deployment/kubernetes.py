@@ -302,7 +302,7 @@ def main() -> None:
     urllib3.util.connection.HAS_IPV6 = arguments.ipv6
     network = one_node.add_ipv6() if arguments.ipv6 else one_node.IPV4
     one_node.start_cluster(network, *tags)
-    one_node.create_disks(20)
+    one_node.create_disks(30)
     cluster_dns.serve(network, arguments.dns_delay)
     chart_monitoring.define_kinds()
     try:
