@@ -106,8 +106,8 @@ impl Clock {
     }
 
     /// The time until boot time is a multiple of `period`, which is at most `period`. Periodic tasks that pause
-    /// this long wake together, and so cost an idle process less. It can be almost zero, so a task that counts
-    /// its rounds as time must not use it. A manual clock gives the whole period.
+    /// this long wake together, and so cost an idle process less. It can be almost zero, so it must not
+    /// separate a failure from the check that confirms it. A manual clock gives the whole period.
     pub fn until_tick(&self, period: Duration) -> Duration {
         match self {
             Self::System => self.boot().until_multiple_of(period),

@@ -21,7 +21,10 @@ const MAX_MISSES: u32 = 3;
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
     loop {
-        tokio::time::sleep(prober.cluster.clock.until_tick(INTERVAL)).await;
+        let is_confirming = prober.misses.values().any(|&misses| misses > 0);
+        let pause =
+            if is_confirming { INTERVAL } else { prober.cluster.clock.until_tick(INTERVAL) };
+        tokio::time::sleep(pause).await;
         prober.round().await;
     }
 }

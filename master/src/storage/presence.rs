@@ -15,7 +15,8 @@ pub(crate) async fn await_loss(path: &Path) -> String {
     let Ok(pinned) = PinnedPath::new(path) else { return pending().await };
     let mut has_failed = false;
     loop {
-        sleep(Clock::System.until_tick(CHECK_INTERVAL)).await;
+        let next_tick = Clock::System.until_tick(CHECK_INTERVAL);
+        sleep(if has_failed { CHECK_INTERVAL } else { next_tick }).await;
         let pinned = pinned.clone();
         match spawn_blocking(move || pinned.check()).await {
             Ok(Err(error)) if has_failed => return describe_loss(&error),
@@ -30,4 +31,27 @@ pub(crate) fn describe_loss(error: &io::Error) -> String {
         "the master cannot use its files: {error}; mount the disk or put the files back, and \
          start it again"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_check_that_fails_after_a_stall_is_repeated_a_whole_interval_later() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("raft.redb");
+        std::fs::write(&path, b"").unwrap();
+        let stall = async {
+            std::fs::remove_file(&path).unwrap();
+            // Blocks the runtime's only thread past one tick, until shortly before the next.
+            std::thread::sleep(Clock::System.until_tick(CHECK_INTERVAL) + CHECK_INTERVAL * 3 / 4);
+            Instant::now()
+        };
+        let (reason, resumed) = tokio::join!(biased; await_loss(&path), stall);
+        assert!(reason.contains("cannot use its files"), "{reason}");
+        assert!(resumed.elapsed() >= CHECK_INTERVAL, "{:?}", resumed.elapsed());
+    }
 }
