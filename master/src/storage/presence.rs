@@ -35,8 +35,6 @@ pub(crate) fn describe_loss(error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
 
     #[tokio::test]
@@ -48,10 +46,11 @@ mod tests {
             std::fs::remove_file(&path).unwrap();
             // Blocks the runtime's only thread past one tick, until shortly before the next.
             std::thread::sleep(Clock::System.until_tick(CHECK_INTERVAL) + CHECK_INTERVAL * 3 / 4);
-            Instant::now()
+            Clock::System.boot()
         };
         let (reason, resumed) = tokio::join!(biased; await_loss(&path), stall);
         assert!(reason.contains("cannot use its files"), "{reason}");
-        assert!(resumed.elapsed() >= CHECK_INTERVAL, "{:?}", resumed.elapsed());
+        let waited = Clock::System.since(resumed);
+        assert!(waited >= CHECK_INTERVAL, "{waited:?}");
     }
 }
