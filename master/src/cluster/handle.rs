@@ -35,7 +35,7 @@ use super::{
 use crate::{
     cluster_state::{ClusterState, Outcome, desired::DesiredChange},
     raft::ProposeError,
-    topology::{Change, SILENCE_LIMIT, Topology},
+    topology::{Change, SILENCE_LIMIT, Topology, contradiction::is_same_kind},
     volume_layout::{LayoutKey, Layouts},
 };
 
@@ -291,6 +291,12 @@ impl Cluster {
                 let mut members = config.members.iter();
                 let is_about_to_report = |member: &Member| match topology.server(member.server) {
                     Some(server) if !server.is_alive => is_follower && server.seq == 0,
+                    // The layouts that list its replica are deferred, or newer than the caller's.
+                    Some(server)
+                        if server.volumes.get(&id).is_some_and(|it| is_same_kind(config, it)) =>
+                    {
+                        true
+                    }
                     // A member serves an admitted replica before its next heartbeat reports that.
                     Some(server) if server.foreign.iter().any(|file| file.id == id) => true,
                     // A follower may hear of a new volume before its server has reported it here.

@@ -769,6 +769,24 @@ async fn a_lookup_waits_for_a_member_that_is_readmitting_its_replica() {
 }
 
 #[tokio::test]
+async fn a_lookup_waits_for_the_layouts_to_list_a_reported_replica() {
+    for is_leader in [true, false] {
+        let rig = Rig::with_leadership(is_leader).await;
+        rig.log.apply(&creation(""));
+        rig.cluster.refresh();
+        let reported = Heartbeat { volumes: vec![report(1)], ..rig.heartbeat(1, 20) };
+        // As when the rebuild is deferred, or ends after the lookup has read the layouts.
+        rig.cluster.update_topology(|topology, now| {
+            topology.receive(reported, now).unwrap();
+            ((), crate::topology::Change::Sizes)
+        });
+        let rebuild = async { rig.cluster.tick() };
+        let (found, ()) = tokio::join!(biased; rig.fetch("/dir/lookup?volumeId=1"), rebuild);
+        assert_eq!(found.unwrap()["volumeId"], "1");
+    }
+}
+
+#[tokio::test]
 async fn lookup_says_exactly_what_strict_clients_accept() {
     let rig = Rig::new().await;
     rig.join(20).await;
