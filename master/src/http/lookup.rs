@@ -259,8 +259,8 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     let message = match cause {
         Some(cause) => format!("volume {id} is unavailable: {cause}"),
         None => format!(
-            "volume {id} is unavailable: no server with a replica is connected; restart the \
-             servers that `dulse status` lists as unreachable"
+            "volume {id} is unavailable: no server with a replica is connected; `dulse status` \
+             names the cause and the remedy"
         ),
     };
     Problem::new(Code::VolumeUnavailable, message)
