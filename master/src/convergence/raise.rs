@@ -13,7 +13,6 @@ use crate::{
     cluster_state::desired::{DefaultReplication, DesiredState},
     coding::ClusterView,
     placement::TargetFinder,
-    topology::replica_bytes,
 };
 
 /// The volumes that are still to be raised. Those of an older file format cannot be replicated.
@@ -41,7 +40,7 @@ pub(crate) fn next_raise(
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let (mut next, mut missing_bytes, mut fit) = (None, 0, true);
     for config in pending.iter().filter(|config| topology.has_replica(config)) {
-        let size_bytes = topology.last_report_of(config).map_or(0, replica_bytes);
+        let size_bytes = topology.largest_replica_bytes(config);
         // A tenth is to spare, for the writes that arrive meanwhile.
         let bytes = size_bytes + size_bytes / 10;
         missing_bytes += bytes * (placement.copies() - config.placement.copies()) as u64;

@@ -14,7 +14,7 @@ use crate::{
     cluster_state::Move,
     coding::ClusterView,
     placement::{ServerCapacity, allows, capacities, is_staying, place_replica},
-    topology::{VolumeServer, host_of, replica_bytes},
+    topology::{VolumeServer, host_of},
 };
 
 /// A volume whose replicas should be on more machines.
@@ -60,7 +60,7 @@ pub(crate) fn crowded_volumes(cluster_view: ClusterView<'_>) -> impl Iterator<It
                         && !server.has_unusable_files(config.id)
                 })
         };
-        let bytes = topology.last_report_of(config).map_or(0, replica_bytes);
+        let bytes = topology.largest_replica_bytes(config);
         let to = place_replica(config.placement, &others, capacities, bytes, can_take);
         Some(Crowded { config, relief: to.map(|to| Move { from, to }) })
     })

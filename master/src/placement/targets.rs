@@ -10,7 +10,7 @@ use dulse_shared::{
 use super::{ServerCapacity, capacities, choose_server, place_replica};
 use crate::{
     cluster_state::{ClusterState, Move},
-    topology::{Topology, VolumeServer, replica_bytes},
+    topology::{Topology, VolumeServer},
 };
 
 /// The concurrent transfers to one server. A few at a time finish soon, while the others wait.
@@ -117,14 +117,13 @@ impl<'a> TargetFinder<'a> {
                 && !has_refused(capacity.server)
                 && !has_files()
         };
-        let reports = topology.reports_of(config);
-        let (mut servers, sizes): (Vec<&VolumeServer>, Vec<u64>) =
-            reports.map(|(server, report)| (server, replica_bytes(report))).unzip();
+        let mut servers: Vec<&VolumeServer> =
+            topology.reports_of(config).map(|(server, _)| server).collect();
         servers.retain(|server| {
             let is_moved = moved.is_some_and(|moved| moved.from == server.id);
             !is_moved && !state.leaving.contains(&server.id)
         });
-        let bytes = sizes.into_iter().max().unwrap_or(0);
+        let bytes = topology.largest_replica_bytes(config);
         if config.has_stubs() {
             let stub = place_stub(config, &servers, capacities, bytes, &can_take);
             return stub.map_or(ReplicaTarget::Nowhere, ReplicaTarget::On);

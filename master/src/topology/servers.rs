@@ -15,7 +15,7 @@ use dulse_shared::{
 
 use super::{
     copies::RefusedCopies,
-    server::{Change, Loss, ServerDetails, Unreachable, VolumeServer},
+    server::{Change, Loss, ServerDetails, Unreachable, VolumeServer, replica_bytes},
 };
 use crate::cluster_state::roster::Roster;
 
@@ -270,6 +270,12 @@ impl Topology {
         reports
             .max_by_key(|(is_alive, needles, _)| (*is_alive, *needles))
             .map(|(.., report)| report)
+    }
+
+    /// The space that a server needs to receive the volume. Members vacuum separately, so their replicas differ in
+    /// size, and any of them may be the source.
+    pub(crate) fn largest_replica_bytes(&self, config: &VolumeConfig) -> u64 {
+        self.reports_of(config).map(|(_, report)| replica_bytes(report)).max().unwrap_or(0)
     }
 
     /// Whether any live member has a replica.

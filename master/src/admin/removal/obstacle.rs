@@ -52,10 +52,10 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
         };
         return format!("no running server{disk} is without a replica: add or start one");
     }
-    let (mut staying, sizes): (Vec<&VolumeServer>, Vec<u64>) =
-        topology.reports_of(config).map(|(server, report)| (server, report.size_bytes)).unzip();
+    let mut staying: Vec<&VolumeServer> =
+        topology.reports_of(config).map(|(server, _)| server).collect();
     staying.retain(|server| !state.leaving.contains(&server.id));
-    let bytes = sizes.into_iter().max().unwrap_or(0);
+    let bytes = topology.largest_replica_bytes(config);
     let fits = |relax: fn(&mut ServerCapacity)| {
         let mut targets = targets.clone();
         targets.iter_mut().for_each(relax);

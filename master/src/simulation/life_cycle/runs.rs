@@ -149,6 +149,14 @@ fn drains_of_several_servers_converge_on_full_disks() {
     }
 }
 
+/// In each, a full disk keeps one member from vacuuming, and only the smaller replicas fit on the other machine.
+#[test]
+fn no_separation_begins_unless_the_largest_replica_fits() {
+    for seed in [1683, 2807, 5405, 9581] {
+        run(seed, None).unwrap();
+    }
+}
+
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_each_flaw_is_noticed_by_its_oracle() {
