@@ -30,9 +30,10 @@ class Result(NamedTuple):
         try:
             documents = [json.loads(self.output)]
         except ValueError:
-            documents = [json.loads(line) if line.startswith("{") else line for line in self.output.splitlines()]
+            untimed = (line for line in self.output.splitlines() if not line.startswith("Query time"))
+            documents = [json.loads(line) if line.startswith("{") else line for line in untimed]
         lines = (json.dumps(_normalized(document)) for document in documents)
-        return sorted(line for line in lines if not OF_AWS.search(line) and "Query time" not in line)
+        return sorted(line for line in lines if not OF_AWS.search(line))
 
 
 def _normalized(value: Any) -> Any:
