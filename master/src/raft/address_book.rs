@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use dulse_shared::net::address::ServerAddress;
 use parking_lot::RwLock;
 
-use super::type_config::NodeId;
+use super::type_config::{Membership, NodeId, Peer};
 
 /// More than a cluster ever has masters.
 const MAX_ADDRESSES: usize = 100;
@@ -37,5 +37,41 @@ impl AddressBook {
     pub(super) fn all(&self) -> Vec<ServerAddress> {
         let addresses = self.addresses.read();
         addresses.values().cloned().collect()
+    }
+}
+
+/// The new addresses of the members, given those at which they were `heard`. A silent member whose address is taken
+/// gets one that the others have left: an empty master can replace it only at an address of its own.
+pub(super) fn address_changes(
+    membership: &Membership,
+    heard: &BTreeMap<NodeId, Peer>,
+) -> BTreeMap<NodeId, Peer> {
+    // A learner takes no address, because it replaces the voter that has it.
+    let is_taken =
+        |address: &Peer| membership.voter_ids().any(|voter| heard.get(&voter) == Some(address));
+    let moved =
+        membership.nodes().filter(|(node, old)| heard.get(node).is_some_and(|new| new != *old));
+    let moved: Vec<_> = moved.collect();
+    let vacated = moved.iter().map(|(_, old)| (*old).clone()).filter(|old| !is_taken(old));
+    let displaced =
+        membership.nodes().filter(|(node, at)| !heard.contains_key(node) && is_taken(at));
+    let moves = moved.iter().map(|(node, _)| (**node, heard[node].clone()));
+    displaced.map(|(node, _)| *node).zip(vacated).chain(moves).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_displaced_voter_gets_the_vacated_address_even_if_a_learner_is_there() {
+        let at = |host: &str| Peer { address: format!("{host}:9333").parse().unwrap() };
+        let [leader, moved, silent, learner] = [(); 4].map(|()| NodeId::random());
+        let recorded = [(leader, at("a")), (silent, at("b")), (moved, at("c")), (learner, at("c"))];
+        let voters = vec![[leader, moved, silent].into()];
+        let membership = Membership::new(voters, BTreeMap::from(recorded)).unwrap();
+        let heard = [(leader, at("a")), (moved, at("b")), (learner, at("c"))].into();
+        let expected = [(moved, at("b")), (silent, at("c"))];
+        assert_eq!(address_changes(&membership, &heard), expected.into());
     }
 }

@@ -19,6 +19,7 @@ use openraft::{
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::{
+    address_book::address_changes,
     error::ProposeError,
     hello::MasterState,
     peers::Peers,
@@ -211,26 +212,17 @@ impl Members {
         Ok(())
     }
 
-    /// Commits the addresses at which members were heard. A silent member whose address is taken gets one that they
-    /// have left: an empty master can replace it only at an address of its own.
+    /// Commits the addresses at which members were heard.
     pub(super) async fn record_addresses(
         &self,
         heard: &BTreeMap<NodeId, Peer>,
     ) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         let membership = self.status.membership();
-        let is_taken = |address: &Peer| heard.values().any(|other| other == address);
-        let moved =
-            membership.nodes().filter(|(node, old)| heard.get(node).is_some_and(|new| new != *old));
-        let moved: Vec<_> = moved.collect();
-        let vacated = moved.iter().map(|(_, old)| (*old).clone()).filter(|old| !is_taken(old));
-        let displaced =
-            membership.nodes().filter(|(node, at)| !heard.contains_key(node) && is_taken(at));
-        let moves: BTreeMap<_, _> =
-            moved.iter().map(|(node, _)| (**node, heard[node].clone())).collect();
-        let changes = displaced.map(|(node, _)| *node).zip(vacated).chain(moves.clone());
-        self.change(ChangeMembers::SetNodes(changes.collect())).await?;
-        for (node, Peer { address }) in moves {
+        let changes = address_changes(&membership, heard);
+        self.change(ChangeMembers::SetNodes(changes.clone())).await?;
+        for (node, Peer { address }) in changes.iter().filter(|(node, _)| heard.contains_key(node))
+        {
             tracing::info!("master {node} moved to {address}");
         }
         Ok(())
