@@ -71,7 +71,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let started =
         runtime.handle().spawn(start_core(database, contents, catalog.clone(), network, config));
     let started = started.await.map_err(|error| failed(error.to_string()))?;
-    let Started { id, core, applied, storage } = started.map_err(failed)?;
+    let Started { id, core, log, applied, storage } = started.map_err(failed)?;
     let status = Arc::new(Status {
         id,
         address,
@@ -100,6 +100,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         sole_voter,
         peers,
         core,
+        log,
         file_identity: file_identity(&path),
         path,
         storage,
@@ -128,6 +129,7 @@ fn file_identity(path: &std::path::Path) -> Option<u64> {
 struct Started {
     id: NodeId,
     core: Core,
+    log: LogStore,
     applied: Applied,
     storage: Storage,
 }
@@ -144,10 +146,10 @@ async fn start_core(
     let applied = Applied::new(contents.snapshot.take());
     let state_machine =
         StateMachine::new(applied.clone(), catalog, storage.clone(), network.retention.clone());
-    let log_store = LogStore::new(contents, storage.clone());
-    let core = Core::new(id, Arc::new(config), network, log_store, state_machine).await;
+    let log = LogStore::new(contents, storage.clone());
+    let core = Core::new(id, Arc::new(config), network, log.clone(), state_machine).await;
     let core = core.map_err(|error| error.to_string())?;
-    Ok(Started { id, core, applied, storage })
+    Ok(Started { id, core, log, applied, storage })
 }
 
 async fn open_files(dir: &Path) -> Result<(Database, Contents, Catalog), RaftStartError> {

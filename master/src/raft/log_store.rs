@@ -58,6 +58,12 @@ impl LogStore {
     pub(super) fn new(contents: Contents, storage: Storage) -> Self {
         Self { mirror: Arc::new(RwLock::new(contents)), storage }
     }
+
+    /// The last vote, and the last entry that is known to be committed.
+    pub(super) fn vote_and_committed(&self) -> (Option<Vote>, Option<LogId>) {
+        let mirror = self.mirror.read();
+        (mirror.vote, mirror.committed.max(mirror.purged))
+    }
 }
 
 impl Contents {

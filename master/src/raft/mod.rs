@@ -10,6 +10,7 @@ mod commit_index;
 mod database;
 mod database_file;
 mod discovery;
+mod divergence;
 mod error;
 mod format;
 mod founding;

@@ -19,6 +19,7 @@ use super::{
     discovery::Discovery,
     error::{ProposeError, RaftStartError},
     joining::Joining,
+    log_store::LogStore,
     maintenance,
     membership::Members,
     metrics::Counters,
@@ -86,6 +87,7 @@ pub(crate) struct Node {
     pub(super) sole_voter: SoleVoterGuard,
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
+    pub(super) log: LogStore,
     pub(super) path: PathBuf,
     /// Differs for every copy of the file at `path`.
     pub(super) file_identity: Option<u64>,

@@ -28,6 +28,7 @@ use openraft::{
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
+    divergence,
     format::{FormatError, Version, decode},
     hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
     joining,
@@ -132,6 +133,8 @@ async fn append(
         raft.status.hear_refused_leader(entries.vote.leader_id);
     }
     require_participation(&raft)?;
+    let named = entries.entries.iter().map(|entry| entry.log_id).chain(entries.prev_log_id);
+    divergence::check(&raft, &entries.vote, named.chain(entries.leader_commit))?;
     let response = raft.core.append_entries(entries).await.map_err(stopped)?;
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         raft.status.hear_leader();
@@ -156,6 +159,7 @@ async fn snapshot(
     let SnapshotRequest { vote, snapshot } = request(&raft, &body)?;
     check_term(&raft, &vote)?;
     let (meta, snapshot) = snapshot.into_parts().map_err(unreadable)?;
+    divergence::check(&raft, &vote, meta.last_log_id.into_iter())?;
     raft.catalog.raise_level(snapshot.cluster.feature_level);
     resync::require(&raft, snapshot.cluster.catalog).await?;
     let snapshot = alias::SnapshotOf::<TypeConfig, ReplicatedState> { meta, snapshot };
