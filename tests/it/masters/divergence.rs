@@ -2,7 +2,12 @@
 
 use std::{fs, process::Command};
 
-use crate::{harness::run, masters::quorum::Quorum};
+use crate::{harness::run, http::get, masters::quorum::Quorum};
+
+fn term(quorum: &Quorum, n: usize) -> u64 {
+    let health = get(&format!("{}/cluster/health", quorum.masters[n].master_url()));
+    health.json()["term"].as_u64().unwrap()
+}
 
 /// Master 2 has the lost changes. If master 0 misses the term in which it made them, that term gets a second leader.
 fn the_master_with_the_lost_changes_stops_and_rejoins(is_term_missed: bool) {
@@ -20,7 +25,7 @@ fn the_master_with_the_lost_changes_stops_and_rejoins(is_term_missed: bool) {
     quorum.elect(2);
     (0..10).for_each(|n| quorum.store(&format!("lost-{n}"), ""));
     quorum.masters[1].kill9();
-    let lost_term = quorum.metric(2, "raft_term");
+    let lost_term = term(&quorum, 2);
     assert!(quorum.masters[2].terminate().success());
 
     fs::remove_dir_all(&dir).unwrap();
@@ -29,7 +34,7 @@ fn the_master_with_the_lost_changes_stops_and_rejoins(is_term_missed: bool) {
     quorum.masters[1].spawn();
     quorum.store("later", "");
     // On a busy machine, extra elections may have put master 2 ahead, and then its history would win.
-    while quorum.metric(0, "raft_term") < lost_term {
+    while term(&quorum, 0) < lost_term {
         quorum.elect(1);
         quorum.elect(0);
     }
