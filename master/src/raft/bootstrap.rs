@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     address_book::AddressBook,
     database::{Contents, Database},
+    divergence,
     error::{ProposeError, RaftStartError},
     log_store::LogStore,
     membership::Members,
@@ -101,6 +102,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         peers,
         core,
         log,
+        divergence: Default::default(),
         file_identity: file_identity(&path),
         path,
         storage,
@@ -160,6 +162,7 @@ async fn open_files(dir: &Path) -> Result<(Database, Contents, Catalog), RaftSta
     let dir = dir.to_owned();
     let opening = tokio::task::spawn_blocking(move || {
         let mut database = Database::open(&dir)?;
+        divergence::require_no_marker(&dir)?;
         let contents = database.load()?;
         let catalog = open_catalog(&dir, &contents)?;
         Ok((database, contents, catalog))

@@ -22,6 +22,7 @@ use openraft::EntryPayload;
 use super::{
     bootstrap::open_catalog,
     database::{Change, Contents, DATABASE_FILE, Database},
+    divergence,
     error::RaftStartError,
     format::SnapshotJson,
     retention::Retention,
@@ -69,6 +70,7 @@ impl Survivor {
             .find(|dir| dir.join(DATABASE_FILE).exists())
             .ok_or_else(|| refuse("this is not a master's directory: it has no raft.redb"))?;
         let mut database = Database::open(&dir)?;
+        divergence::require_no_marker(&dir)?;
         let mut contents = database.load()?;
         drop_uncommitted_volume_changes(&mut contents);
         let (membership, state) = replay(&contents);
