@@ -5,13 +5,14 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from operator_claims import ADDRESS, Finding
+from operator_claims import ADDRESS, Finding, Status
 from operator_nodes import Node
 from operator_site import Site
 
 # A description, and what carries it out.
 Remedy = tuple[str, Callable[[], None]]
 
+DIVERGENCE_MARKER = "diverged"
 KEEP_MASTER = "aside, except for a directory named master"
 UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
 REMAINS = re.compile(rf"volume (\d+) on ({ADDRESS.pattern}) is not served:.*?its remaining files can be moved away")
@@ -71,6 +72,35 @@ def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Reme
             yield f"{codes[0]}: recover from the master of {survivor}", partial(_recover, site, survivor)
 
 
+def choice_of_history(site: Site) -> Iterator[Remedy]:
+    """As docs/masters.md says. A divergence that the operator cannot have caused gets no remedy, and so fails."""
+    stopped = [node for node in site.masters() if site.is_record_lost and node.has_given_up]
+    diverged = [node for node in stopped if "has diverged from the leader" in node.log_tail(1)]
+    others = [node for node in site.masters() if node not in diverged]
+    if len(diverged) > len(others):
+        yield "keep the history of the diverged majority", partial(_keep_history, site, diverged, others)
+    elif diverged and has_leader(site, site.statuses()):
+        yield "keep the leader's history", partial(_keep_history, site, [], diverged)
+
+
+def has_leader(site: Site, statuses: dict[Node, Status]) -> bool:
+    own = [status for status in statuses.values() if status.cluster == site.cluster]
+    return any(all(it.code not in ("NO_LEADER", "MASTER_REMOVED") for it in status.findings) for status in own)
+
+
+def _keep_history(site: Site, kept: list[Node], given_up: list[Node]) -> None:
+    with site.stopped(*kept, *given_up):
+        for node in kept:
+            (node.master_directory / DIVERGENCE_MARKER).unlink()
+        _move_masters_aside(site, given_up)
+
+
+def _move_masters_aside(site: Site, nodes: list[Node]) -> None:
+    for node in nodes:
+        if node.master_directory.exists():
+            _move_aside(site, node, [node.master_directory])
+
+
 def _at(site: Site, addresses: list[str]) -> list[Node]:
     return [node for node in site.volume_servers() if node.volume_address in addresses]
 
@@ -106,7 +136,6 @@ def _move_volume_away(site: Site, node: Node, volume: str) -> None:
 def _recover(site: Site, survivor: Node) -> None:
     """As docs/backup.md says."""
     with site.stopped(*site.masters()):
+        (survivor.master_directory / DIVERGENCE_MARKER).unlink(missing_ok=True)
         if site.dulse("cluster", "recover", "--survivor", str(survivor.directory), "--yes").code == 0:
-            for node in site.masters():
-                if node is not survivor and node.master_directory.exists():
-                    _move_aside(site, node, [node.master_directory])
+            _move_masters_aside(site, [node for node in site.masters() if node is not survivor])

@@ -15,6 +15,8 @@ from operator_claims import ADDRESS, Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
 from operator_prose import (
+    choice_of_history,
+    has_leader,
     import_copied_volumes,
     recovery_from_survivor,
     remedies_in_words,
@@ -98,6 +100,7 @@ def _actions(site: Site, statuses: dict[Node, Status], findings: list[Finding], 
         yield from _undos(site, site.nodes)
         yield from _commands(site, findings)
         yield from _startup_advice(site)
+        yield from (Action(*remedy) for remedy in choice_of_history(site))
         yield from (Action(*remedy) for remedy in remedies_in_words(site, findings))
         yield from _stop_refused_copies(site, statuses, named)
         yield from _new_machines(site, findings)
@@ -196,8 +199,7 @@ def _leads_without(site: Site, removal: Finding) -> bool:
     """Whether a master that says it was removed can be spared: with it stopped, the others have a leader."""
     nodes = [node for node in site.masters() if node.master_address == ADDRESS.findall(removal.text)[0]]
     with site.stopped(*nodes):
-        others = [status for status in settle(site).values() if status.cluster == site.cluster]
-        return any(all(it.code not in ("NO_LEADER", "MASTER_REMOVED") for it in status.findings) for status in others)
+        return has_leader(site, settle(site))
 
 
 def _move_aside(site: Site, finding: Finding, words: list[str]) -> bool:
