@@ -4,7 +4,12 @@
 //! timeout, whether or not its directory is new. The leader of a cluster without an id gives it
 //! one.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use dulse_shared::{id::ClusterId, net::address::ServerAddress, wire::FeatureLevel};
 use openraft::{Config, SnapshotPolicy, errors::Fatal};
@@ -102,7 +107,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         peers,
         core,
         log,
-        divergence: Default::default(),
+        divergence: Once::new(),
         file_identity: file_identity(&path),
         path,
         storage,

@@ -17,10 +17,13 @@ use super::{
     node::Raft,
     type_config::{LogId, Vote},
 };
-use crate::finding::move_aside;
 
 /// An empty file in the master's directory.
 const MARKER_FILE: &str = "diverged";
+/// Names no command, because one master cannot tell which history to keep. Short enough for a finding.
+const REASON: &str = "this master has diverged from the leader, because a master on an older copy of \
+    its directory has voted: keep all masters' directories, and choose one history as \
+    docs/masters.md says under \"Diverged masters\"";
 
 /// Checks a request of the `leader`, which names these entries of its log.
 pub(super) fn check(
@@ -28,12 +31,12 @@ pub(super) fn check(
     leader: &Vote,
     entries: impl Iterator<Item = LogId>,
 ) -> Result<(), Problem> {
-    if raft.divergence.get().is_none() && !has_diverged(raft, leader, entries) {
+    if !raft.divergence.is_completed() && !has_diverged(raft, leader, entries) {
         return Ok(());
     }
-    let reason = raft.divergence.get_or_init(|| write_marker(parent(&raft.path)));
-    raft.sole_voter.stop(reason.clone());
-    Err(Problem::new(Code::Conflict, reason.clone()))
+    raft.divergence.call_once(|| write_marker(parent(&raft.path)));
+    raft.sole_voter.stop(REASON.to_owned());
+    Err(Problem::new(Code::Conflict, REASON))
 }
 
 /// Refuses the directory of a master that has diverged.
@@ -41,31 +44,17 @@ pub(super) fn require_no_marker(dir: &Path) -> Result<(), RaftStartError> {
     let path = dir.to_owned();
     match dir.join(MARKER_FILE).try_exists() {
         Ok(false) => Ok(()),
-        Ok(true) => Err(RaftStartError::Failed { path, reason: explanation(dir) }),
+        Ok(true) => Err(RaftStartError::Failed { path, reason: REASON.to_owned() }),
         Err(source) => Err(RaftStartError::Unwritable { path, source }),
     }
 }
 
-/// Returns why the master stops. Blocks on the disk, so that the process cannot exit first.
-fn write_marker(dir: &Path) -> String {
+/// Blocks on the disk, so that the process cannot exit first.
+fn write_marker(dir: &Path) {
     let marker = dir.join(MARKER_FILE);
     if let Err(error) = replace_file(&marker, b"") {
         tracing::error!("cannot create {}: {error}; keep this master stopped", marker.display());
     }
-    explanation(dir)
-}
-
-fn explanation(dir: &Path) -> String {
-    format!(
-        "this master has diverged from the leader, which lacks changes that were committed here: some \
-         master was started on an older copy of its directory, and has voted. If the others have a \
-         leader without this master, run `{}` and start it with --peers listing all masters. If a \
-         majority has stopped with this message, keep their directories: stop the other masters and \
-         move theirs aside, then delete {} and the same file on each of the majority, and start all \
-         (see docs/masters.md)",
-        move_aside(&dir.to_string_lossy()),
-        dir.join(MARKER_FILE).display()
-    )
 }
 
 fn has_diverged(raft: &Raft, leader: &Vote, mut entries: impl Iterator<Item = LogId>) -> bool {

@@ -3,7 +3,7 @@
 use std::{
     ops::Deref,
     path::PathBuf,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, Once, atomic::Ordering},
     time::Duration,
 };
 
@@ -88,8 +88,8 @@ pub(crate) struct Node {
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
     pub(super) log: LogStore,
-    /// Why it accepts no more entries, once it has diverged from its leader.
-    pub(super) divergence: OnceLock<String>,
+    /// Completes when it has diverged from its leader. It then accepts no more entries.
+    pub(super) divergence: Once,
     pub(super) path: PathBuf,
     /// Differs for every copy of the file at `path`.
     pub(super) file_identity: Option<u64>,

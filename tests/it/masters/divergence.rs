@@ -84,7 +84,7 @@ fn a_master_stops_if_its_term_has_a_second_leader() {
 }
 
 #[test]
-fn a_majority_that_has_stopped_keeps_its_history_by_following_the_message() {
+fn a_majority_that_has_stopped_keeps_its_history_by_following_the_manual() {
     let (mut quorum, _) = two_histories(&[1, 2].repeat(5));
     quorum.elect(1);
     quorum.store("latest", "");
@@ -98,7 +98,7 @@ fn a_majority_that_has_stopped_keeps_its_history_by_following_the_message() {
     for master in &mut quorum.masters[..2] {
         master.spawn();
         assert_stops(master);
-        assert!(master.stderr().contains("keep their directories"), "{}", master.stderr());
+        assert!(master.stderr().contains("keep all masters' directories"), "{}", master.stderr());
     }
 
     quorum.wipe(2);
