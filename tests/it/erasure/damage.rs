@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::cluster::{Cluster, LIMIT, flip};
-use crate::harness::eventually;
+use crate::harness::{dulse, eventually, run};
 
 /// The part of a shard that is the same whenever it is written.
 fn pages(cluster: &Cluster, number: usize) -> Vec<u8> {
@@ -24,12 +24,20 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
         (0..2).all(|n| pages(&cluster, n) == intact[n]).then_some(())
     });
 
+    let await_repair = || {
+        eventually("all shards are repaired", LIMIT, || {
+            (0..4).all(|n| pages(&cluster, n) == intact[n]).then_some(())
+        });
+        cluster.await_intact();
+    };
+    // The reads may have found the parity shards' corruption already, so this scrub can end either way.
+    run(dulse().args(["volume", "scrub", "--master", &cluster.master.master_address()]));
+    await_repair();
+
     flip(&cluster.shard_file(3), 4096 * 9);
     let finding = format!("volume 1: shard 3 on {} has", cluster.address(cluster.holders()[3]));
     assert!(cluster.run(&["volume", "scrub", "--volume", "1"], 1).contains(&finding));
-    eventually("all shards are repaired", LIMIT, || {
-        (0..4).all(|n| pages(&cluster, n) == intact[n]).then_some(())
-    });
+    await_repair();
 
     let stub = cluster.all_files("/1.dat").remove(0);
     let before = fs::read(&stub).unwrap();
