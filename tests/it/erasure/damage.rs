@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::Value;
+
 use super::cluster::{Cluster, LIMIT, flip};
 use crate::harness::{dulse, eventually, run};
 
@@ -10,6 +12,12 @@ fn pages(cluster: &Cluster, number: usize) -> Vec<u8> {
     let mut bytes = fs::read(cluster.shard_file(number)).unwrap();
     bytes.truncate(bytes.len() / 4096 * 4096);
     bytes
+}
+
+/// The output of a scrub of all volumes, whatever its exit status.
+fn scrub(cluster: &Cluster) -> String {
+    let master = cluster.master.master_address();
+    String::from_utf8(run(dulse().args(["volume", "scrub", "--master", &master])).stdout).unwrap()
 }
 
 #[test]
@@ -31,7 +39,7 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
         cluster.await_intact();
     };
     // The reads may have found the parity shards' corruption already, so this scrub can end either way.
-    run(dulse().args(["volume", "scrub", "--master", &cluster.master.master_address()]));
+    scrub(&cluster);
     await_repair();
 
     flip(&cluster.shard_file(3), 4096 * 9);
@@ -48,6 +56,26 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
     });
     cluster.await_intact();
     cluster.run(&["volume", "scrub", "--volume", "1"], 0);
+}
+
+#[test]
+fn one_member_scrubs_and_counts_the_shards_and_another_takes_over_from_it() {
+    let mut cluster = Cluster::start(4, &["--repair-delay=1h"]);
+    cluster.put([100_000; 4]);
+    cluster.encode();
+    let report = cluster.run(&["volume", "scrub", "--volume", "1", "--json"], 0);
+    let report: Value = serde_json::from_str(&report).unwrap();
+    let servers = report["servers"].as_array().unwrap();
+    let bytes = |server: &&Value| server["volumes"][0]["total_bytes"].as_u64().unwrap();
+    let total: u64 = servers.iter().map(|server| bytes(&server)).sum();
+    assert!((800_000..=cluster.stored_bytes()).contains(&total), "{report}");
+
+    let address = &servers.iter().max_by_key(bytes).unwrap()["server"];
+    let verifier = (0..4).find(|n| *address == cluster.address(*n)).unwrap();
+    cluster.servers[verifier].kill9();
+    eventually("a scrub names the unreachable shard", LIMIT, || {
+        scrub(&cluster).contains("cannot verify shard").then_some(())
+    });
 }
 
 #[test]

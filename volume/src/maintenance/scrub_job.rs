@@ -15,7 +15,7 @@ use super::{
     worker::{Job, Worker},
 };
 use crate::engine::{
-    scrub::{ScrubEnd, ScrubFindings},
+    scrub::{ScrubEnd, ScrubFindings, bytes_to_scrub},
     volume::Volume,
 };
 
@@ -69,7 +69,7 @@ impl Worker {
             goes_on
         };
         loop {
-            self.starts(volume.report().logical_bytes());
+            self.starts(bytes_to_scrub(volume));
             match volume.scrub(&step) {
                 ScrubEnd::Complete(findings) => return self.complete(volume, &findings),
                 ScrubEnd::Stopped => return,

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     config::Routine,
-    engine::{base::base_of, volume::Volume},
+    engine::{base::base_of, scrub::bytes_to_scrub, volume::Volume},
     store::{Store, has_displaced_files, restore_files},
 };
 
@@ -150,7 +150,11 @@ impl Maintenance {
             collection: volume.collection().clone(),
             phase,
             done_bytes: at.as_ref().map_or(0, |at| at.done_bytes),
-            total_bytes: at.map_or(volume.report().size_bytes, |at| at.total_bytes),
+            total_bytes: match (at, kind) {
+                (Some(at), _) => at.total_bytes,
+                (None, JobKind::Scrub) => bytes_to_scrub(volume),
+                (None, JobKind::Vacuum) => volume.report().size_bytes,
+            },
             completed: 0,
         }
     }

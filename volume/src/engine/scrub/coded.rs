@@ -8,12 +8,27 @@ use dulse_shared::{id::Fid, wire::ScrubFinding};
 use super::{ScrubEnd, ScrubFindings, cold_file::Pace};
 use crate::{
     disk::Stub,
-    engine::volume::Volume,
+    engine::{base::stub_file, volume::Volume},
     erasure::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES},
 };
 
 /// Pages that a holder verifies for one request.
 const PAGES_AT_ONCE: u64 = 1024;
+
+/// The bytes that a scrub of this replica verifies: its file, and the shards if they are its duty.
+pub(crate) fn bytes_to_scrub(volume: &Volume) -> u64 {
+    let file = stub_file(volume);
+    let base = file.as_ref().and_then(|file| shards_to_verify(volume, file.stub()?));
+    let pages = base.map_or(0, |BaseReader { descriptor, .. }| {
+        descriptor.code.total_shards() as u64 * descriptor.shard_pages()
+    });
+    volume.report().size_bytes + pages * PAGE_BYTES as u64
+}
+
+fn shards_to_verify(volume: &Volume, stub: &Stub) -> Option<BaseReader> {
+    let is_first = volume.config().members.first() == Some(&volume.me);
+    stub.base().ok().filter(|_| is_first)
+}
 
 pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> ScrubEnd {
     let mut scrub =
@@ -22,8 +37,7 @@ pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> Scru
         let dir = volume.dir().path().display();
         scrub.found(format!("{error} in {dir}; it is rewritten from the shards"));
     }
-    let is_first = volume.config().members.first() == Some(&volume.me);
-    if let Some(base) = stub.base().ok().filter(|_| is_first) {
+    if let Some(base) = shards_to_verify(volume, stub) {
         for number in 0..base.descriptor.code.total_shards() {
             if !scrub.shard(&base, number, pace) {
                 return ScrubEnd::Stopped;

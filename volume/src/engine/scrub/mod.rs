@@ -6,5 +6,6 @@ mod cold_file;
 mod walk;
 
 pub use book::{ScrubBook, ScrubFindings, ScrubSummary};
+pub(crate) use coded::bytes_to_scrub;
 pub use cold_file::Pace;
 pub use walk::ScrubEnd;
