@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Clusters of three masters and three volume servers with two copies, under random faults, two clusters in
+# Clusters of three masters and three volume servers with two copies, under random faults, three clusters in
 # each run, one after the other: servers are killed, stopped, cut off, restarted and wiped; disks are full,
 # fail, give wrong bytes or an older state; meanwhile clients write, read and delete. Every answer is
 # checked, and every copy of every file in the end. Exit 1 at the first finding.
