@@ -42,6 +42,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// What the master's cluster port answers.
 const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/heartbeat"),
+    (Method::POST, "/v2/heartbeat"),
     (Method::GET, "/watch"),
     (Method::GET, "/lookup"),
     (Method::GET, "/volume-servers"),

@@ -7,22 +7,24 @@ use crate::{
 };
 
 /// Each crate's directory and the crates of ours that it may name.
-const LAYERS: [(&str, &[&str]); 8] = [
+const LAYERS: [(&str, &[&str]); 9] = [
+    ("shared/protocol", &["dulse_shared"]),
     ("shared", &[]),
     ("codec", &[]),
     ("catalog", &["dulse_shared"]),
     ("postgres", &["dulse_shared", "dulse_catalog"]),
     ("s3", &["dulse_shared", "dulse_catalog", "dulse_codec"]),
-    ("master", &["dulse_shared", "dulse_catalog"]),
-    ("volume", &["dulse_shared", "dulse_codec"]),
+    ("master", &["dulse_shared", "dulse_protocol", "dulse_catalog"]),
+    ("volume", &["dulse_shared", "dulse_protocol", "dulse_codec"]),
     ("client", &["dulse_shared", "dulse_catalog"]),
 ];
 /// All crates of ours.
-const OURS: [&str; 9] = [
+const OURS: [&str; 10] = [
     "dulse",
     "dulse_catalog",
     "dulse_codec",
     "dulse_postgres",
+    "dulse_protocol",
     "dulse_s3",
     "dulse_shared",
     "dulse_master",

@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
+use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
-    wire::{
-        Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, Member, Problem, RunToken, VolumeConfig,
-    },
+    wire::{Code, FeatureLevel, Heartbeat, Member, Problem, RunToken, VolumeConfig},
 };
 use tokio::time::timeout;
 
@@ -45,10 +44,14 @@ pub(super) fn admit(
     cluster: &Cluster,
     topology: &mut Topology,
     heartbeat: Heartbeat,
-    claim: &Claim,
-    facts: DirectoryFacts,
+    facts: &ServerFacts,
     now: BootTime,
-) -> Result<(Received, Option<Enrollment>), Problem> {
+) -> Result<(Received, Option<Enrollment>), HeartbeatError> {
+    let claim = &Claim { generation: facts.generation, tokens: facts.tokens.clone() };
+    let facts = DirectoryFacts {
+        is_beside_master: facts.is_beside_master,
+        outdated_volumes: facts.outdated_volumes.clone(),
+    };
     // What is listed if the sender is refused.
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let server = copy.server;
@@ -56,9 +59,9 @@ pub(super) fn admit(
     let rival_generation = known.as_ref().and_then(|known| known.rival_generation);
     let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
     if let Some(fork) = known.as_ref().and_then(|known| topology.copies.fork(&copy, known)) {
-        let refusal = Problem::new(HEARTBEAT_REFUSED, diverged(&copy, &fork));
+        let refusal = Refusal::MustNotServe(diverged(&copy, &fork));
         topology.copies.note(copy);
-        return Err(refusal);
+        return Err(refusal.into());
     }
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
     let is_due = match &known {
@@ -74,7 +77,7 @@ pub(super) fn admit(
             if !is_repairable {
                 let refusal = outdated(&copy, &known.url);
                 topology.copies.note(copy);
-                return Err(refusal);
+                return Err(refusal.into());
             }
             true
         }
@@ -82,9 +85,9 @@ pub(super) fn admit(
     let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
         Rejection::Twin { .. } => {
             topology.copies.note(copy.clone());
-            Problem::new(HEARTBEAT_REFUSED, rejection.to_string())
+            HeartbeatError::from(Refusal::MustNotServe(rejection.to_string()))
         }
-        Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()),
+        Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()).into(),
     })?;
     let replaces = known.map(|known| known.generation);
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
@@ -111,7 +114,7 @@ pub(super) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(
     }
 }
 
-fn outdated(copy: &RefusedCopy, original: &str) -> Problem {
+fn outdated(copy: &RefusedCopy, original: &str) -> Refusal {
     let url = &copy.entry.url;
     let message = older_files(copy).unwrap_or_else(|| {
         format!(
@@ -120,7 +123,7 @@ fn outdated(copy: &RefusedCopy, original: &str) -> Problem {
              accept-copy {url}`"
         )
     });
-    Problem::new(HEARTBEAT_REFUSED, message)
+    Refusal::MustNotServe(message)
 }
 
 /// Why `copy` is refused, if it is one side of a fork.

@@ -7,11 +7,12 @@
 //! Each kind of work has a limit per heartbeat. The rest follows with the next ones, twice a
 //! second.
 
+use dulse_protocol::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
-        Code, Condition, Epoch, ForeignVolume, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
-        MASTER_IS_EMPTY, Member, Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
+        Code, Condition, Epoch, FeatureLevel, ForeignVolume, Heartbeat, HeartbeatAnswer, Member,
+        Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
     },
 };
 use futures_util::future::join_all;
@@ -19,10 +20,10 @@ use futures_util::future::join_all;
 use super::enrollment;
 use crate::{
     cluster::{Cluster, key_range::MAX_JUMP},
-    cluster_state::{ClusterState, Command, Outcome, roster::Claim},
+    cluster_state::{ClusterState, Command, Outcome},
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, DirectoryFacts, Received, Topology, Unreachable, VolumeServer,
+        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer,
         contradiction::{is_same_kind, may_be_former_replica},
         full_address, has_healthy_replica,
     },
@@ -39,8 +40,7 @@ const MAX_CONTRADICTIONS: usize = 64;
 /// What is known about the sender of a heartbeat, beside its report.
 #[derive(Default)]
 pub(crate) struct Sender {
-    pub(crate) claim: Claim,
-    pub(crate) facts: DirectoryFacts,
+    pub(crate) facts: ServerFacts,
     /// The outcome of a call to it, if one was just made.
     pub(crate) probed: Option<Option<Unreachable>>,
 }
@@ -49,14 +49,17 @@ pub(crate) struct Sender {
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
-    Sender { claim, facts, probed }: Sender,
-) -> Result<HeartbeatAnswer, Problem> {
+    Sender { facts, probed }: Sender,
+) -> Result<HeartbeatResponse, HeartbeatError> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
     let server = heartbeat.server;
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let admitted = cluster.update_topology(|topology, now| {
-        let admitted = enrollment::admit(cluster, topology, heartbeat, &claim, facts, now);
+        let admitted = enrollment::admit(cluster, topology, heartbeat, &facts, now);
         let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
+        if admitted.is_ok() {
+            change = change.max(note_facts(topology, server, facts));
+        }
         if probed.is_some() {
             change = change.max(topology.note_reachability(probed));
         }
@@ -77,7 +80,32 @@ pub(crate) async fn receive(
         Ok(_admissions) if is_leader => admit_foreign(cluster, server).await,
         _ => Admitted::default(),
     };
-    Ok(build_response(cluster, cluster_id, server, is_leader, received, foreign))
+    let answer = build_response(cluster, cluster_id, server, is_leader, received, foreign);
+    Ok(HeartbeatResponse { answer, orders: orders_for(cluster, server) })
+}
+
+fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> Change {
+    let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, .. } = facts;
+    let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs };
+    topology.note_details(server, details);
+    topology.note_file_systems(server, facts.file_systems)
+}
+
+fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
+    let timeline = cluster.log.desired().timeline;
+    cluster.read(|state, topology| {
+        let avoided = topology.server(server).filter(|server| server.is_avoided);
+        let unreachable = avoided.and_then(|server| server.unreachable.as_ref());
+        let knows_default = state.feature_level >= FeatureLevel::CONVERGENCE;
+        Orders {
+            feature_level: state.feature_level,
+            timeline,
+            codes_by_default: knows_default.then_some(state.codes_by_default),
+            run_token: enrollment::token_of(topology, server),
+            unreachable: unreachable.map(|it| it.reason.clone()),
+            ..Orders::default()
+        }
+    })
 }
 
 /// Returns the cluster's id. Fails if there is none yet, or if the server belongs to another
@@ -85,16 +113,16 @@ pub(crate) async fn receive(
 pub(crate) fn check_cluster(
     cluster: &Cluster,
     heartbeat: &Heartbeat,
-) -> Result<ClusterId, Problem> {
+) -> Result<ClusterId, HeartbeatError> {
     let ours = cluster.log.read(|state| state.cluster);
     if let Some(stray) =
         cluster.log.stray().filter(|_| ours.is_some() && heartbeat.cluster.or(ours) == ours)
     {
-        return Err(Problem::new(HEARTBEAT_REFUSED, stray.sentence.clone()));
+        return Err(Refusal::MustNotServe(stray.sentence.clone()).into());
     }
     // Its roster would accept a directory that the cluster refuses.
     if let Some(removal) = cluster.log.removal() {
-        return Err(Problem::new(Code::NoLeader, removal.sentence));
+        return Err(Problem::new(Code::NoLeader, removal.sentence).into());
     }
     let cluster_id = cluster.cluster_id().inspect_err(|_| {
         if let Some(theirs) = heartbeat.cluster {
@@ -109,9 +137,11 @@ pub(crate) fn check_cluster(
             if has_volumes || !is_empty {
                 cluster.log.hear_cluster(&address_of(heartbeat), other);
             }
-            let problem = other_cluster(heartbeat, other, cluster_id, is_empty);
-            let code = if is_empty && has_volumes { MASTER_IS_EMPTY } else { problem.code };
-            Err(Problem { code, ..problem })
+            let message = other_cluster(heartbeat, other, cluster_id, is_empty);
+            match is_empty && has_volumes {
+                true => Err(Refusal::EmptyMaster(message).into()),
+                false => Err(Refusal::OtherCluster(message).into()),
+            }
         }
         _ => Ok(cluster_id),
     }
@@ -248,14 +278,14 @@ fn address_of(heartbeat: &Heartbeat) -> String {
     full_address(&heartbeat.url, &heartbeat.cluster_url)
 }
 
-/// The error for a server of another cluster. A master without volumes may have lost its directory
+/// The message for a server of another cluster. A master without volumes may have lost its directory
 /// and founded a new cluster, so it suggests a recovery.
 fn other_cluster(
     heartbeat: &Heartbeat,
     theirs: ClusterId,
     ours: ClusterId,
     is_empty: bool,
-) -> Problem {
+) -> String {
     let url = &heartbeat.url;
     let loss = if is_empty {
         "; this master has no volumes: if it lost its data directory, run `dulse cluster recover \
@@ -263,12 +293,11 @@ fn other_cluster(
     } else {
         "; for the empty volume server of a recovered `dulse server`, see docs/backup.md"
     };
-    let message = format!(
+    format!(
         "volume server {url} belongs to cluster {theirs}, but this master belongs to cluster \
          {ours}: give the server a different data directory, or set --master to a master of its \
          own cluster{loss}"
-    );
-    Problem::new(Code::OtherCluster, message)
+    )
 }
 
 /// The outcome for a server's foreign volumes.

@@ -21,7 +21,7 @@ use dulse_shared::{
 
 use super::{
     actions::{self, MAX_ACTION_BYTES},
-    heartbeat::heartbeat,
+    heartbeat::{heartbeat, legacy_heartbeat},
     lookup,
     render::JsonReply,
     state::{HttpState, Serving},
@@ -55,6 +55,10 @@ const MAX_SMALL_BYTES: usize = 64 << 10;
 /// The routes of the cluster port that are not Raft's.
 pub(crate) fn cluster_routes(state: HttpState) -> Router {
     let for_gateways = Router::new().route("/dir/assign", any(super::assign::assign));
+    let heartbeats = Router::new()
+        .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
+        .route(dulse_protocol::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
+        .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
         .route(ASSIGN, post(assign))
         .route(GROW, post(grow))
@@ -81,7 +85,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
             actions::LEADER_ROUTE,
             post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
         )
-        .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))
+        .merge(heartbeats)
         .with_state(state.clone())
         .merge(gateway_routes(for_gateways.with_state::<()>(state)))
 }

@@ -30,8 +30,10 @@ impl FeatureLevel {
     pub const VERIFIED_COPIES: Self = Self(4);
     /// S3 has groups, roles, managed policies and identity providers.
     pub const IDENTITIES: Self = Self(4);
+    /// Each volume has a mark, by which a replica is known to be stale.
+    pub const MARKS: Self = Self(5);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::ROSTER;
+    pub const HIGHEST: Self = Self::MARKS;
 
     /// Whether this is the level that stored formats omit.
     pub fn is_initial(&self) -> bool {

@@ -16,20 +16,20 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Refusal};
 use dulse_shared::{
     id::VolumeId,
     net::{
         address::ServerAddress,
-        peer::{PeerClient, PeerError},
+        peer::PeerClient,
         public_tls::PublicTls,
         public_url::{HOST_PLACEHOLDER, host_of},
         tasks::Tasks,
     },
     traffic::TrafficCounter,
     wire::{
-        CatalogPosition, Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
-        Incarnation, MASTER_IS_EMPTY, Timeline, VolumeReport, Watch, WithLevel, WithPosition,
-        WithSettings,
+        CatalogPosition, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, Timeline,
+        VolumeReport, Watch,
     },
 };
 use tokio::{
@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     heartbeat_error::{BeatError, log_failure},
-    heartbeat_path::heartbeat_path,
+    heartbeat_request,
     masters::{Masters, Outcome},
     tokens::TokenKeeper,
     warnings::warnings,
@@ -53,8 +53,6 @@ use crate::{
 
 /// The heartbeat interval. A change triggers one earlier.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The request timeout.
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow disk delays the next heartbeat by at most this.
 const WITNESS_WAIT: Duration = Duration::from_millis(100);
 /// The retry interval while a master is unreachable.
@@ -258,18 +256,16 @@ impl Reporter {
         });
         let reports: HashMap<_, _> = reports.await?;
         let seq = self.context.seq.fetch_add(1, Ordering::Relaxed) + 1;
-        let heartbeat = self.compose(seq, &reports, stopping);
+        let report = self.compose(seq, &reports, stopping);
+        let request = HeartbeatRequest { report, facts: heartbeat_request::facts(&self.context) };
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
-        let path = heartbeat_path(&self.context);
-        let response = self.context.peers.post(&cluster_port, &path, &heartbeat, TIMEOUT).await;
-        let WithSettings { message, codes_by_default, timeline, run_token, unreachable, .. } =
-            response.map_err(|error| self.failure(error))?;
-        if timeline < self.context.store.level().timeline() {
+        let reply = heartbeat_request::send(&self.context, &cluster_port, &request).await;
+        let HeartbeatResponse { answer: response, orders } =
+            reply.map_err(BeatError::Master)?.map_err(|refusal| self.refused(refusal))?;
+        if orders.timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
         }
-        let WithPosition { message, catalog_position } = message;
-        let WithLevel::<HeartbeatAnswer> { message: response, feature_level } = message;
         self.context.store.shared().clock_trust.heard(&self.master.to_string(), response.wall_ns);
         if response.has_lease {
             self.context.store.shared().lease.extend(sent);
@@ -279,27 +275,27 @@ impl Reporter {
         let pause = match response.acknowledged {
             // The master lacks the base of this delta, usually after its restart. It cannot use
             // this server until it has a full report.
-            0 if heartbeat.since != 0 => Duration::ZERO,
+            0 if request.report.since != 0 => Duration::ZERO,
             _ => self.context.store.shared().clock.until_tick(INTERVAL),
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
         // Before volumes are admitted, because they may hold S3 needles that the level protects.
-        self.adopt_level(feature_level, response.is_leader).await?;
-        self.adopt_coding_default(codes_by_default).await?;
-        self.adopt_timeline(timeline).await?;
+        self.adopt_level(orders.feature_level, response.is_leader).await?;
+        self.adopt_coding_default(orders.codes_by_default).await?;
+        self.adopt_timeline(orders.timeline).await?;
         self.context.masters.acknowledged_by(&self.master, &response);
-        if let Some(token) = run_token {
+        if let Some(token) = orders.run_token {
             self.context.tokens.confirm(token);
         }
-        let is_ready = response.is_leader && unreachable.is_none();
+        let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
-            self.context.masters.note_reachability(unreachable);
+            self.context.masters.note_reachability(orders.unreachable);
         }
         if self.apply(response).await && is_ready {
             self.context.acknowledged.send_replace(true);
         }
-        if let Some(position) = catalog_position {
+        if let Some(position) = orders.catalog_position {
             self.record_position(position).await;
         }
         Ok(pause)
@@ -312,24 +308,14 @@ impl Reporter {
         drop(tokio::time::timeout(WITNESS_WAIT, recorded).await);
     }
 
-    fn failure(&self, error: PeerError) -> BeatError {
-        match error {
-            PeerError::Refused { code: Some(Code::OtherCluster), message, .. } => {
+    fn refused(&self, refusal: Refusal) -> BeatError {
+        match refusal {
+            Refusal::OtherCluster(message) => {
                 let dir = self.first_dir();
                 BeatError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
             }
-            PeerError::Refused { code: Some(HEARTBEAT_REFUSED), message, .. } => {
-                BeatError::Refused(message)
-            }
-            PeerError::Refused { code: Some(MASTER_IS_EMPTY), message, .. } => {
-                BeatError::EmptyMaster(message)
-            }
-            PeerError::Refused { mut url, status, code, message } => {
-                // The query changes all the time, and the log suppresses only identical messages.
-                url.truncate(url.find('?').unwrap_or(url.len()));
-                BeatError::Master(PeerError::Refused { url, status, code, message })
-            }
-            error => BeatError::Master(error),
+            Refusal::EmptyMaster(message) => BeatError::EmptyMaster(message),
+            Refusal::MustNotServe(message) => BeatError::Refused(message),
         }
     }
 

@@ -8,7 +8,7 @@
 pub mod admin;
 pub mod heartbeat;
 mod heartbeat_error;
-mod heartbeat_path;
+mod heartbeat_request;
 pub mod masters;
 pub(crate) mod tokens;
 mod warnings;

@@ -202,7 +202,8 @@ impl World {
             let response = receive(self.cluster(), heartbeat, Default::default())
                 .now_or_never()
                 .unwrap()
-                .unwrap();
+                .unwrap()
+                .answer;
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
             for volume in
                 response.deleted.into_iter().chain(response.surplus.into_iter().map(|(id, _)| id))

@@ -1,0 +1,100 @@
+//! The heartbeat that a volume server sends to every master, and its response.
+//!
+//! Each embeds the released message, which cannot gain fields. New ones go into [`ServerFacts`] and [`Orders`].
+
+use dulse_shared::{
+    id::VolumeId,
+    wire::{
+        CatalogPosition, FeatureLevel, Heartbeat, HeartbeatAnswer, Problem, RunToken, Timeline,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+/// `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and returns a [`HeartbeatReply`].
+pub const ROUTE: &str = "/v2/heartbeat";
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct HeartbeatRequest {
+    pub report: Heartbeat,
+    pub facts: ServerFacts,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServerFacts {
+    /// The highest timeline that it has stored.
+    pub timeline: Timeline,
+    /// The generation of the last token that it knows the roster to have had.
+    pub generation: u64,
+    /// That token, and those that it has drawn since.
+    pub tokens: Vec<u64>,
+    /// At feature level 4, the volumes whose files are older than those that it had.
+    pub outdated_volumes: Vec<VolumeId>,
+    /// Whether a master of its process keeps its files in a data directory.
+    pub is_beside_master: bool,
+    /// The device number of each directory.
+    pub file_systems: Vec<u64>,
+    /// For each directory. The trash does not count as free.
+    pub free_bytes: Vec<u64>,
+    pub trash_bytes: u64,
+    pub certificate_expires_at_secs: Option<u64>,
+    /// Whether each client gets the host of its own request in the public URL.
+    pub follows_request_host: bool,
+    /// The latest position that a leader has sent it.
+    pub catalog_position: Option<CatalogPosition>,
+}
+
+pub type HeartbeatReply = Result<HeartbeatResponse, Refusal>;
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct HeartbeatResponse {
+    pub answer: HeartbeatAnswer,
+    pub orders: Orders,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Orders {
+    pub feature_level: FeatureLevel,
+    pub timeline: Timeline,
+    /// Whether full volumes are coded without `--erasure-coding`, if the master knows.
+    pub codes_by_default: Option<bool>,
+    /// The server's token in the roster.
+    pub run_token: Option<RunToken>,
+    /// Why the master cannot call this server, although it can call others.
+    pub unreachable: Option<String>,
+    /// For the server to store, so that a rollback of the masters is noticed.
+    pub catalog_position: Option<CatalogPosition>,
+}
+
+/// Why a master does not accept a server. Each has a message with the remedy.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Refusal {
+    OtherCluster(String),
+    /// The same, but the server has volumes and the master has none. The master may have lost its directory, so the
+    /// server must keep running for a recovery.
+    EmptyMaster(String),
+    /// Its data must not be served: it runs on a copy of a directory, or beside a stray master.
+    MustNotServe(String),
+}
+
+/// Why a master has no [`HeartbeatResponse`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HeartbeatError {
+    Refused(Refusal),
+    /// The server only tries again.
+    Failed(Problem),
+}
+
+impl From<Refusal> for HeartbeatError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Problem> for HeartbeatError {
+    fn from(problem: Problem) -> Self {
+        Self::Failed(problem)
+    }
+}

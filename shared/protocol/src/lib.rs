@@ -1,0 +1,7 @@
+//! The private messages between masters and volume servers.
+//!
+//! This crate is internal: its Rust API may change in any release. Its JSON must stay readable during a rolling
+//! upgrade, so a new field needs a default, and a new variant needs a feature level.
+
+pub mod heartbeat;
+pub mod legacy_heartbeat;

@@ -1,0 +1,73 @@
+//! The facts that accompany a report, and the request that carries both to a master of any release.
+
+use std::time::Duration;
+
+use dulse_protocol::{
+    heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
+    legacy_heartbeat::{self, LegacyResponse, decode_refusal},
+};
+use dulse_shared::{
+    net::{
+        peer::{CallError, PeerClient, PeerError},
+        public_tls::PublicTls,
+        public_url::HOST_PLACEHOLDER,
+    },
+    wire::{Code, FeatureLevel},
+};
+
+use super::heartbeat::ReportContext;
+use crate::store::Witness;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn facts(context: &ReportContext) -> ServerFacts {
+    let ReportContext { store, tls, introduction, .. } = context;
+    let (tokens, dirs) = (context.tokens.current(), || store.data_dirs().iter());
+    ServerFacts {
+        timeline: store.level().timeline(),
+        generation: tokens.generation,
+        tokens: tokens.values,
+        outdated_volumes: context.tokens.outdated_volumes(),
+        is_beside_master: context.is_beside_master,
+        file_systems: dirs().map(|dir| dir.device()).collect(),
+        free_bytes: dirs().map(|dir| dir.free_bytes()).collect(),
+        trash_bytes: dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum(),
+        certificate_expires_at_secs: tls.as_ref().and_then(PublicTls::expires_at_secs),
+        follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),
+        catalog_position: Witness::of(store).latest(),
+    }
+}
+
+pub(super) async fn send(
+    context: &ReportContext,
+    master: &str,
+    request: &HeartbeatRequest,
+) -> Result<HeartbeatReply, PeerError> {
+    let may_be_older = context.store.level().active() < FeatureLevel::MARKS;
+    match context.peers.post(master, heartbeat::ROUTE, request, TIMEOUT).await {
+        // A master without the route may close the connection before a long report is sent.
+        Err(
+            PeerError::Refused { code: Some(Code::NoRoute), .. }
+            | PeerError::Unreachable { source: CallError::Broken(_), .. },
+        ) if may_be_older => send_legacy(&context.peers, master, request).await,
+        reply => reply,
+    }
+}
+
+async fn send_legacy(
+    peers: &PeerClient,
+    master: &str,
+    request: &HeartbeatRequest,
+) -> Result<HeartbeatReply, PeerError> {
+    let path = legacy_heartbeat::path(&request.facts);
+    match peers.post(master, &path, &request.report, TIMEOUT).await {
+        Ok(LegacyResponse { answer, orders }) => Ok(Ok(HeartbeatResponse { answer, orders })),
+        Err(PeerError::Refused { status, code, message, .. }) => {
+            let refusal = code.and_then(|code| decode_refusal(code, &message));
+            // The query changes all the time, and the log suppresses only identical messages.
+            let url = peers.url(master, legacy_heartbeat::ROUTE);
+            refusal.map(Err).ok_or(PeerError::Refused { url, status, code, message })
+        }
+        Err(error) => Err(error),
+    }
+}
