@@ -13,11 +13,13 @@
 //! 3. *Open*, once enough replicas have the same log and no excluded server can still serve a read.
 //!    This commits the whole log, and the first member is the primary.
 //!
+//! A *stale* replica, which lacks the volume's mark, counts as absent except as the target of a repair.
+//!
 //! A report counts only for the epoch and the server run in which it was made. Nothing here knows
 //! time: the caller says which servers are present, and when to stop waiting for the others.
 //! `tests/model` checks these rules in every order of events within bounds.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Deref};
 
 use dulse_shared::{
     id::ServerId,
@@ -61,8 +63,29 @@ pub struct CopyView {
 
 type Next = (Vec<Member>, NextEpoch);
 
-/// The next epoch of a volume, if one is due.
+/// A [`VolumeView`], and the servers whose current runs have reported a stale replica.
+struct View<'a> {
+    volume: &'a VolumeView<'a>,
+    stale: &'a [ServerId],
+}
+
+impl<'a> Deref for View<'a> {
+    type Target = VolumeView<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        self.volume
+    }
+}
+
+/// The next epoch of a volume without stale replicas, if one is due.
 pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
+    plan_epoch_with_stale(view, &[])
+}
+
+/// The same, if the reports of the servers `stale` said that their replicas are stale.
+#[doc(hidden)]
+pub fn plan_epoch_with_stale(volume: &VolumeView<'_>, stale: &[ServerId]) -> Option<VolumeChange> {
+    let view = View { volume, stale };
     let is_writable = view.config.state == VolumeState::Writable;
     let next = if view.must_seal() {
         view.survivors().map(|members| (members, NextEpoch::Seal))
@@ -75,7 +98,22 @@ pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
     Some(VolumeChange { id: view.config.id, epoch: view.config.epoch, members, to })
 }
 
-impl VolumeView<'_> {
+impl View<'_> {
+    /// A report from before the epoch that made a replica a member may predate the end of its repair.
+    fn is_stale(&self, member: Member) -> bool {
+        let report = self.copies.get(&member.server).and_then(|replica| replica.report);
+        self.stale.contains(&member.server)
+            && report.is_some_and(|report| {
+                report.run == member.run
+                    && (report.epoch >= self.config.epoch || !self.config.members.contains(&member))
+            })
+    }
+
+    /// Whether a member still runs, with all acknowledged writes.
+    fn is_usable(&self, member: Member) -> bool {
+        self.replica(member).is_some() && !self.is_stale(member)
+    }
+
     /// A member's replica, if it is present and its server has not restarted since the epoch began.
     fn replica(&self, member: Member) -> Option<&CopyView> {
         self.copies
@@ -110,7 +148,7 @@ impl VolumeView<'_> {
             // the volume.
             return false;
         }
-        let is_gone = members.iter().any(|member| self.replica(*member).is_none());
+        let is_gone = members.iter().any(|member| !self.is_usable(*member));
         let is_moving = members.iter().any(|member| self.is_leaving(member));
         is_gone || (is_moving && self.has_enough_replicas(members)) || self.is_stuck
     }
@@ -125,7 +163,7 @@ impl VolumeView<'_> {
         let last = self.config.last_writable.iter().flat_map(|last| &last.members);
         known.extend(last.filter(|last| !self.config.has_member(last.server)));
         let mut survivors: Vec<Member> =
-            known.iter().filter(|member| self.replica(**member).is_some()).copied().collect();
+            known.iter().filter(|member| self.is_usable(**member)).copied().collect();
         if survivors.is_empty() {
             let present = known.iter().filter_map(|member| {
                 let replica =
@@ -136,6 +174,7 @@ impl VolumeView<'_> {
             if survivors.len() < known.len() && self.room == ReplicaTarget::Later {
                 return None;
             }
+            survivors.retain(|member| !self.is_stale(*member));
         }
         if self.has_enough_replicas(&survivors) {
             survivors.retain(|member| !self.is_leaving(member));
@@ -148,7 +187,7 @@ impl VolumeView<'_> {
     fn move_replica(&self) -> Option<Next> {
         let ReplicaTarget::On(target) = self.room else { return None };
         let members = self.config.members.clone();
-        let is_there = members.iter().all(|member| self.replica(*member).is_some());
+        let is_there = members.iter().all(|member| self.is_usable(*member));
         let is_due = is_there && !self.has_enough_replicas(&members);
         is_due.then_some((members, NextEpoch::Repair { target }))
     }

@@ -5,10 +5,16 @@
 use dulse_shared::{
     id::VolumeId,
     wire::{
-        CatalogPosition, FeatureLevel, Heartbeat, HeartbeatAnswer, Problem, RunToken, Timeline,
+        CatalogPosition, Epoch, FeatureLevel, Heartbeat, HeartbeatAnswer, Problem, RunToken,
+        Timeline,
     },
 };
 use serde::{Deserialize, Serialize};
+
+use crate::{
+    marks::{CommitReport, VolumeMark},
+    replicas::{SetAsideReplica, SurplusReplica},
+};
 
 /// `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and returns a [`HeartbeatReply`].
 pub const ROUTE: &str = "/v2/heartbeat";
@@ -22,6 +28,11 @@ pub struct HeartbeatRequest {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerFacts {
+    /// For the listed volumes of which it is the first member.
+    pub commits: Vec<CommitReport>,
+    /// All its stale replicas, each with the epoch of the mark that it was tested against.
+    pub stale: Vec<(VolumeId, Epoch)>,
+    pub set_aside: Vec<SetAsideReplica>,
     /// The highest timeline that it has stored.
     pub timeline: Timeline,
     /// The generation of the last token that it knows the roster to have had.
@@ -55,6 +66,10 @@ pub struct HeartbeatResponse {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
+    /// Of the volumes that get a configuration, and after a full report, of all.
+    pub marks: Vec<VolumeMark>,
+    /// From feature level 5 on, it replaces the list in the answer.
+    pub surplus_replicas: Vec<SurplusReplica>,
     pub feature_level: FeatureLevel,
     pub timeline: Timeline,
     /// Whether full volumes are coded without `--erasure-coding`, if the master knows.

@@ -55,6 +55,7 @@ impl From<LegacyQuery> for ServerFacts {
             certificate_expires_at_secs: query.certificate_expires_at_secs,
             follows_request_host: query.follows_request_host,
             catalog_position: position.map(|(tenure, index)| CatalogPosition { tenure, index }),
+            ..Self::default()
         }
     }
 }

@@ -5,3 +5,5 @@
 
 pub mod heartbeat;
 pub mod legacy_heartbeat;
+pub mod marks;
+pub mod replicas;

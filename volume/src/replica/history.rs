@@ -4,9 +4,10 @@
 //! forever, and two logs that share a record are identical up to it, as with Raft's log matching
 //! property.
 
+use dulse_protocol::marks::Position;
 use dulse_shared::{
     id::LogIndex,
-    wire::{Epoch, LogTip},
+    wire::{Epoch, Incarnation, LogTip},
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +18,16 @@ const MAX_EPOCHS: usize = 1_000;
 /// The epochs of a log's records, oldest first, each with the index of its first record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct EpochHistory(Vec<(Epoch, LogIndex)>);
+pub struct EpochHistory(Vec<Entry>);
+
+/// An epoch, the index of its first record, and the run of its primary. That is recorded from feature level 5 on, by
+/// the epoch's members.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+struct Entry(
+    Epoch,
+    LogIndex,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<Incarnation>,
+);
 
 impl EpochHistory {
     /// Notes that the records from `first` on belong to `epoch`.
@@ -26,28 +36,35 @@ impl EpochHistory {
         if self.0.len() == MAX_EPOCHS {
             self.0.remove(0);
         }
-        self.0.push((epoch, first));
+        self.0.push(Entry(epoch, first, None));
+    }
+
+    /// Records the run of the latest epoch's primary.
+    pub(super) fn note_writer(&mut self, run: Incarnation) {
+        if let Some(Entry(_, _, writer)) = self.0.last_mut() {
+            writer.get_or_insert(run);
+        }
     }
 
     /// Drops the epochs that begin at or after `end`.
     fn cut(&mut self, end: LogIndex) {
-        while self.0.last().is_some_and(|(_, first)| *first >= end) {
+        while self.0.last().is_some_and(|Entry(_, first, _)| *first >= end) {
             self.0.pop();
         }
     }
 
     /// The latest epoch, to which further records belong unless another begins.
     pub fn newest(&self) -> Option<Epoch> {
-        self.0.last().map(|(epoch, _)| *epoch)
+        self.0.last().map(|Entry(epoch, ..)| *epoch)
     }
 
     /// The epoch of the record before `end`; `None` if the history does not reach back that far.
     pub fn epoch_before(&self, end: LogIndex) -> Option<Epoch> {
-        self.segment_before(end).map(|(epoch, _)| epoch)
+        self.segment_before(end).map(|Entry(epoch, ..)| epoch)
     }
 
-    fn segment_before(&self, end: LogIndex) -> Option<(Epoch, LogIndex)> {
-        self.0.iter().rev().find(|(_, first)| *first < end).copied()
+    fn segment_before(&self, end: LogIndex) -> Option<Entry> {
+        self.0.iter().rev().find(|Entry(_, first, _)| *first < end).copied()
     }
 }
 
@@ -80,6 +97,39 @@ impl LogExtent {
         LogTip { epoch, end: self.end }
     }
 
+    /// The position after the record before `end`. Imported records have epoch 0.
+    #[doc(hidden)]
+    pub fn position_at(&self, end: LogIndex) -> Position {
+        let entry = self.history.segment_before(end);
+        let (epoch, writer) =
+            entry.map(|Entry(epoch, _, writer)| (epoch, writer)).unwrap_or_default();
+        Position { tip: LogTip { epoch, end }, writer }
+    }
+
+    /// Whether this log is known to have all records before `position`, though they may be compacted.
+    #[doc(hidden)]
+    pub fn contains(&self, position: Position) -> bool {
+        let own = self.position_at(position.tip.end.min(self.end));
+        let is_forgotten = own.tip.epoch == Epoch::default()
+            && own.tip.end > LogIndex::default()
+            && self.history.0.len() == MAX_EPOCHS;
+        let has_same_writer = own.writer.zip(position.writer).is_none_or(|(one, two)| one == two);
+        own.tip == position.tip && has_same_writer && !is_forgotten
+    }
+
+    /// The index before which `other` is known to have all records of this log, imported ones included.
+    pub(super) fn shared_end(&self, other: &Self) -> LogIndex {
+        let first = self.history.0.first().map_or(self.end, |Entry(_, first, _)| *first);
+        let imported = Some(first).filter(|first| other.contains(self.position_at(*first)));
+        self.common_prefix_end(other).max(imported.unwrap_or_default())
+    }
+
+    /// The epoch of the records from `first` on, if it is the same for all.
+    pub(super) fn sole_epoch_from(&self, first: LogIndex) -> Option<Epoch> {
+        let Entry(epoch, begun, _) = self.history.segment_before(self.end)?;
+        (begun <= first).then_some(epoch)
+    }
+
     /// Drops the records from `end` on.
     pub(super) fn cut(&mut self, end: LogIndex) {
         self.history.cut(end);
@@ -89,7 +139,7 @@ impl LogExtent {
     /// The first index at which the logs diverge, from which `other` must take this log's records.
     /// `None` if this log no longer holds all of those, or `other` cannot be truncated there.
     pub fn parting(&self, other: &Self) -> Option<LogIndex> {
-        let first = self.history.0.first().map_or(self.end, |(_, first)| *first);
+        let first = self.history.0.first().map_or(self.end, |Entry(_, first, _)| *first);
         let at = self.common_prefix_end(other);
         (at >= first && at >= self.begin && at >= other.begin).then_some(at)
     }
@@ -98,8 +148,8 @@ impl LogExtent {
         let mut end = self.end.min(other.end);
         loop {
             match (self.history.segment_before(end), other.history.segment_before(end)) {
-                (Some((one, _)), Some((two, _))) if one == two => return end,
-                (Some((_, one)), Some((_, two))) => end = one.max(two),
+                (Some(_), Some(_)) if other.contains(self.position_at(end)) => return end,
+                (Some(Entry(_, one, _)), Some(Entry(_, two, _))) => end = one.max(two),
                 _ => return LogIndex::default(),
             }
         }
@@ -107,8 +157,8 @@ impl LogExtent {
 
     /// The records from `first` on, as one segment per epoch.
     pub fn runs_from(&self, first: LogIndex) -> impl Iterator<Item = Segment> {
-        let ends = self.history.0.iter().skip(1).map(|(_, next)| *next).chain([self.end]);
-        self.history.0.iter().zip(ends).filter_map(move |((written, begun), end)| {
+        let ends = self.history.0.iter().skip(1).map(|Entry(_, next, _)| *next).chain([self.end]);
+        self.history.0.iter().zip(ends).filter_map(move |(Entry(written, begun, _), end)| {
             let first = first.max(*begun);
             let count = end.0.saturating_sub(first.0);
             (count > 0).then_some(Segment { written: *written, first, count })
@@ -181,7 +231,10 @@ mod tests {
         log.history.begin(Epoch(5), log.end);
         assert_eq!(
             log.history,
-            EpochHistory(vec![(Epoch(1), LogIndex(0)), (Epoch(5), LogIndex(3))])
+            EpochHistory(vec![
+                Entry(Epoch(1), LogIndex(0), None),
+                Entry(Epoch(5), LogIndex(3), None)
+            ])
         );
     }
 }

@@ -23,16 +23,21 @@
 //!   theirs where it diverges from that one and fetch the rest, or the whole file if those records
 //!   were compacted away. Then an epoch *opens* in which the entire log is committed. Until then,
 //!   a member serves no needle that has a record beyond the commit index that it last received.
+//! - **Marks.** A replica that lacks a position which the masters know to be committed is stale, and
+//!   counts as absent. Records that may be committed are set aside instead of truncated: see `standing`.
 //!
 //! The masters' part is `dulse_master::plan::replication`. `tests/model` drives both through every
 //! order of events within bounds, and every change to a rule must pass it.
 
 mod event;
 mod history;
+mod standing;
 mod state;
 
 pub use event::{Action, Event, Message, MessageBody};
 pub use history::{EpochHistory, LogExtent, Segment};
+#[doc(hidden)]
+pub use standing::{Disposal, StoredStanding};
 pub use state::{Reads, Replica};
 
 // Released names.

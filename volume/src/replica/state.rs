@@ -1,5 +1,6 @@
 //! The state machine of one member: its role, its log positions, and its reaction to each event.
 
+use dulse_protocol::marks::{Position, VolumeMark};
 use dulse_shared::{
     id::{LogIndex, ServerId},
     wire::{Epoch, LogReport, Member, VolumeConfig, VolumeState},
@@ -8,6 +9,7 @@ use dulse_shared::{
 use super::{
     event::{Action, Event, Message, MessageBody},
     history::{LogExtent, Segment},
+    standing::{Disposal, Standing, StoredStanding},
 };
 
 /// A member's role in its epoch.
@@ -69,6 +71,82 @@ pub struct Replica {
     /// On the primary: the `synced` index that each other member has acknowledged, like Raft's
     /// `matchIndex`.
     stored: Vec<LogIndex>,
+    standing: Option<Standing>,
+}
+
+/// Marks. These methods are public only for the model checker.
+impl Replica {
+    /// Completes [`Replica::recovered`] from feature level 5 on.
+    #[doc(hidden)]
+    pub fn recover_standing(&mut self, stored: StoredStanding) {
+        let committed = stored.committed.max(self.committed).min(self.log.end);
+        self.standing =
+            Some(Standing { stored: StoredStanding { committed, ..stored }, mark: None });
+    }
+
+    /// What [`Action::Fence`] and checkpoints store.
+    #[doc(hidden)]
+    pub fn stored_standing(&self) -> Option<StoredStanding> {
+        self.standing.map(|standing| standing.stored)
+    }
+
+    /// Takes the volume's mark. Call it before the configuration that came with it is stepped.
+    #[doc(hidden)]
+    pub fn learn_mark(&mut self, mark: VolumeMark) {
+        let stored = StoredStanding { was_stale: false, committed: self.committed };
+        self.standing.get_or_insert(Standing { stored, mark: None }).learn(mark);
+    }
+
+    #[doc(hidden)]
+    pub fn mark(&self) -> Option<VolumeMark> {
+        self.standing?.mark
+    }
+
+    #[doc(hidden)]
+    pub fn is_stale(&self) -> bool {
+        self.lacks_mark() || self.standing.is_some_and(|standing| standing.stored.was_stale)
+    }
+
+    pub(crate) fn lacks_mark(&self) -> bool {
+        self.standing.is_some_and(|standing| standing.is_missing_in(&self.log))
+    }
+
+    /// Whether it cannot tell yet if it is stale.
+    pub(crate) fn awaits_mark(&self) -> bool {
+        self.standing.is_some_and(|standing| standing.mark.is_none())
+    }
+
+    /// What it reports to raise the mark. Only the first member does.
+    #[doc(hidden)]
+    pub fn committed_position(&self) -> Option<Position> {
+        let is_first = self.members.first() == Some(&self.me) && !self.is_stale();
+        is_first.then(|| self.log.position_at(self.committed))
+    }
+
+    /// What becomes of this replica if `member`, a member's log, takes its place. `None` if that is stale.
+    #[doc(hidden)]
+    pub fn disposal(&self, member: &LogExtent) -> Option<Disposal> {
+        let Some(standing) = self.standing else { return Some(Disposal::Trash) };
+        let is_current = !self.awaits_mark() && !standing.is_missing_in(member);
+        is_current.then(|| standing.disposal(&self.log, self.log.shared_end(member)))
+    }
+
+    /// Whether an epoch after the accepted one has made it a member for its log, even if a restart missed that epoch.
+    /// A seal does not count: it may name a replica before its staleness is known.
+    fn is_chosen_by(&self, config: &VolumeConfig) -> bool {
+        let opened = config.last_writable.iter().filter(|last| last.epoch > self.epoch);
+        let is_repairing = matches!(config.state, VolumeState::Repairing { .. });
+        opened.flat_map(|last| &last.members).any(|member| member.server == self.me.server)
+            || (is_repairing && config.members.contains(&self.me))
+    }
+
+    /// A change takes a fence.
+    fn set_was_stale(&mut self, was_stale: bool) {
+        if let Some(Standing { stored, .. }) = &mut self.standing {
+            self.is_fenced &= stored.was_stale == was_stale;
+            stored.was_stale = was_stale;
+        }
+    }
 }
 
 impl Replica {
@@ -88,6 +166,7 @@ impl Replica {
             synced: log.end,
             committed: log.begin,
             stored: Vec::new(),
+            standing: None,
             log,
         };
         replica.adopt(config);
@@ -107,9 +186,9 @@ impl Replica {
         self.committed
     }
 
-    /// Whether it is the primary of the current epoch, and its disk has not failed.
+    /// Whether it is the primary of the current epoch, and is neither failed nor stale.
     pub fn is_primary(&self) -> bool {
-        self.role == Role::Primary && !self.has_failed
+        self.role == Role::Primary && !self.has_failed && !self.is_stale()
     }
 
     /// The released name of [`Replica::is_primary`].
@@ -125,6 +204,7 @@ impl Replica {
     /// What a read may return, with or without a lease.
     pub fn reads(&self, has_lease: bool) -> Reads {
         match (self.access, self.role) {
+            _ if self.is_stale() => Reads::Refused,
             (Access::Nobody, _) => Reads::Refused,
             (Access::WithLease, _) if !has_lease => Reads::Refused,
             (_, Role::Primary) => Reads::Committed,
@@ -133,10 +213,11 @@ impl Replica {
     }
 
     /// The report to the masters. It includes the log position only if all of the log and the fence
-    /// are durable.
+    /// are durable, and the log contains the mark.
     pub fn report(&self) -> LogReport {
         let is_durable = self.is_fenced && self.synced == self.log.end && !self.has_failed;
-        LogReport { run: self.me.run, epoch: self.epoch, tip: is_durable.then(|| self.log.tip()) }
+        let tip = (is_durable && !self.lacks_mark()).then(|| self.log.tip());
+        LogReport { run: self.me.run, epoch: self.epoch, tip }
     }
 
     /// Handles one event, and appends the actions to execute, in order, to `actions`.
@@ -169,6 +250,12 @@ impl Replica {
         if self.log.history.newest() != Some(segment.written) {
             self.log.history.begin(segment.written, segment.first);
             self.is_fenced = false;
+        }
+        if self.standing.is_some()
+            && segment.written == self.epoch
+            && let Some(primary) = self.members.first()
+        {
+            self.log.history.note_writer(primary.run);
         }
         // The epoch is durable before its first record, so that epoch and index identify one record
         // forever.
@@ -227,6 +314,9 @@ impl Replica {
         let has_advanced = end > self.committed;
         if has_advanced {
             self.committed = end;
+            if let Some(Standing { stored, .. }) = &mut self.standing {
+                stored.committed = stored.committed.max(end);
+            }
             actions.push(Action::Commit(end));
         }
         has_advanced
@@ -239,17 +329,21 @@ impl Replica {
             return;
         }
         self.is_fenced &= config.epoch == self.epoch;
+        let is_repaired = self.is_stale() && !self.lacks_mark() && self.is_chosen_by(config);
         self.adopt(config);
         if self.has_failed {
             return;
         }
-        if !self.is_alone() {
+        if is_repaired {
+            self.set_was_stale(false);
+        }
+        if !self.is_alone() || is_repaired {
             self.fence(actions);
             if self.synced < self.log.end {
                 actions.push(Action::Sync);
             }
         }
-        if begins_committed(config) && self.members.contains(&self.me) {
+        if begins_committed(config) && self.members.contains(&self.me) && !self.is_stale() {
             self.commit(self.log.end, actions);
         }
         if self.role == Role::Joiner {
@@ -267,7 +361,7 @@ impl Replica {
     }
 
     fn receive(&mut self, from: ServerId, message: Message, actions: &mut Vec<Action>) {
-        if message.epoch != self.epoch || self.has_failed {
+        if message.epoch != self.epoch || self.has_failed || self.awaits_mark() {
             return;
         }
         match message.word {
@@ -283,7 +377,9 @@ impl Replica {
                     self.commit_stored(actions);
                 }
             }
-            MessageBody::Follow { log } if self.members.first() == Some(&self.me) => {
+            MessageBody::Follow { log }
+                if self.members.first() == Some(&self.me) && !self.is_stale() =>
+            {
                 self.serve_catch_up(from, &log, actions);
             }
             MessageBody::Follow { .. } => {}
@@ -315,11 +411,19 @@ impl Replica {
     }
 
     /// Truncates the log at the divergence point `at`, and starts to follow. Without such a point,
-    /// or if committed records would be truncated, it requests a file transfer instead.
+    /// or if records that may be committed would be truncated, it requests a file transfer instead.
     fn join(&mut self, at: Option<LogIndex>, actions: &mut Vec<Action>) {
-        match (self.role, at.filter(|at| *at >= self.committed)) {
+        let may_cut = |at: &LogIndex| {
+            *at >= self.committed
+                && self.standing.is_none_or(|it| it.disposal(&self.log, *at) == Disposal::Trash)
+        };
+        match (self.role, at.filter(may_cut)) {
             (Role::Joiner, Some(at)) => {
                 self.role = Role::Follower;
+                if self.is_stale() {
+                    self.set_was_stale(true);
+                    self.fence(actions);
+                }
                 if at < self.log.end {
                     actions.push(Action::Cut(at));
                     self.log.cut(at);

@@ -1,0 +1,65 @@
+//! How a replica stands to its volume's mark, and the one rule by which it may discard records.
+//!
+//! Failover assumes that every member of the last open epoch has all acknowledged writes. A disk that was rolled back
+//! breaks that, so a replica that lacks the mark is *stale*, and takes part only as the target of a repair.
+
+use dulse_protocol::marks::VolumeMark;
+use dulse_shared::id::LogIndex;
+use serde::{Deserialize, Serialize};
+
+use super::history::LogExtent;
+
+/// The part of a [`Standing`] that the sidecar holds.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct StoredStanding {
+    /// It was stale when its repair began, and no epoch has made it a member since. Half a repair can bring the
+    /// mark, but not the later writes.
+    pub was_stale: bool,
+    /// Records before this index are known to be committed. Later ones may be too.
+    pub committed: LogIndex,
+}
+
+/// What becomes of a replica's files when another log replaces them.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Disposal {
+    /// No committed record is lost.
+    Trash,
+    /// They are kept until an operator decides.
+    SetAside,
+}
+
+/// A replica has one from feature level 5 on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Standing {
+    pub(super) stored: StoredStanding,
+    /// `None` until a master has sent it to this run.
+    pub(super) mark: Option<VolumeMark>,
+}
+
+impl Standing {
+    /// Ignores a mark that a newer one has overtaken.
+    pub(super) fn learn(&mut self, mark: VolumeMark) {
+        let age = |known: VolumeMark| (known.epoch, known.mark.position.tip);
+        if self.mark.is_none_or(|known| age(known) <= age(mark)) {
+            self.mark = Some(mark);
+        }
+    }
+
+    pub(super) fn is_missing_in(&self, log: &LogExtent) -> bool {
+        self.mark.is_some_and(|known| !log.contains(known.mark.position))
+    }
+
+    /// Decides on the records of `log` from `shared_end` on, which a current member lacks. Truncation, transfer and
+    /// the removal of a surplus replica all ask this.
+    ///
+    /// No replica knows exactly what is committed. But each open epoch commits all earlier records, so an
+    /// uncommitted tail lies in one epoch.
+    pub(super) fn disposal(&self, log: &LogExtent, shared_end: LogIndex) -> Disposal {
+        let tail = log.sole_epoch_from(shared_end).zip(self.mark);
+        let is_uncommitted = shared_end >= self.stored.committed
+            && tail.is_some_and(|(epoch, known)| epoch >= known.mark.reset);
+        if shared_end >= log.end || is_uncommitted { Disposal::Trash } else { Disposal::SetAside }
+    }
+}
