@@ -89,8 +89,8 @@ impl ClusterLog for LoneLog {
         self.state.lock().desired.clone()
     }
 
-    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState)) {
-        visitor(&self.state.lock().cluster);
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState)) {
+        visitor(&self.state.lock());
     }
 
     fn applied(&self) -> u64 {

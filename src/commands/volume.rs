@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use dulse_client::command;
 use dulse_shared::{
     id::VolumeId,
-    wire::{ChangeCoding, ChangeCopies, ErasureCode},
+    wire::{ChangeCluster, ChangeCoding, ChangeCopies, ErasureCode},
 };
 
 use super::{backup::RestoreVolumeArgs, runtime::to_exit};
@@ -75,19 +75,23 @@ pub(crate) enum VolumeCommand {
     /// Compare the replicas of a volume, or choose the authoritative one.
     ///
     /// Missing replicas are replaced automatically. Use this command when replicas have diverged, or when
-    /// only a stale replica remains.
+    /// `dulse status` names a replica that is stale, unassigned or set aside.
     #[command(before_help = "Examples:\n  \
         dulse volume repair 3\n  \
         dulse volume repair 3 --from 10.0.0.2:8080\n  \
-        dulse volume repair 3 --from 10.0.0.2:8080 --may-lose")]
+        dulse volume repair 3 --from 10.0.0.2:8080 --may-lose\n  \
+        dulse volume repair 3 --discard 10.0.0.2:8080/3.1798650000000 --may-lose")]
     Repair {
         #[arg(value_name = "ID")]
         volume: VolumeId,
-        /// Volume server with the authoritative replica. The others are moved to the trash and replaced.
-        #[arg(long, value_name = "HOST:PORT")]
+        /// The replica to continue with, as `dulse status` names it. The others are rebuilt from it.
+        #[arg(long, value_name = "HOST:PORT", group = "replica")]
         from: Option<String>,
-        /// Accept a stale replica. Writes that exist only on unreachable replicas are lost.
-        #[arg(long, requires = "from")]
+        /// Move a replica that is not in service to the trash.
+        #[arg(long, value_name = "HOST:PORT", group = "replica")]
+        discard: Option<String>,
+        /// Accept the loss of the writes that the remaining replica lacks.
+        #[arg(long, requires = "replica")]
         may_lose: bool,
         #[command(flatten)]
         admin: AdminArgs,
@@ -174,7 +178,11 @@ impl VolumeCommand {
             Self::Vacuum { volume, garbage_threshold, output, admin } => {
                 command::vacuum(&admin.connect()?, volume, garbage_threshold, output.json).await
             }
-            Self::Repair { volume, from, may_lose, admin } => {
+            Self::Repair { volume, discard: Some(replica), may_lose, admin, .. } => {
+                let change = ChangeCluster::DiscardReplica { volume, replica, may_lose };
+                command::change_cluster(&admin.connect()?, &change).await
+            }
+            Self::Repair { volume, from, discard: None, may_lose, admin } => {
                 command::repair(&admin.connect()?, volume, from, may_lose).await
             }
             Self::Restore(args) => Ok(args.run().await?),

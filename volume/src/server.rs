@@ -180,7 +180,7 @@ impl VolumeServer {
             traffic: Arc::default(),
         };
         let history = server.keep_history(&clock, tasks);
-        server.report(&config, options, tasks, acknowledge);
+        server.report(&config, options, &replicator, tasks, acknowledge);
         let maintenance = Maintenance::new(server.store.clone(), config.routine, &clock, &metrics);
         maintenance.spawn(tasks);
         tasks.spawn("trash", purge::run(server.store.clone(), tasks.clone()));
@@ -222,6 +222,7 @@ impl VolumeServer {
         &self,
         config: &VolumeServerConfig,
         options: VolumeOptions,
+        replicator: &Replicator,
         tasks: &Tasks,
         acknowledge: watch::Sender<bool>,
     ) {
@@ -238,6 +239,7 @@ impl VolumeServer {
         };
         let reports = ReportContext {
             store: self.store.clone(),
+            replicator: replicator.clone(),
             introduction,
             tls: config.listening.tls.clone(),
             peers: PeerClient::new(config.listening.identity.as_ref()),

@@ -3,6 +3,7 @@
 //! A volume that the masters have not admitted is open but not served: see `foreign`.
 
 mod deletion;
+pub(crate) mod disposal;
 mod foreign;
 pub(crate) mod gauges;
 mod holdings;
@@ -22,6 +23,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use dulse_protocol::replicas::SetAsideReplica;
 use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
@@ -38,6 +40,7 @@ pub use self::{
 use self::{level::StoredLevel, parallel::in_parallel, presence::ProbeCursor, unserved::Unserved};
 pub(crate) use self::{
     presence::{has_displaced_files, restore_files},
+    replicas::configure_replicas,
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
@@ -76,6 +79,7 @@ struct Inner {
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
     foreign: ForeignVolumes,
     unserved: Mutex<Unserved>,
+    set_aside: Mutex<Vec<SetAsideReplica>>,
     /// Held while volumes are created, so that two never share an id.
     changing: Mutex<()>,
     neighbours: Arc<Neighbours>,
@@ -142,6 +146,7 @@ impl Store {
             volumes: RwLock::default(),
             foreign: ForeignVolumes::default(),
             unserved: Mutex::default(),
+            set_aside: Mutex::default(),
             changing: Mutex::default(),
             neighbours: Arc::new(Neighbours::of(me)),
             shard_access: OnceLock::new(),
@@ -164,6 +169,7 @@ impl Store {
         let found = without_duplicates(found, &store.0.unserved);
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         in_parallel(&found, threads, |(dir, name)| store.open_one(dir, name));
+        disposal::refresh_set_aside(&store);
         Ok(store)
     }
 

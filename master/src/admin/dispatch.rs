@@ -12,6 +12,7 @@ use super::{
     moves, removal,
     repair::keep_replica,
     replication::raise_replication,
+    reset,
     response::completed,
 };
 use crate::cluster::Cluster;
@@ -66,7 +67,12 @@ pub(crate) async fn change_cluster(
     cluster.require_level(FeatureLevel::ROSTER, message)?;
     match request {
         ChangeCluster::AcceptCopy { server, is_sure } => {
-            accept_copy(cluster, server, *is_sure).await
+            accept_copy(cluster, peers, server, *is_sure).await
+        }
+        ChangeCluster::DiscardReplica { volume, replica, may_lose } => {
+            let message = "--discard needs feature level 5: run `dulse cluster finalize-upgrade`";
+            cluster.require_level(FeatureLevel::MARKS, message)?;
+            reset::discard(cluster, peers, *volume, replica, *may_lose).await.map(completed)
         }
         ChangeCluster::SetReplication { collection, placement, keep, is_sure } => {
             let (collection, keep) = (collection.as_ref(), keep.as_deref());

@@ -16,4 +16,5 @@ mod moves;
 pub(crate) mod removal;
 mod repair;
 mod replication;
+mod reset;
 pub(crate) mod response;

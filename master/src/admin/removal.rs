@@ -3,6 +3,7 @@
 //! No data is deleted until the operator has been told what it is, and has confirmed. The files of
 //! a deleted volume stay in its servers' trash for a day.
 
+mod drain;
 mod last_copy;
 mod obstacle;
 
@@ -10,25 +11,23 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_shared::{
-    id::{Collection, ServerId},
-    net::peer::PeerClient,
-    plural::counted,
+    id::{Collection, ServerId, VolumeId},
     wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
 };
 
-use self::{last_copy::check_no_last_copy, obstacle::obstacles};
+pub(crate) use self::drain::{drain, preview_drain};
+use self::last_copy::check_no_last_copy;
 use super::{
     addresses::{find_server, servers_at},
-    colocation::{Departure, departure},
     response::{completed, unconfirmed},
 };
 use crate::{
     cluster::Cluster,
-    cluster_state::{ClusterState, Command, Deletion, desired::DesiredChange},
-    coding::{coding_status, needs_narrower_code},
+    cluster_state::{ClusterState, Command, Deletion, desired::DesiredChange, marks::MarkChange},
+    coding::coding_status,
     finding::named,
-    placement::{has_left, is_forgotten, takes_volumes},
-    topology::{Topology, VolumeServer},
+    placement::{has_left, is_forgotten},
+    topology::{Topology, replicas::find_replicas},
 };
 
 /// Heartbeats have reported a recent upload by then, so the operator is never told that its volume
@@ -54,7 +53,8 @@ impl Deletions {
     fn of<'a>(configs: impl Iterator<Item = &'a VolumeConfig>, topology: &Topology) -> Self {
         let mut deletions = Self { volumes: Vec::new(), needles: 0, may_hold_objects: false };
         for config in configs {
-            let needles = topology.reports_of(config).map(|(_, report)| report.live_needles).max();
+            let reports = topology.alive().filter_map(|it| topology.live_report(it.id, config.id));
+            let needles = reports.map(|(_, report)| report.live_needles).max();
             deletions.needles += needles.unwrap_or(0);
             deletions.may_hold_objects |= config.collection.is_s3() && needles != Some(0);
             deletions.volumes.push(Deletion { id: config.id, epoch: config.epoch });
@@ -65,130 +65,6 @@ impl Deletions {
     fn names(&self) -> String {
         named(self.volumes.iter().map(|deletion| deletion.id).collect())
     }
-}
-
-/// Starts or cancels the drain of a server, which also moves a master off its disk. Repeating the
-/// request reports how many volumes remain.
-pub(crate) async fn drain(
-    cluster: &Cluster,
-    peers: &PeerClient,
-    address: &str,
-    stays: bool,
-) -> Result<CopiesChanged, Problem> {
-    let (server, is_leaving) = cluster.read(|state, topology| {
-        let server = find_server(topology, address)?.id;
-        if stays && is_forgotten(state, topology, server) {
-            let message =
-                format!("the server that was at {address} has been forgotten, so it has no drain");
-            return Err(Problem::new(Code::Conflict, message));
-        }
-        let is_leaving = state.leaving.contains(&server);
-        if !stays && !is_leaving {
-            check_others(state, topology, server, address)?;
-        }
-        Ok::<_, Problem>((server, is_leaving))
-    })?;
-    if is_leaving == stays {
-        cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
-        cluster.refresh();
-    }
-    if stays {
-        return Ok(completed(format!("drain cancelled: {address} accepts new volumes again")));
-    }
-    let (left, obstacles) = cluster.read(|state, topology| {
-        let is_there =
-            |config: &&VolumeConfig| config.has_member(server) || config.has_shard_on(server);
-        (state.configs().filter(is_there).count(), obstacles(state, topology, server))
-    });
-    if left == 0 {
-        return Ok(conclude(address, departure(cluster, peers, server).await?));
-    }
-    let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
-    for obstacle in obstacles {
-        summary += &format!("; {obstacle}");
-    }
-    if is_narrowing(cluster, server) {
-        summary += "; too few failure domains remain for the present erasure code, so volumes get a \
-                 narrower one or are decoded";
-    }
-    Ok(CopiesChanged { left, ..completed(summary) })
-}
-
-/// What a drain would do, or why it would be refused.
-pub(super) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, Problem> {
-    let (server, mut lines) = cluster.read(|state, topology| {
-        let server = find_server(topology, address)?.id;
-        if !state.leaving.contains(&server) {
-            check_others(state, topology, server, address)?;
-        }
-        let held = state.configs().filter(|it| it.has_member(server) || it.has_shard_on(server));
-        let effect = match held.map(|config| config.id).collect::<Vec<_>>() {
-            ids if ids.is_empty() => format!("{address} has no volumes, and will get none."),
-            ids => format!(
-                "{address} will get no new volumes, and its data of {} will move to other servers. \
-                 A volume is read-only while it is copied.",
-                named(ids)
-            ),
-        };
-        let mut lines = vec![effect];
-        lines.extend(obstacles(state, topology, server).iter().map(ToString::to_string));
-        Ok::<_, Problem>((server, lines))
-    })?;
-    if is_narrowing(cluster, server) {
-        lines.push("Erasure-coded volumes will get a narrower code, or be decoded.".to_owned());
-    }
-    Ok(lines.join("\n"))
-}
-
-/// The state of a drain that has moved all volumes.
-fn conclude(address: &str, departure: Departure) -> CopiesChanged {
-    match departure {
-        Departure::Unaffected => completed(format!("{address} is drained and can be shut down")),
-        Departure::Moving(master) => {
-            let summary = format!("draining {address}: master {master} is moving to another disk");
-            CopiesChanged { left: 1, ..completed(summary) }
-        }
-        Departure::Remains(why) | Departure::Blocked(why) => {
-            completed(format!("{address} has no volumes left, but {why}"))
-        }
-    }
-}
-
-fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
-    cluster.read(|state, topology| {
-        let mut coded = state.configs().filter(|config| config.has_shard_on(server));
-        coded.any(|config| needs_narrower_code(state, topology, config, server))
-    })
-}
-
-/// Fails unless enough other servers remain for the replicas that this one holds.
-fn check_others(
-    state: &ClusterState,
-    topology: &Topology,
-    server: ServerId,
-    address: &str,
-) -> Result<(), Problem> {
-    let held = state.configs().filter(|config| config.has_member(server));
-    let is_other = |other: &&VolumeServer| other.id != server && takes_volumes(state, other);
-    let others = topology.alive().filter(is_other).count();
-    let replicas = held.map(|config| config.placement.copies()).max().unwrap_or(0);
-    if others >= replicas {
-        return Ok(());
-    }
-    let mut message = format!(
-        "cannot drain {address}: {replicas} replicas need {replicas} volume servers, but only {others} \
-         would remain; add one first, or lower the replication with `dulse cluster set-replication`"
-    );
-    let unused = topology.servers().filter(|other| other.id != server && !is_other(other));
-    match unused.filter(|other| !is_forgotten(state, topology, other.id)).min_by_key(|s| s.is_alive)
-    {
-        Some(other) if state.leaving.contains(&other.id) => {
-            message += &format!(", or cancel the drain of {}", other.url);
-        }
-        Some(other) => message += &format!(", or bring {} back", other.url),
-        None => {}
-    }
-    Err(Problem::new(Code::Conflict, message))
 }
 
 /// Finds a dead server and its last run. One that has not reported since this master started, or
@@ -270,45 +146,51 @@ pub(super) struct ForgetPlan {
     server: ServerId,
     run: Incarnation,
     lost: Deletions,
+    /// Volumes that lose their last member, but of which a running server has other files.
+    recoverable: Vec<VolumeId>,
     /// Describes the data that would be lost, if any.
     pub(super) warning: Option<String>,
 }
 
 pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan, Problem> {
-    let (server, run, lost, has_shards) = cluster.read(|state, topology| {
+    cluster.read(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
-        let is_gone = |holder: Member| {
-            holder.server == server || state.has_forgotten(holder.server, holder.run)
+        let survey = cluster.coding.survey();
+        let is_gone = |holder| holder == server || is_forgotten(state, topology, holder);
+        let loses_shards = |config: &VolumeConfig| config.has_shard_on(server) && survey.is_lost(config, is_gone);
+        let orphaned = || {
+            state.configs().filter(|config| config.holders().all(|it| is_gone(it.server)) || loses_shards(config))
         };
-        let loses_shards = |config: &VolumeConfig| {
-            let is_gone = |holder| holder == server || is_forgotten(state, topology, holder);
-            config.has_shard_on(server) && cluster.coding.survey().is_lost(config, is_gone)
-        };
-        let is_only = |config: &&VolumeConfig| {
-            let is_holder = config.holders().any(|holder| holder.server == server);
-            (is_holder && config.holders().all(is_gone)) || loses_shards(config)
-        };
-        check_no_last_copy(state.configs().filter(is_only), topology)?;
-        let lost = Deletions::of(state.configs().filter(is_only), topology);
-        let has_shards =
-            |config| !loses_shards(config) && cluster.coding.survey().has_enough_shards(config);
-        Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
-    })?;
-    let warning = (!lost.volumes.is_empty()).then(|| {
-        let mut summary = format!(
-            "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
-            lost.names()
-        );
-        if has_shards {
-            summary += "; its shards are still readable, and would go to the trash: save their files \
-                     first with `dulse export --may-lose`";
+        let keeps_files = state.feature_level >= FeatureLevel::MARKS;
+        if !keeps_files {
+            check_no_last_copy(orphaned(), topology)?;
         }
-        summary
-    });
-    Ok(ForgetPlan { server, run, lost, warning })
+        let (recoverable, lost): (Vec<_>, Vec<_>) = orphaned().partition(|config| {
+            keeps_files && !loses_shards(config) && !find_replicas(state, topology, config).is_empty()
+        });
+        let has_shards = lost.iter().any(|it| !loses_shards(it) && survey.has_enough_shards(it));
+        let lost = Deletions::of(lost.into_iter(), topology);
+        let warning = (!lost.volumes.is_empty()).then(|| {
+            let shards = match (has_shards, keeps_files) {
+                (false, _) => "",
+                (true, true) => "; its shards are still readable with `dulse export --may-lose`",
+                (true, false) => {
+                    "; its shards are still readable, and would go to the trash: save their files first \
+                     with `dulse export --may-lose`"
+                }
+            };
+            format!(
+                "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server \
+                 loses this data{shards}",
+                lost.names()
+            )
+        });
+        let recoverable = recoverable.iter().map(|config| config.id).collect();
+        Ok(ForgetPlan { server, run, lost, recoverable, warning })
+    })
 }
 
-/// Gives up a dead server, and deletes the volumes that no other server has.
+/// Stops waiting for a dead server, and gives up the volumes that no running server has.
 pub(crate) async fn forget(
     cluster: &Cluster,
     address: &str,
@@ -323,7 +205,7 @@ pub(crate) async fn forget(
     if let Some(outcome) = unknown {
         return outcome;
     }
-    let ForgetPlan { server, run, lost, warning } = plan_forget(cluster, address)?;
+    let ForgetPlan { server, run, lost, recoverable, warning } = plan_forget(cluster, address)?;
     if let Some(warning) = warning.filter(|_| !is_sure) {
         return Ok(unconfirmed(warning));
     }
@@ -335,6 +217,12 @@ pub(crate) async fn forget(
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
     let mut summary = format!("removed {address} from the cluster; {given_up}");
+    if !recoverable.is_empty() {
+        summary += &format!(
+            "; other servers have files of {} that are not in service: see `dulse status`",
+            named(recoverable)
+        );
+    }
     let coded = coding_status(cluster).volumes.into_iter();
     let unreadable: Vec<_> = coded
         .filter(|volume| volume.tolerated_failures.is_none())
@@ -369,7 +257,7 @@ fn check_holds_no_objects(
         Some(server) if server.is_alive && server.seq > 0 => {
             server.volumes.get(&config.id).is_some_and(|report| report.live_needles > 0)
         }
-        _ => !state.has_forgotten(holder.server, holder.run),
+        _ => !is_forgotten(state, topology, holder.server),
     };
     if !config.collection.is_s3() || !config.holders().any(may_have_needles) {
         return Ok(());
@@ -400,8 +288,11 @@ pub(crate) async fn delete(
         check_no_last_copy(state.configs().filter(|config| is_meant(config)), topology)
     })?;
     let look = || {
-        cluster.read(|state, topology| {
-            Deletions::of(state.configs().filter(|config| is_meant(config)), topology)
+        cluster.read_marks(|state, topology, marks| {
+            Deletions::of(
+                state.configs().chain(marks.lost()).filter(|config| is_meant(config)),
+                topology,
+            )
         })
     };
     let deletions = look();
@@ -432,7 +323,7 @@ pub(crate) async fn delete(
     Err(Problem::new(Code::Conflict, message))
 }
 
-/// Why volumes are deleted. A restore brings back only the lost ones.
+/// Why volumes are deleted. A restore brings back only the lost ones, and files of those are kept if they turn up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Motive {
     Lost,
@@ -453,6 +344,8 @@ async fn delete_all(
         let volumes = volumes.to_vec();
         if motive == Motive::Unwanted && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES {
             cluster.log.propose_desired(DesiredChange::DiscardVolumes { volumes }).await?;
+        } else if cluster.feature_level() >= FeatureLevel::MARKS {
+            cluster.log.propose_desired(MarkChange::Lose(volumes).into()).await?;
         } else {
             cluster.log.propose(Command::DeleteVolumes { volumes }).await?;
         }

@@ -1,4 +1,7 @@
 //! `dulse volume repair`: an operator chooses the replica from which all others are rebuilt.
+//!
+//! This discards the others without comparing histories, which cannot tell diverged members apart. Every other
+//! choice is a [`super::reset`], from feature level 5 on.
 
 use std::time::Duration;
 
@@ -6,12 +9,15 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::peer::PeerClient,
     wire::{
-        Code, Configure, CopyReport, Discard, Epoch, LEASE, Member, Problem, VolumeConfig,
-        VolumeState, route,
+        Code, Configure, CopyReport, Discard, Epoch, FeatureLevel, LEASE, Member, Problem,
+        VolumeConfig, VolumeState, route,
     },
 };
 
-use super::addresses::{find_server, no_such_volume};
+use super::{
+    addresses::{find_server, no_such_volume},
+    reset::continue_with,
+};
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, NextEpoch, Outcome, VolumeChange},
@@ -43,6 +49,9 @@ pub(super) async fn keep_replica(
     server: &str,
     may_lose: bool,
 ) -> Result<String, Problem> {
+    if cluster.feature_level() >= FeatureLevel::MARKS && !is_diverged_member(cluster, id, server) {
+        return continue_with(cluster, peers, id, server, may_lose).await;
+    }
     // Two operators may choose different replicas at the same time.
     let _alone = cluster.decisions.lock().await;
     let own = cluster.cluster_id()?;
@@ -104,6 +113,13 @@ pub(super) async fn keep_replica(
         ));
     }
     Err(Problem::new(Code::Conflict, format!("cannot repair volume {id}: {obstacle}")))
+}
+
+fn is_diverged_member(cluster: &Cluster, id: VolumeId, address: &str) -> bool {
+    cluster.layouts().volumes.get(&id).is_some_and(|volume| volume.status == VolumeStatus::Diverged)
+        && cluster.read(|state, topology| {
+            find_server(topology, address).is_ok_and(|server| state.has_member(id, server.id))
+        })
 }
 
 /// Asks a server whether it still has its replica, because its last heartbeat may be half a second

@@ -25,15 +25,15 @@ use tokio::sync::{RwLock, watch};
 use super::{
     ClusterLog,
     boards::{
-        CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard, GatewayBoard, MasterBoard,
-        StopTurns,
+        CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, EventBoard, GatewayBoard,
+        MasterBoard, StopTurns,
     },
     leases::Leases,
     rebuild_budget::RebuildBudget,
     rollback,
 };
 use crate::{
-    cluster_state::{ClusterState, Outcome, desired::DesiredChange},
+    cluster_state::{ClusterState, Outcome, desired::DesiredChange, marks::Marks},
     raft::ProposeError,
     topology::{Change, SILENCE_LIMIT, Topology, contradiction::is_same_kind},
     volume_layout::{LayoutKey, Layouts},
@@ -55,6 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) events: EventBoard,
     pub(crate) gateways: GatewayBoard,
     pub(crate) masters: MasterBoard,
+    pub(crate) commits: CommitBoard,
     pub(crate) leases: Leases,
     pub(crate) coding: CodingBoard,
     pub(crate) colocations: ColocationBoard,
@@ -100,6 +101,7 @@ impl Cluster {
             events: EventBoard::default(),
             gateways: GatewayBoard::default(),
             masters: MasterBoard::default(),
+            commits: CommitBoard::default(),
             leases: Leases::default(),
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
@@ -180,6 +182,15 @@ impl Cluster {
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState, &Topology) -> R) -> R {
         let topology = self.topology.lock();
         self.log.read(|state| read(state, &topology))
+    }
+
+    /// The same, with the marks of that state.
+    pub(crate) fn read_marks<R>(
+        &self,
+        read: impl FnOnce(&ClusterState, &Topology, &Marks) -> R,
+    ) -> R {
+        let topology = self.topology.lock();
+        self.log.read_marks(|state, marks| read(state, &topology, marks))
     }
 
     /// Changes the topology. A change of sizes only marks the layouts as stale. Any other change
@@ -291,6 +302,7 @@ impl Cluster {
                 let mut members = config.members.iter();
                 let is_about_to_report = |member: &Member| match topology.server(member.server) {
                     Some(server) if !server.is_alive => is_follower && server.seq == 0,
+                    Some(server) if server.is_stale(config) => false,
                     // The layouts that list its replica are deferred, or newer than the caller's.
                     Some(server)
                         if server.volumes.get(&id).is_some_and(|it| is_same_kind(config, it)) =>

@@ -15,7 +15,8 @@ use futures_util::{FutureExt, future::BoxFuture};
 use crate::{
     cluster_state::{
         ClusterState, Command, Outcome,
-        desired::{DesiredChange, DesiredState},
+        desired::{DesiredChange, DesiredState, ReplicatedState},
+        marks::Marks,
     },
     finding::Finding,
     raft::{Leadership, ProposeError, Raft},
@@ -37,7 +38,7 @@ pub(crate) trait ClusterLog: Send + Sync {
     fn desired(&self) -> Arc<DesiredState>;
 
     /// Calls `visitor` once with the applied state. It runs under a lock, so it must not block.
-    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState));
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState));
 
     /// The applied index. It grows with every change of the state.
     fn applied(&self) -> u64;
@@ -152,8 +153,8 @@ impl ClusterLog for Raft {
         self.applied.desired()
     }
 
-    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState)) {
-        self.applied.read(visitor);
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState)) {
+        self.applied.read_all(visitor);
     }
 
     fn applied(&self) -> u64 {
@@ -245,9 +246,16 @@ impl ClusterLog for Raft {
 impl dyn ClusterLog {
     /// Runs `read` on the applied state. It holds a lock, so it must not block.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
+        self.read_marks(|state, _| read(state))
+    }
+
+    /// The same, with the marks of that state.
+    pub(crate) fn read_marks<R>(&self, read: impl FnOnce(&ClusterState, &Marks) -> R) -> R {
         let mut read = Some(read);
         let mut result = None;
-        self.visit(&mut |state| result = read.take().map(|read| read(state)));
+        self.visit(&mut |state| {
+            result = read.take().map(|read| read(&state.cluster, &state.desired.marks))
+        });
         #[expect(clippy::expect_used, reason = "show calls its argument exactly once")]
         result.expect("the state was shown")
     }

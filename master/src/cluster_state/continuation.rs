@@ -12,6 +12,7 @@ use super::{
     ClusterState, Command,
     desired::{DesiredChange, Proposal, ReplicatedState},
     ids_above,
+    marks::MarkChange,
 };
 
 /// The latest recovery from a survivor.
@@ -54,7 +55,14 @@ pub(crate) fn changes_volumes(proposal: &Proposal) -> bool {
                 | Command::ChangeVolumes { .. }
                 | Command::RecodeVolume(_)
                 | Command::DeleteVolumes { .. }
-        ) | Proposal::Desired(DesiredChange::DiscardVolumes { .. })
+        ) | Proposal::Desired(
+            DesiredChange::DiscardVolumes { .. }
+                | DesiredChange::ChangeMarks {
+                    change: MarkChange::BeginEpochs { .. }
+                        | MarkChange::Reset(_)
+                        | MarkChange::Lose(_)
+                }
+        )
     )
 }
 

@@ -22,6 +22,7 @@ use super::{
     ClusterState, Command, DeletedIds, Deletion, Outcome, Recovery,
     continuation::{self, Continuation},
     lowering::{Lowering, lower},
+    marks::{MarkChange, Marks},
     roster::{Roster, RosterEntry},
 };
 
@@ -62,6 +63,8 @@ pub(crate) struct DesiredState {
     /// The replication and the code of a backup's volumes, until they arrive.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     restoring: BTreeMap<VolumeId, (ReplicaPlacement, Option<ErasureCode>)>,
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    pub(crate) marks: Arc<Marks>,
 }
 
 /// The replication of an upload that names none.
@@ -127,6 +130,10 @@ pub(crate) enum DesiredChange {
     },
     RestoreSettings {
         settings: Vec<RestoredSetting>,
+    },
+    /// It needs feature level 5.
+    ChangeMarks {
+        change: MarkChange,
     },
 }
 
@@ -205,12 +212,13 @@ impl DesiredState {
                 }
                 return outcome;
             }
-            DesiredChange::AdoptVolumes { volumes } => continuation::adopt(state, volumes),
+            DesiredChange::AdoptVolumes { volumes } => self.adopt(state, volumes),
             DesiredChange::FinishContinuation => {
                 self.continuation.iter_mut().for_each(|it| it.is_pending = false);
             }
             DesiredChange::EnrollServer { server, entry, replaces } => {
                 Arc::make_mut(&mut self.roster).enroll(*server, entry, *replaces);
+                self.readmit_enrolled(state);
             }
             DesiredChange::SetReplication { collection, placement, volumes } => {
                 let default = DefaultReplication { placement: *placement, is_implicit: true };
@@ -222,18 +230,46 @@ impl DesiredState {
             }
             DesiredChange::RecordDatabase { identity } => self.sole_database = *identity,
             DesiredChange::ReleaseInherited => self.last_inherited = None,
-            DesiredChange::DiscardVolumes { volumes } => {
-                let outcome = state.apply(&Command::DeleteVolumes { volumes: volumes.clone() });
-                if let Outcome::Deleted { ids } = &outcome {
-                    ids.iter().for_each(|id| self.discarded.insert(*id));
-                }
-                return outcome;
+            DesiredChange::DiscardVolumes { volumes } => return self.discard(state, volumes),
+            DesiredChange::ChangeMarks { change } => {
+                return Arc::make_mut(&mut self.marks).apply(state, change);
             }
             DesiredChange::RestoreSettings { settings } => {
                 settings.iter().for_each(|setting| self.restore(state, setting));
             }
         }
         Outcome::Changed { ids }
+    }
+
+    /// The lost masters may have reset a volume, which would make its mark one of another history.
+    fn adopt(&mut self, state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
+        for held in volumes {
+            if state.volume(held.id).is_some_and(|known| known.epoch < held.epoch) {
+                Arc::make_mut(&mut self.marks).drop_position(held.id);
+            }
+        }
+        continuation::adopt(state, volumes);
+    }
+
+    /// Deletes volumes for good, also lost ones.
+    fn discard(&mut self, state: &mut ClusterState, volumes: &[Deletion]) -> Outcome {
+        let outcome = state.apply(&Command::DeleteVolumes { volumes: volumes.to_vec() });
+        if let Outcome::Deleted { ids } = &outcome {
+            ids.iter().for_each(|id| self.discarded.insert(*id));
+        }
+        for Deletion { id, .. } in volumes.iter().filter(|it| state.volume(it.id).is_none()) {
+            if Arc::make_mut(&mut self.marks).remove(*id) {
+                self.discarded.insert(*id);
+            }
+        }
+        outcome
+    }
+
+    /// A forgotten server that has returned counts like any other, from feature level 5 on.
+    fn readmit_enrolled(&self, state: &mut ClusterState) {
+        if state.feature_level >= FeatureLevel::MARKS {
+            state.forgotten.retain(|server, _| self.roster.entry(*server).is_none());
+        }
     }
 
     /// The default of a backup never lowers the cluster's own.
@@ -308,12 +344,38 @@ impl ReplicatedState {
             }
             Proposal::Cluster(command) => {
                 self.follow(command);
-                self.cluster.apply(command)
+                let outcome = self.cluster.apply(command);
+                if self.cluster.feature_level >= FeatureLevel::MARKS {
+                    self.follow_outcome(command, &outcome);
+                }
+                outcome
             }
             Proposal::Desired(change) => {
                 Arc::make_mut(&mut self.desired).apply(&mut self.cluster, change)
             }
         }
+    }
+
+    /// What an applied command means for the marks and the forgotten servers.
+    fn follow_outcome(&mut self, command: &Command, outcome: &Outcome) {
+        match (command, outcome) {
+            (Command::DeleteVolumes { .. }, Outcome::Deleted { ids }) => {
+                for id in ids {
+                    self.marks_mut().remove(*id);
+                }
+            }
+            (Command::RestoreVolume(restored), Outcome::Volumes { .. }) => {
+                self.marks_mut().begin_log(restored.volume.id, restored.epoch);
+            }
+            (Command::RaiseFeatureLevel { .. }, _) => {
+                self.desired.readmit_enrolled(&mut self.cluster)
+            }
+            _ => {}
+        }
+    }
+
+    fn marks_mut(&mut self) -> &mut Marks {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.desired).marks)
     }
 
     /// What a command that is about to be applied means for the desired state.
@@ -349,6 +411,12 @@ impl From<ClusterState> for ReplicatedState {
 impl From<Command> for Proposal {
     fn from(command: Command) -> Self {
         Self::Cluster(command)
+    }
+}
+
+impl From<MarkChange> for DesiredChange {
+    fn from(change: MarkChange) -> Self {
+        Self::ChangeMarks { change }
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod continuation;
 mod deleted_ids;
 pub(crate) mod desired;
 pub(crate) mod lowering;
+pub(crate) mod marks;
 mod recoding;
 mod recovery;
 mod refusal;

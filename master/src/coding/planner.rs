@@ -6,7 +6,7 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
         Coding, CodingOrder, CodingStage, CodingTask, Condition, Epoch, ErasureCode, ErasurePolicy,
-        FeatureLevel, Generation, ShardId, VolumeConfig,
+        FeatureLevel, Generation, ShardId, ShardReport, VolumeConfig,
     },
 };
 
@@ -19,8 +19,10 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, boards::Survey},
-    cluster_state::{Recoding, desired::DesiredChange},
+    cluster_state::{Recoding, desired::DesiredChange, marks::Marks},
+    placement::has_left,
     plan::coding::{CodingStep, plan_coding, plan_discards},
+    topology::replicas::has_other_replicas,
 };
 
 /// Shards that one server discards in a round.
@@ -48,9 +50,9 @@ pub(crate) struct Work {
 impl CodingPlanner {
     pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> Work {
         let (survey, desired) = (cluster.coding.survey(), cluster.log.desired());
-        cluster.read(|state, topology| {
+        cluster.read_marks(|state, topology, marks| {
             let (cluster_view, board) = (ClusterView { state, topology }, &cluster.coding);
-            let mut work = continue_conversions(cluster, cluster_view, &survey, id);
+            let mut work = continue_conversions(cluster, cluster_view, marks, &survey, id);
             for (volume, repair) in self.repairs.plan(cluster_view, &survey, board, &cluster.clock)
             {
                 match (repair, state.volume(volume)) {
@@ -81,10 +83,32 @@ impl CodingPlanner {
     }
 }
 
+/// Whether a stub that is set aside needs a shard, or one that a reset has left behind may.
+fn may_serve_another_history(
+    ClusterView { state, topology }: ClusterView<'_>,
+    marks: &Marks,
+    config: &VolumeConfig,
+    shard: &ShardReport,
+) -> bool {
+    let generation = shard.id.generation;
+    if config.coding.as_ref().is_some_and(|coding| coding.generation(generation).is_some()) {
+        return false;
+    }
+    let mut set_aside = topology.servers().flat_map(|server| &server.set_aside);
+    let knows_all_replicas = || {
+        topology.servers().all(|server| server.is_alive || has_left(state, topology, server))
+            && topology.reports_of(config).all(|(_, report)| report.epoch == config.epoch)
+            && !has_other_replicas(topology, config)
+    };
+    set_aside.any(|replica| replica.contents.base == Some(generation))
+        || (shard.assigned_in < marks.of(config.id).reset && !knows_all_replicas())
+}
+
 /// The next steps of the conversions that have begun, and the shards that are no longer needed.
 fn continue_conversions(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
+    marks: &Marks,
     survey: &Survey,
     id: ClusterId,
 ) -> Work {
@@ -95,13 +119,15 @@ fn continue_conversions(
     });
     for (volume, facts) in &survey.volumes {
         let Some(config) = state.volume(*volume) else {
-            let shards = facts.shards.iter().filter(|_| state.deleted.contains(*volume));
+            let shards = facts.shards.iter().filter(|_| marks.is_deleted(state, *volume));
             shards.for_each(|(server, shard)| work.discard(*server, shard.id, Epoch(u64::MAX)));
             continue;
         };
         let view = survey.view(config);
         for (server, shard) in plan_discards(&view) {
-            work.discard(*server, shard.id, config.epoch);
+            if !may_serve_another_history(cluster_view, marks, config, shard) {
+                work.discard(*server, shard.id, config.epoch);
+            }
         }
         if let Some(stalled) = StalledDecoding::of(cluster_view, survey, config) {
             board.note_obstacle(*volume, stalled.to_string(), now);

@@ -118,7 +118,8 @@ pub(crate) struct Holdings {
 
 impl Holdings {
     pub(crate) fn of(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Self {
-        let members = topology.reports_of(config).map(|(server, report)| {
+        let members = topology.reports_of(config).filter(|(server, _)| !server.is_stale(config));
+        let members = members.map(|(server, report)| {
             let is_replaced = config.state == VolumeState::Repairing { target: server.id };
             let is_intact =
                 has_healthy_replica(server, config.id) && !report.has_bad_needles && !is_replaced;

@@ -1,30 +1,27 @@
-//! Keeps the roster: the leader records each server's address and latest token, and every master refuses a
-//! directory that lacks the token.
+//! Keeps the roster: the leader records each server's address and latest token. The token tells
+//! two directories with one server id apart, so that a copy at another address cannot displace the one in service.
 //!
-//! Such a directory is an old copy, so it would deny files that were acknowledged since. If it has replaced the
-//! original at the same address, and other servers have all its volumes, it is accepted and repaired from them.
+//! It does not say whether a directory is current. Marks decide that for each replica.
+
+pub(crate) mod level_4;
 
 use std::time::Duration;
 
 use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
-    id::{ServerId, VolumeId},
-    wire::{Code, FeatureLevel, Heartbeat, Member, Problem, RunToken, VolumeConfig},
+    id::ServerId,
+    wire::{Code, FeatureLevel, Heartbeat, Problem, RunToken},
 };
 use tokio::time::timeout;
 
 use crate::{
     cluster::{Cluster, volume_ids},
     cluster_state::{
-        ClusterState,
         desired::DesiredChange,
         roster::{Claim, RosterEntry},
     },
-    finding::{named, shell_word},
-    topology::{
-        DirectoryFacts, Fork, Received, RefusedCopy, Rejection, Topology, has_healthy_replica,
-    },
+    topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology},
 };
 
 /// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
@@ -56,32 +53,25 @@ pub(super) fn admit(
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let server = copy.server;
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
-    let rival_generation = known.as_ref().and_then(|known| known.rival_generation);
-    let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
-    if let Some(fork) = known.as_ref().and_then(|known| topology.copies.fork(&copy, known)) {
-        let refusal = Refusal::MustNotServe(diverged(&copy, &fork));
+    let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
+    let refusal = known.as_ref().and_then(|known| match has_marks {
+        true => (!is_in_service(known, &copy)).then(|| outdated(known, &copy)),
+        false => cluster.log.read(|state| level_4::refusal(state, topology, known, &copy)),
+    });
+    if let Some(message) = refusal {
         topology.copies.note(copy);
-        return Err(refusal.into());
+        return Err(Refusal::MustNotServe(message).into());
     }
+    let rival_generation =
+        known.as_ref().and_then(|known| known.rival_generation).filter(|_| !has_marks);
+    let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
-    let is_due = match &known {
-        None => true,
-        Some(known) if known.is_met_by(claim) => {
-            RosterEntry { generation: known.generation, ..entry.clone() } != **known
-        }
-        // A later heartbeat of the same run has overtaken this one.
-        Some(_) if !is_new_run => false,
-        Some(known) => {
-            let is_repairable = known.url == entry.url
-                && cluster.log.read(|state| irreplaceable(state, topology, server).is_empty());
-            if !is_repairable {
-                let refusal = outdated(&copy, &known.url);
-                topology.copies.note(copy);
-                return Err(refusal.into());
-            }
-            true
-        }
-    };
+    // Without the token, a later heartbeat of the same run has overtaken this one.
+    let has_news = known.as_ref().is_some_and(|known| {
+        known.is_met_by(claim)
+            && RosterEntry { generation: known.generation, ..entry.clone() } != **known
+    });
+    let is_due = is_new_run || has_news;
     let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
         Rejection::Twin { .. } => {
             topology.copies.note(copy.clone());
@@ -93,83 +83,19 @@ pub(super) fn admit(
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 
-/// On the leader, after a refusal. Otherwise whichever side of a fork returned first after a restart would win.
-pub(super) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(), Problem> {
-    let enrollment = cluster.read(|_, topology| {
-        let known = topology.roster().entry(server)?;
-        let copy = topology.copies.iter().find(|copy| copy.server == server)?;
-        let rival_generation = Some(topology.copies.fork(copy, known)?.other.claim.generation);
-        let entry = RosterEntry { rival_generation, ..known.clone() };
-        let replaces = Some(known.generation);
-        known.rival_generation.is_none().then_some(Enrollment {
-            server,
-            entry,
-            replaces,
-            is_new_run: true,
-        })
-    });
-    match enrollment {
-        Some(enrollment) => enrollment.commit(cluster).await,
-        None => Ok(()),
-    }
+/// Whether a directory is the server's: it has the roster's token, or has replaced the one at its address.
+fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
+    known.url == copy.entry.url
+        || known.token.is_none_or(|token| copy.claim.tokens.contains(&token))
 }
 
-fn outdated(copy: &RefusedCopy, original: &str) -> Refusal {
-    let url = &copy.entry.url;
-    let message = older_files(copy).unwrap_or_else(|| {
-        format!(
-            "the data directory of {url} is an outdated copy: the server has run at {original} since it \
-             was made. Stop this server, and use the original. If that is lost, run `dulse cluster \
-             accept-copy {url}`"
-        )
-    });
-    Refusal::MustNotServe(message)
-}
-
-/// Why `copy` is refused, if it is one side of a fork.
-pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
-    let (url, recorded, other) = (&copy.entry.url, &fork.recorded.entry.url, &fork.other.entry.url);
+fn outdated(known: &RosterEntry, copy: &RefusedCopy) -> String {
+    let (url, original) = (&copy.entry.url, &known.url);
     format!(
-        "volume server {url} is refused, because {recorded} and {other} run on copies of one \
-         directory, and {other} has history that the masters lack: run `dulse cluster \
-         accept-copy {}` to continue with it, or the same for {recorded} to go without its files",
-        shell_word(other)
+        "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
+         this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
+         For a disk that was moved, see `dulse status`"
     )
-}
-
-/// Why a server is refused, if only some of its volumes are older copies.
-pub(crate) fn older_files(copy: &RefusedCopy) -> Option<String> {
-    let (url, volumes) = (&copy.entry.url, &copy.facts.outdated_volumes);
-    (!volumes.is_empty()).then(|| {
-        format!(
-            "volume server {url} is refused, because its files of {} are older than those that it had: \
-             stop it and put the newer ones back, or run `dulse cluster accept-copy {}` if they are \
-             permanently lost",
-            named(volumes.clone()),
-            shell_word(url)
-        )
-    })
-}
-
-/// The volumes of a server whose latest writes no other running server is known to have.
-pub(crate) fn irreplaceable(
-    state: &ClusterState,
-    topology: &Topology,
-    server: ServerId,
-) -> Vec<VolumeId> {
-    let is_current = |member: &Member, config: &VolumeConfig| {
-        topology.server(member.server).is_some_and(|other| {
-            other.is_alive
-                && other.incarnation == member.run
-                && has_healthy_replica(other, config.id)
-        })
-    };
-    let is_irreplaceable = |config: &&VolumeConfig| {
-        let mut others = config.members.iter().filter(|member| member.server != server);
-        config.holders().any(|holder| holder.server == server)
-            && !others.any(|member| is_current(member, config))
-    };
-    state.configs().filter(is_irreplaceable).map(|config| config.id).collect()
 }
 
 impl Enrollment {

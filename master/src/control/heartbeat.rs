@@ -7,32 +7,36 @@
 //! Each kind of work has a limit per heartbeat. The rest follows with the next ones, twice a
 //! second.
 
+use std::collections::BTreeSet;
+
 use dulse_protocol::heartbeat::{HeartbeatError, HeartbeatResponse, Orders, Refusal, ServerFacts};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
-        Code, Condition, Epoch, FeatureLevel, ForeignVolume, Heartbeat, HeartbeatAnswer, Member,
-        Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
+        Code, Condition, FeatureLevel, Heartbeat, HeartbeatAnswer, Member, Problem, RefusedVolume,
+        VolumeConfig, VolumeReport,
     },
 };
 use futures_util::future::join_all;
 
-use super::enrollment;
+use super::{
+    enrollment, marks,
+    surplus::{removal_order, surplus_replicas},
+};
 use crate::{
     cluster::{Cluster, key_range::MAX_JUMP},
-    cluster_state::{ClusterState, Command, Outcome},
+    cluster_state::{ClusterState, Command, Outcome, marks::Marks},
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer,
-        contradiction::{is_same_kind, may_be_former_replica},
-        full_address, has_healthy_replica,
+        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer, full_address,
+        replicas::{is_former_replica, may_be_replica, needs_sidecar},
     },
 };
 
 const MAX_ADMISSIONS: usize = 64;
 const MAX_CONFIGS: usize = 4_096;
 const MAX_RENEWED: usize = 16_384;
-/// Deleted or surplus volumes in one response. A server removes only a few at a time.
+/// Deleted volumes in one response. A server removes only a few at a time.
 const MAX_DELETED: usize = 64;
 /// Contradictions in one response, for the server's status page.
 const MAX_CONTRADICTIONS: usize = 64;
@@ -49,15 +53,17 @@ pub(crate) struct Sender {
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
-    Sender { facts, probed }: Sender,
+    Sender { mut facts, probed }: Sender,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
-    let server = heartbeat.server;
+    let (server, is_stopping) = (heartbeat.server, heartbeat.stopping);
+    let (is_full, commits) = (heartbeat.since == 0, std::mem::take(&mut facts.commits));
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let admitted = cluster.update_topology(|topology, now| {
         let admitted = enrollment::admit(cluster, topology, heartbeat, &facts, now);
         let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
         if admitted.is_ok() {
+            change = change.max(topology.note_replicas(server, &facts));
             change = change.max(note_facts(topology, server, facts));
         }
         if probed.is_some() {
@@ -66,22 +72,64 @@ pub(crate) async fn receive(
         (admitted, change)
     });
     let is_leader = cluster.log.leadership().is_leader;
-    if is_leader && admitted.is_err() {
-        enrollment::record_fork(cluster, server).await?;
+    if is_leader && admitted.is_err() && cluster.feature_level() < FeatureLevel::MARKS {
+        enrollment::level_4::record_fork(cluster, server).await?;
     }
     let (received, enrollment) = admitted?;
+    let now = cluster.clock.boot();
+    cluster.log.read_marks(|state, marks| cluster.commits.note(state, marks, &commits, now));
     if is_leader {
         if let Some(enrollment) = enrollment {
             enrollment.commit(cluster).await?;
         }
         renew_epochs(cluster, server).await;
+        if is_stopping {
+            marks::raise_before_stop(cluster).await;
+        }
     }
     let foreign = match cluster.admissions.try_read() {
         Ok(_admissions) if is_leader => admit_foreign(cluster, server).await,
         _ => Admitted::default(),
     };
     let answer = build_response(cluster, cluster_id, server, is_leader, received, foreign);
-    Ok(HeartbeatResponse { answer, orders: orders_for(cluster, server) })
+    let mut response = HeartbeatResponse { answer, orders: orders_for(cluster, server) };
+    add_volume_orders(cluster, server, is_full, &mut response);
+    Ok(response)
+}
+
+/// Adds the configurations, marks and removals, all from one state.
+fn add_volume_orders(
+    cluster: &Cluster,
+    server: ServerId,
+    is_full: bool,
+    response: &mut HeartbeatResponse,
+) {
+    let HeartbeatResponse { answer, orders } = response;
+    cluster.read_marks(|state, topology, marks| {
+        let Some(server) = topology.server(server) else { return };
+        answer.configs.extend(newer_configs(state, marks, server));
+        answer.configs.truncate(MAX_CONFIGS);
+        // Only the leader orders deletions: a follower's state may be stale.
+        if answer.is_leader {
+            answer.deleted = deleted_volumes(state, marks, server);
+            answer.surplus = surplus_replicas(state, topology, marks, server);
+            let survey = cluster.coding.survey();
+            let may_go =
+                |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
+            answer.surplus.retain(|(id, _)| may_go(*id));
+        }
+        if state.feature_level >= FeatureLevel::MARKS {
+            let surplus = answer.surplus.drain(..);
+            orders.surplus_replicas =
+                surplus.filter_map(|it| removal_order(state, topology, marks, it)).collect();
+            let mut ids: BTreeSet<_> = answer.configs.iter().map(|config| config.id).collect();
+            if is_full {
+                ids.extend(server.volumes.keys());
+            }
+            let configs = ids.into_iter().filter_map(|id| marks.config(state, id));
+            orders.marks = configs.map(|config| marks.for_config(config)).collect();
+        }
+    });
 }
 
 fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> Change {
@@ -155,22 +203,6 @@ fn build_response(
     received: Received,
     foreign: Admitted,
 ) -> HeartbeatAnswer {
-    let (mut configs, mut deleted, mut surplus) = (foreign.configs, Vec::new(), Vec::new());
-    cluster.read(|state, topology| {
-        if let Some(server) = topology.server(server) {
-            configs.extend(newer_configs(state, server));
-            // Only the leader orders deletions: a follower's state may be stale.
-            if is_leader {
-                deleted.extend(deleted_volumes(state, server));
-                surplus = surplus_replicas(state, topology, server);
-                let survey = cluster.coding.survey();
-                let may_go =
-                    |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
-                surplus.retain(|(id, _)| may_go(*id));
-            }
-        }
-    });
-    configs.truncate(MAX_CONFIGS);
     let (layouts, mut refused) = (cluster.layouts(), foreign.refused);
     let contradictions =
         layouts.contradictions.iter().filter(|found| is_leader && found.server == server);
@@ -184,10 +216,10 @@ fn build_response(
         is_leader,
         acknowledged: received.acknowledged,
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
-        configs,
+        configs: foreign.configs,
         refused,
-        deleted,
-        surplus,
+        deleted: Vec::new(),
+        surplus: Vec::new(),
         wall_ns: cluster.clock.wall_ns(),
         masters: cluster.log.masters(),
         keys_below: Some(cluster.log.read(|state| state.next_key).saturating_add(MAX_JUMP)),
@@ -206,21 +238,31 @@ fn grant_lease(cluster: &Cluster, server: ServerId) -> bool {
 /// Begins a new epoch for each volume whose only member is this server, if it has restarted. An
 /// epoch names one run of a server, so the volume rejects writes until then.
 async fn renew_epochs(cluster: &Cluster, server: ServerId) {
-    let command = cluster.read(|state, topology| {
+    let renewal = cluster.read(|state, topology| {
         let known = topology.server(server)?;
         let run = known.incarnation;
         let is_due = |(id, report): &(&VolumeId, &VolumeReport)| {
             let Some(config) = state.volume(**id) else { return false };
             // The replica can be ahead of the masters if they were restored from an old directory.
-            let is_behind = report.condition == Condition::Starting && report.epoch >= config.epoch;
-            config.is_to_be_renewed(server, run) || (is_behind && config.is_written_alone(server))
+            // It is stuck if its process was reverted.
+            let is_behind = matches!(report.condition, Condition::Starting | Condition::Stuck)
+                && report.epoch >= config.epoch;
+            let is_due = config.is_to_be_renewed(server, run)
+                || (is_behind && config.is_written_alone(server));
+            is_due && !known.is_stale(config)
         };
         let due = known.volumes.iter().filter(is_due);
         let volumes: Vec<VolumeId> = due.map(|(id, _)| *id).take(MAX_RENEWED).collect();
-        (!volumes.is_empty()).then_some(Command::RenewEpochs { server, run, volumes })
+        (!volumes.is_empty()).then_some((run, volumes))
     });
-    let Some(command) = command else { return };
-    match cluster.log.propose(command).await {
+    let Some((run, volumes)) = renewal else { return };
+    let renewed = async {
+        // The previous run's last reports count only in its epoch.
+        let commits: Vec<_> = volumes.iter().filter_map(|id| cluster.commits.latest(*id)).collect();
+        marks::raise(cluster, &commits).await?;
+        cluster.log.propose(Command::RenewEpochs { server, run, volumes }).await
+    };
+    match renewed.await {
         Ok(_) => cluster.refresh(),
         // The next heartbeat retries.
         Err(error) => tracing::warn!(
@@ -233,12 +275,19 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
 /// Decides on a server's foreign volumes, and commits the admissions.
 async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     let mut admitted = Admitted::default();
-    let commands = cluster.read(|state, topology| {
+    let commands = cluster.read_marks(|state, topology, marks| {
         let Some(server) = topology.server(server) else {
             return Vec::new();
         };
         let mut commands = Vec::new();
         for foreign in &server.foreign {
+            let known = marks.config(state, foreign.id).filter(|it| may_be_replica(it, foreign));
+            if known.is_some() && needs_sidecar(marks, foreign.id) {
+                let reason = "without its .dulse file, it cannot be told from an older copy: put that file \
+                              back, or see `dulse status`";
+                admitted.refused.push(RefusedVolume { id: foreign.id, reason: reason.to_owned() });
+                continue;
+            }
             match plan_admission(state, topology, server, foreign) {
                 Admission::Admit(command) => commands.push(command),
                 Admission::Admitted(config) => admitted.configs.push(config),
@@ -310,12 +359,16 @@ struct Admitted {
 /// The committed configurations that are newer than what a server reports. Members of replicated
 /// volumes are left out: [`super::replication`] sends theirs, together with the addresses of the
 /// other members.
-pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeConfig> {
+pub(crate) fn newer_configs(
+    state: &ClusterState,
+    marks: &Marks,
+    server: &VolumeServer,
+) -> Vec<VolumeConfig> {
     let newer = server.volumes.values().filter_map(|report| {
         let config = state.volume(report.id)?;
         let is_told = match config.has_member(server.id) {
             true => !config.is_shared(),
-            false => may_be_former_replica(state, config, server.id, report),
+            false => is_former_replica(state, marks, config, server, report),
         };
         (is_told && config.epoch > report.epoch).then(|| config.clone())
     });
@@ -324,97 +377,11 @@ pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<
 
 /// A server's volumes that have been deleted, perhaps while it was down. Only the leader may send
 /// them: a lagging follower may not know that one was restored.
-pub(crate) fn deleted_volumes(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeId> {
-    let ids = server.volumes.keys().filter(|id| state.deleted.contains(**id));
-    ids.take(MAX_DELETED).copied().collect()
-}
-
-/// The replicas that a server may move to its trash, each with the epoch of that decision:
-/// - a former member's, once all members report intact replicas in the current, writable epoch;
-/// - one that lost its sidecar, while a member has a healthy replica to copy from.
-fn surplus_replicas(
+pub(crate) fn deleted_volumes(
     state: &ClusterState,
-    topology: &Topology,
+    marks: &Marks,
     server: &VolumeServer,
-) -> Vec<(VolumeId, Epoch)> {
-    let is_surplus = |report: &&VolumeReport| {
-        state.volume(report.id).is_some_and(|config| {
-            let mut members = config.members.iter().map(|member| member.server);
-            config.state == VolumeState::Writable
-                && !config.has_member(server.id)
-                && may_be_former_replica(state, config, server.id, report)
-                && is_same_kind(config, report)
-                && report.epoch == config.epoch
-                && members.all(|member| {
-                    // A needle that is corrupt on a member may be intact here. A report from an
-                    // earlier epoch may predate the transfer that brought the corruption.
-                    let member = topology.live_report(member, report.id);
-                    member.is_some_and(|(server, replica)| {
-                        replica.epoch >= config.epoch
-                            && !replica.has_bad_needles
-                            && has_healthy_replica(server, replica.id)
-                    })
-                })
-        })
-    };
-    let is_lost = |foreign: &&ForeignVolume| {
-        foreign.is_own
-            && state.volume(foreign.id).is_some_and(|config| {
-                let mut members = config.members.iter().map(|member| member.server);
-                config.holders().any(|holder| holder.server == server.id)
-                    && (&config.collection, config.ttl) == (&foreign.collection, foreign.ttl)
-                    && members.any(|member| {
-                        let replica = topology.live_report(member, foreign.id);
-                        replica.is_some_and(|(server, replica)| {
-                            has_healthy_replica(server, replica.id)
-                        })
-                    })
-            })
-    };
-    let surplus =
-        server.volumes.values().filter(is_surplus).map(|report| (report.id, report.epoch));
-    let lost = server.foreign.iter().filter(is_lost).map(|foreign| (foreign.id, Epoch::default()));
-    surplus.chain(lost).take(MAX_DELETED).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use dulse_shared::{clock::Clock, wire::Incarnation};
-
-    use super::*;
-    use crate::testing::{LIMIT, LoneLog, heartbeat, plain_layout, report_of, server, volume};
-
-    #[test]
-    fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
-        let (log, layout) = (Arc::new(LoneLog::founded(true)), plain_layout());
-        log.apply(&Command::CreateVolumes {
-            collection: layout.collection,
-            placement: "001".parse().unwrap(),
-            ttl: layout.ttl,
-            disk: layout.disk,
-            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
-        });
-        let surplus = |second: fn(&mut VolumeReport)| {
-            let cluster = Cluster::new(log.clone(), Some(LIMIT), Clock::manual(1));
-            for n in 1..=3 {
-                let mut report =
-                    cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
-                if n == 2 {
-                    second(&mut report);
-                }
-                let beat = heartbeat(n, vec![report]);
-                cluster.update_topology(|topology, now| {
-                    ((), topology.receive(beat, now).unwrap().change)
-                });
-            }
-            cluster.read(|state, topology| {
-                surplus_replicas(state, topology, topology.server(server(3)).unwrap())
-            })
-        };
-        assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);
-        assert_eq!(surplus(|report| report.has_bad_needles = true), []);
-        assert_eq!(surplus(|report| report.epoch = Epoch(0)), []);
-    }
+) -> Vec<VolumeId> {
+    let ids = server.volumes.keys().filter(|id| marks.is_deleted(state, **id));
+    ids.take(MAX_DELETED).copied().collect()
 }

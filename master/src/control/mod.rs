@@ -5,6 +5,7 @@
 //! - `reachability`: calls each server at its advertised addresses.
 //! - `liveness`: detects within milliseconds that a server's process has died.
 //! - `replication`: fails volumes over, and repairs and moves their replicas.
+//! - `marks`: records how far each volume is committed. `surplus`: finds the replicas that may go.
 //! - `growth`: creates volumes, and deletes expired ones.
 //!
 //! Every master receives heartbeats and detects failures. Only the leader acts, and it commits each decision
@@ -14,6 +15,8 @@ pub(crate) mod enrollment;
 pub(crate) mod growth;
 pub(crate) mod heartbeat;
 pub(crate) mod liveness;
+pub(crate) mod marks;
 pub(crate) mod master_probes;
 pub(crate) mod reachability;
 pub(crate) mod replication;
+mod surplus;

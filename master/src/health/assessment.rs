@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress,
-    report::Redundancy, restart, s3_status, servers, tolerance::Tolerance, uploads, volumes,
+    replicas, report::Redundancy, restart, s3_status, servers, tolerance::Tolerance, uploads,
+    volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -74,11 +75,18 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let mut report = Report::default();
     let with_full_disks = cluster.log.masters_with_full_disks();
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
-    let (counts, tolerance) = cluster.read(|state, topology| {
+    let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
-        servers::examine(&mut report, cluster_view, &layouts, &masters);
-        let counts =
-            volumes::examine(&mut report, cluster_view, &layouts, &erasure_coding, has_leader);
+        servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
+        let explained = replicas::examine(&mut report, cluster_view, marks);
+        let counts = volumes::examine(
+            &mut report,
+            cluster_view,
+            &layouts,
+            &erasure_coding,
+            &explained,
+            has_leader,
+        );
         let need = |id| match layouts.volumes.get(&id) {
             Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
             None if state.deleted.contains(id) => disks::Need::None,

@@ -5,7 +5,7 @@
 //! names a cause and a remedy.
 //!
 //! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`, `tolerance`,
-//!   `processes`: the checks.
+//!   `processes`, `replicas`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
 //! - `forecast`: when the cluster will be full. It does not affect the verdict.
@@ -20,6 +20,7 @@ mod masters;
 pub(crate) mod mirrors;
 pub(crate) mod processes;
 mod progress;
+mod replicas;
 mod report;
 pub(crate) mod restart;
 mod s3_status;

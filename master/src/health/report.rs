@@ -99,6 +99,7 @@ pub(crate) const fn finding_code(status: VolumeStatus) -> Option<FindingCode> {
             _ => None,
         },
         VolumeStatus::Diverged => Some(FindingCode::VolumeDiverged),
+        VolumeStatus::Stale => Some(FindingCode::VolumeStale),
         VolumeStatus::OtherKind => Some(FindingCode::VolumeOtherKind),
         VolumeStatus::NotThere => Some(FindingCode::VolumeMissing),
         VolumeStatus::ServerGone => Some(FindingCode::VolumeUnavailable),

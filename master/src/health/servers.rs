@@ -5,20 +5,23 @@ use std::collections::BTreeSet;
 use dulse_shared::{
     capacity::Work,
     size::ByteSize,
-    wire::{DirReport, FindingCode, MasterReport, bounded_sentence},
+    wire::{DirReport, FeatureLevel, FindingCode, MasterReport, bounded_sentence},
 };
 
 use super::Report;
 use crate::{
+    cluster_state::marks::Marks,
     coding::ClusterView,
-    control::enrollment::{diverged, older_files},
-    finding::{Finding, Verdict, move_aside, shell_word},
+    control::enrollment::level_4::{diverged, older_files},
+    finding::{Finding, Verdict, move_aside, named, shell_word},
     placement::has_left,
     plan::new_volumes::listed,
     topology::{
         RefusedCopy, Topology, Unreachable, VolumeServer,
         contradiction::{Contradiction, Disagreement},
-        full_address, host_of, usable_bytes,
+        full_address, host_of,
+        replicas::{find_replicas, needed_from},
+        usable_bytes,
     },
     volume_layout::Layouts,
 };
@@ -29,6 +32,7 @@ const MAX_CONTRADICTIONS: usize = 3;
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
+    marks: &Marks,
     layouts: &Layouts,
     masters: &[MasterReport],
 ) {
@@ -43,9 +47,21 @@ pub(super) fn examine(
     });
     report.extend(gone.map(|server| gone_finding(topology, server)));
     report.extend(topology.alive().filter_map(unreachable_finding));
-    report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy, masters)));
-    if !layouts.contradictions.is_empty() {
-        report.add(contradiction_finding(cluster_view, &layouts.contradictions));
+    report.extend(
+        topology.copies.iter().map(|copy| copy_finding(cluster_view, marks, copy, masters)),
+    );
+    // With marks, the files on other servers have a finding of their own.
+    let is_unassigned = |found: &Contradiction| {
+        state.feature_level >= FeatureLevel::MARKS
+            && found.what == Disagreement::NotAMember
+            && state.volume(found.volume).is_some_and(|config| {
+                find_replicas(state, topology, config).iter().any(|it| it.server.id == found.server)
+            })
+    };
+    let contradictions: Vec<_> =
+        layouts.contradictions.iter().filter(|it| !is_unassigned(it)).cloned().collect();
+    if !contradictions.is_empty() {
+        report.add(contradiction_finding(cluster_view, &contradictions));
     }
 }
 
@@ -104,17 +120,73 @@ fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
     Some(Finding::new(FindingCode::ServerUnreachable, sentence))
 }
 
-fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport]) -> Finding {
+/// A refused directory whose original runs, and that must not simply be moved away.
+fn valuable_copy_finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    copy: &RefusedCopy,
+) -> Option<Finding> {
+    let ClusterView { state, topology } = cluster_view;
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact = format!(
+        "volume server {url} is refused, because its directory has the identity of {original}"
+    );
+    let commands: Vec<_> =
+        copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
+    let separation = format!(
+        "stop {url}, run `{}` there, and start it as a new server; the status then gives the command that \
+         serves its volumes",
+        commands.join("` and `")
+    );
+    let needed = needed_from(state, topology, marks, copy);
+    if !needed.is_empty() {
+        let sentence =
+            format!("{fact}, but no server in service has its {}: {separation}", named(needed));
+        return Some(
+            Finding::new(FindingCode::ServerCopy, sentence)
+                .with_commands(commands)
+                .on_host(host_of(url)),
+        );
+    }
+    let newer = copy.volumes.iter().filter(|(id, contents)| match state.volume(*id) {
+        Some(config) => topology.reports_of(config).all(|(_, report)| {
+            report.modified_at_secs < contents.modified_at_secs
+                || report.log_end.0 < contents.records
+        }),
+        None => !state.deleted.contains(*id),
+    });
+    let newer: Vec<_> = newer.map(|(id, _)| *id).collect();
+    (!newer.is_empty()).then(|| {
+        let sentence = format!(
+            "{fact}, and it has writes to {} that the cluster lacks. If they are from a rehearsal, stop \
+             {url}. If they are wanted, {separation}",
+            named(newer)
+        );
+        Finding::new(FindingCode::ServerCopy, sentence)
+    })
+}
+
+fn copy_finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    copy: &RefusedCopy,
+    masters: &[MasterReport],
+) -> Finding {
+    let ClusterView { state, topology } = cluster_view;
+    let has_marks = state.feature_level >= FeatureLevel::MARKS;
     let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
     let accept = format!("dulse cluster accept-copy {}", shell_word(url));
-    let known = topology.roster().entry(copy.server);
+    let known = topology.roster().entry(copy.server).filter(|_| !has_marks);
     if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
         let command = (fork.other.entry.url == *url).then_some(accept);
         return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
     }
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+        if has_marks && let Some(finding) = valuable_copy_finding(cluster_view, marks, copy) {
+            return finding;
+        }
         let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
         // An earlier release does not say, and a master of another process may be in there too.
         let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));

@@ -34,6 +34,8 @@ pub(super) struct Counts {
 enum Trouble {
     /// No running server has it.
     Unreadable(VolumeStatus),
+    /// The same, but one has files that an operator can put in service.
+    OutOfService,
     /// A replica cannot tell that it is current without the leader or all other replicas.
     NeedsLeader,
     UnderReplicated {
@@ -47,11 +49,13 @@ enum Trouble {
     Reported(VolumeStatus),
 }
 
+/// Other findings say what to do about the `explained` volumes, whose only files are not in service.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     layouts: &Layouts,
     coding: &CodingStatus,
+    explained: &BTreeSet<VolumeId>,
     has_leader: bool,
 ) -> Counts {
     let ClusterView { state, topology } = cluster_view;
@@ -61,6 +65,12 @@ pub(super) fn examine(
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
         let availability = availability(cluster_view, config, placed, &mut finder, has_leader);
         for trouble in availability.into_iter().chain(condition(cluster_view, config, placed)) {
+            let is_on_running_server = matches!(
+                trouble,
+                Trouble::Unreadable(VolumeStatus::Stale | VolumeStatus::NotThere)
+            );
+            let is_explained = is_on_running_server && explained.contains(&config.id);
+            let trouble = if is_explained { Trouble::OutOfService } else { trouble };
             groups.entry(trouble).or_default().push(config.id);
         }
         let lacks_shards = || {
@@ -171,6 +181,10 @@ fn describe(
             }
             (code, predicate)
         }
+        Trouble::OutOfService => (
+            FindingCode::VolumeUnavailable,
+            "unavailable until the files that another finding names are put in service".to_owned(),
+        ),
         Trouble::NeedsLeader => (
             FindingCode::VolumeUnavailable,
             "unavailable until the masters have a leader or all replicas are back; a running server has a \
@@ -200,7 +214,8 @@ fn describe(
             return report.find(FindingCode::VolumeOldFormat, sentence);
         }
     };
-    let commands = code.commands().flat_map(|command| {
+    let commands = code.commands().filter(|command| !command.contains("HOST"));
+    let commands = commands.flat_map(|command| {
         let ids = if command.ends_with(" ID") { &ids[..] } else { &ids[..1] };
         ids.iter().map(move |id| command.replace("ID", &id.to_string()))
     });

@@ -19,7 +19,7 @@ use crate::{
     cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange},
     health::mirrors,
-    plan::restore::{RestorePlan, plan_restore},
+    plan::restore::{RestorePlan, plan_restore, refuse_unused_replicas},
 };
 
 pub(super) fn routes() -> Router<HttpState> {
@@ -111,7 +111,7 @@ async fn restore_volume(
     cluster.log.require_leadership()?;
     let _alone = cluster.decisions.lock().await;
     let wall_ms = cluster.clock.wall_ns() / 1_000_000;
-    let plan = cluster.read(|state, topology| {
+    let plan = cluster.read_marks(|state, topology, marks| {
         // An older master could not apply the command.
         if state.feature_level < FeatureLevel::PROTECTED_S3 {
             let message = "the cluster's feature level is too low to restore a volume: run `dulse \
@@ -123,6 +123,7 @@ async fn restore_volume(
                 "the leader has just started and is waiting for volume servers: try again";
             return Err(Problem::new(Code::NoLeader, message));
         }
+        refuse_unused_replicas(state, topology, marks, request.volume.id)?;
         plan_restore(state, topology, &request, wall_ms, &mut rand::rng())
     })?;
     match plan {

@@ -10,7 +10,7 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Command},
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, replicas::may_be_replica},
 };
 
 /// The decision on one file.
@@ -36,9 +36,8 @@ pub(crate) fn plan_admission(
     // A volume of this cluster that lost its sidecar, or one that was already admitted.
     let is_it = |config: &&VolumeConfig| {
         let is_member = config.members.iter().any(|member| member.server == server.id);
-        let is_same_kind = config.collection == foreign.collection && config.ttl == foreign.ttl;
         let has_one_already = server.volumes.contains_key(&foreign.id);
-        is_member && is_same_kind && (config.closed || foreign.is_own) && !has_one_already
+        is_member && may_be_replica(config, foreign) && !has_one_already
     };
     if let Some(config) = config.filter(is_it) {
         return Admission::Admitted(config.clone());

@@ -10,7 +10,7 @@ use dulse_shared::wire::{Condition, VolumeConfig, VolumeReport};
 
 use crate::{
     cluster_state::{ClusterState, Deletion},
-    topology::Topology,
+    topology::{Topology, replicas::has_other_replicas},
 };
 
 /// Deletions in one command. The rest follow in the next round.
@@ -25,6 +25,8 @@ pub(crate) fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<D
         });
         match reports.next().flatten() {
             None => false,
+            // Another history of the volume may have needles that have not expired.
+            Some(_) if has_other_replicas(topology, config) => false,
             Some(first) if first.was_never_written() => true,
             Some(_) => !config.ttl.is_none() && reports.all(|report| report.is_some()),
         }

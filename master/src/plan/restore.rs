@@ -4,14 +4,18 @@
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Epoch, Member, Problem, RestoreVolume, VolumeConfig, VolumeSpec},
+    wire::{Code, Epoch, FeatureLevel, Member, Problem, RestoreVolume, VolumeConfig, VolumeSpec},
 };
 use rand::Rng;
 
 use crate::{
-    cluster_state::{ClusterState, RestoredVolume},
+    cluster_state::{ClusterState, RestoredVolume, marks::Marks},
+    finding::shell_word,
     placement::{LocationFilter, capacities, check_copies, place_volumes},
-    topology::{Topology, VolumeServer},
+    topology::{
+        Topology, VolumeServer,
+        replicas::{find_replicas, needs_sidecar},
+    },
 };
 
 /// The decision on one volume.
@@ -50,6 +54,10 @@ pub(crate) fn plan_restore(
     let raised = of_collection.filter(|placement| placement.copies() > volume.placement.copies());
     volume.placement = known.map(|known| known.placement).or(raised).unwrap_or(volume.placement);
     let epoch = match known {
+        // A reset: its epoch is also above those of masters that were rolled back.
+        Some(known) if state.feature_level >= FeatureLevel::MARKS => {
+            Epoch(wall_ms.max(known.epoch.0.saturating_add(1)))
+        }
         Some(known) => Epoch(known.epoch.0.saturating_add(1)),
         // Its last epoch is not recorded. No volume has had an epoch for each millisecond since 1970.
         None if state.deleted.contains(id) => Epoch(wall_ms),
@@ -58,6 +66,28 @@ pub(crate) fn plan_restore(
     let member = choose_server(state, topology, &volume, request.bytes, rng)?;
     let replaces = known.map(|known| known.epoch);
     Ok(RestorePlan::Assign(RestoredVolume { volume, member, replaces, epoch }))
+}
+
+/// Fails if the volume has only replicas that are out of service. The backup may be older or newer than they are.
+pub(crate) fn refuse_unused_replicas(
+    state: &ClusterState,
+    topology: &Topology,
+    marks: &Marks,
+    id: VolumeId,
+) -> Result<(), Problem> {
+    let config = marks.config(state, id).filter(|_| state.feature_level >= FeatureLevel::MARKS);
+    let found = config.map(|config| find_replicas(state, topology, config)).unwrap_or_default();
+    let mut in_place = found.iter().filter(|replica| replica.set_aside().is_none());
+    // The files of an interrupted restore have no sidecar yet.
+    match in_place.find(|replica| replica.has_sidecar || needs_sidecar(marks, id)) {
+        Some(best) if !best.is_current() => Err(conflict(format!(
+            "cannot restore volume {id}: it has a replica that is not in service, {best}. Continue with \
+             that by `dulse volume repair {id} --from {name}`, or first remove it with `dulse volume \
+             repair {id} --discard {name}`",
+            name = shell_word(&best.name())
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn has_replica(server: &VolumeServer, id: VolumeId) -> bool {

@@ -32,7 +32,8 @@ use crate::{
     catalog::{Catalog, is_corrupt},
     cluster_state::{
         ClusterState, Command, Outcome,
-        desired::{DesiredState, Proposal, ReplicatedState},
+        desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+        marks::MarkChange,
     },
 };
 
@@ -71,6 +72,11 @@ impl Applied {
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let inner = self.inner.read();
         read(&inner.state.cluster)
+    }
+
+    /// The same, with the desired state of the same moment.
+    pub(crate) fn read_all(&self, read: &mut dyn FnMut(&ReplicatedState)) {
+        read(&self.inner.read().state);
     }
 
     /// Do not call it inside [`Applied::read`].
@@ -202,6 +208,12 @@ impl StateMachine {
             EntryPayload::Normal(Proposal::Cluster(Command::RaiseFeatureLevel { level })) => {
                 level.admit("this master", FeatureLevel::HIGHEST).map_err(io::Error::other)?;
                 self.catalog.raise_level(*level);
+            }
+            // No subscriber is woken, so that no layouts are rebuilt.
+            EntryPayload::Normal(Proposal::Desired(DesiredChange::ChangeMarks {
+                change: MarkChange::Raise(_),
+            })) => {
+                return Ok(self.applied.inner.write().apply(entry));
             }
             _ => {}
         }

@@ -37,7 +37,7 @@ use crate::{
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
     control::{
-        growth::Provisioner, liveness::Watches, master_probes, reachability,
+        growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
         replication::ReplicationController,
     },
     convergence,
@@ -258,6 +258,7 @@ fn serving(
     let replication =
         ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
     tasks.spawn("replicas", replication.run(tasks.clone()));
+    tasks.spawn("marks", marks::run(cluster.clone(), tasks.clone()));
     cluster.coding.configure(options.into());
     coding::register_metrics(&metrics, cluster.clone());
     let coordinator = Coordinator::new(cluster.clone(), peers.clone());

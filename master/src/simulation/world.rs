@@ -246,8 +246,10 @@ impl World {
         let Some(known) = self.topologies[master].server(id) else {
             return;
         };
-        let (newer, deleted) =
-            (newer_configs(&self.machines[0], known), deleted_volumes(&self.machines[0], known));
+        let (newer, deleted) = (
+            newer_configs(&self.machines[0], &Default::default(), known),
+            deleted_volumes(&self.machines[0], &Default::default(), known),
+        );
         for config in newer {
             self.servers[index].take_over(&config);
         }

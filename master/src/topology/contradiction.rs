@@ -55,7 +55,8 @@ impl fmt::Display for Contradiction {
             Disagreement::NotAMember => write!(
                 f,
                 "{url} reports volume {volume}, which is assigned to other servers: this replica \
-                 is ignored; stop that server and move the volume's files away"
+                 is not in service, and may be newer or older than theirs; compare them with `dulse \
+                 volume repair {volume}`"
             ),
             Disagreement::EpochAhead { reported, agreed } => write!(
                 f,

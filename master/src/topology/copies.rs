@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use dulse_protocol::replicas::Contents;
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -33,6 +34,8 @@ pub(crate) struct RefusedCopy {
     /// The paths of its data directories.
     pub(crate) dirs: Vec<String>,
     pub(crate) facts: DirectoryFacts,
+    /// Those that were ever written. A refused server sends only full reports.
+    pub(crate) volumes: Vec<(VolumeId, Contents)>,
     last_seen: BootTime,
 }
 
@@ -54,7 +57,10 @@ impl RefusedCopy {
         facts: DirectoryFacts,
         now: BootTime,
     ) -> Self {
+        let written =
+            heartbeat.volumes.iter().filter(|it| heartbeat.since == 0 && !it.was_never_written());
         Self {
+            volumes: written.map(|report| (report.id, report.into())).collect(),
             server: heartbeat.server,
             entry: entry_of(heartbeat, claim),
             claim: claim.clone(),

@@ -10,6 +10,7 @@
 
 pub(crate) mod contradiction;
 mod copies;
+pub(crate) mod replicas;
 mod server;
 mod servers;
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dulse_protocol::replicas::SetAsideReplica;
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
@@ -16,8 +17,9 @@ use dulse_shared::{
     },
     traffic::Traffic,
     wire::{
-        Condition, DirReport, DiskType, FindingCode, ForeignVolume, Heartbeat, Incarnation,
-        MAX_UNSERVED, Neighbour, UnservedVolume, VolumeReport, Warning, bounded_sentence,
+        Condition, DirReport, DiskType, Epoch, FindingCode, ForeignVolume, Heartbeat, Incarnation,
+        MAX_UNSERVED, Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning,
+        bounded_sentence,
     },
 };
 
@@ -91,6 +93,9 @@ pub(crate) struct VolumeServer {
     pub(crate) file_systems: Vec<u64>,
     pub(crate) details: ServerDetails,
     pub(crate) volumes: BTreeMap<VolumeId, VolumeReport>,
+    /// Those that lack their mark, each with the epoch in which that was found.
+    pub(super) stale: BTreeMap<VolumeId, Epoch>,
+    pub(crate) set_aside: Vec<SetAsideReplica>,
     /// Volume files that belong to no cluster.
     pub(crate) foreign: Vec<ForeignVolume>,
     /// Volumes whose files it has but cannot serve.
@@ -134,6 +139,8 @@ impl VolumeServer {
             file_systems: Vec::new(),
             details: ServerDetails::default(),
             volumes: BTreeMap::new(),
+            stale: BTreeMap::new(),
+            set_aside: Vec::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),
             warnings: Vec::new(),
@@ -298,6 +305,12 @@ impl VolumeServer {
     /// Whether this run of the server has, or had, the volume.
     pub(crate) fn ever_had(&self, id: VolumeId) -> bool {
         self.volumes.contains_key(&id) || self.withdrawn.contains(&id)
+    }
+
+    /// Whether its replica lacks acknowledged writes. A report from before the last open epoch may predate a repair.
+    pub(crate) fn is_stale(&self, config: &VolumeConfig) -> bool {
+        let opened = config.last_writable.as_ref().map(|last| last.epoch);
+        self.stale.get(&config.id).is_some_and(|found_in| Some(*found_in) >= opened)
     }
 
     /// Why it does not serve a volume whose files it has.

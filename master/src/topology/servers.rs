@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use dulse_protocol::heartbeat::ServerFacts;
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -199,6 +200,14 @@ impl Topology {
         let change = if server.file_systems == devices { Change::None } else { Change::Sizes };
         server.file_systems = devices;
         change
+    }
+
+    /// Records which of a server's replicas are stale or set aside.
+    pub(crate) fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        server.set_aside.clone_from(&facts.set_aside);
+        let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
+        if before == server.stale { Change::None } else { Change::Layout }
     }
 
     pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {

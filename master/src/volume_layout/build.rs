@@ -70,7 +70,7 @@ struct ServerEntry<'a> {
 struct MemberView<'a> {
     id: ServerId,
     seen: Option<&'a ServerEntry<'a>>,
-    /// Only if the server is alive and has this volume.
+    /// Only if the server is alive and has this volume, and it is not stale.
     report: Option<&'a VolumeReport>,
     /// It reports a different volume under this id.
     is_other_kind: bool,
@@ -125,7 +125,9 @@ impl<'a> MemberView<'a> {
         let alive = seen.filter(|seen| seen.server.is_alive);
         let reported = alive.and_then(|seen| seen.server.volumes.get(&config.id));
         let report = reported.filter(|report| is_same_kind(config, report));
-        Self { id, seen, report, is_other_kind: report.is_none() && reported.is_some() }
+        let is_other_kind = report.is_none() && reported.is_some();
+        let report = report.filter(|_| alive.is_some_and(|seen| !seen.server.is_stale(config)));
+        Self { id, seen, report, is_other_kind }
     }
 
     fn status(
@@ -140,6 +142,9 @@ impl<'a> MemberView<'a> {
         };
         if self.is_other_kind {
             return VolumeStatus::OtherKind;
+        }
+        if server.is_stale(config) {
+            return VolumeStatus::Stale;
         }
         let Some(report) = self.report else {
             return match is_to_be_created(state, config, server) {

@@ -42,6 +42,8 @@ pub(crate) enum VolumeStatus {
     OnServer(Condition),
     /// Two replicas at the same log position have different contents.
     Diverged,
+    /// A member lacks acknowledged writes.
+    Stale,
     /// A member has a file with this id but another collection or TTL.
     OtherKind,
     /// A live member lacks its replica.
@@ -62,6 +64,7 @@ impl VolumeStatus {
             Self::MissingCopies => "missing_copies",
             Self::OnServer(condition) => condition.word(),
             Self::Diverged => "diverged",
+            Self::Stale => "stale",
             Self::OtherKind => "other_kind",
             Self::NotThere => "not_there",
             Self::ServerGone => "server_gone",
@@ -86,6 +89,10 @@ impl VolumeStatus {
             Self::Diverged => {
                 "is inconsistent across replicas and excluded from new assignments: run `dulse \
                  volume repair ID` to compare the replicas and choose one to keep"
+            }
+            Self::Stale => {
+                "is unavailable because its replica lacks acknowledged writes: put back the newer \
+                 files, or see `dulse status`"
             }
             Self::OtherKind => {
                 "is unavailable because the server's file with that ID has a different collection \

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Collection, ReplicaPlacement};
+use crate::id::{Collection, ReplicaPlacement, VolumeId};
 
 /// The response is a [`super::CopiesChanged`]. Without `is_sure`, a request that gives anything up only
 /// describes it.
@@ -10,7 +10,7 @@ use crate::id::{Collection, ReplicaPlacement};
 #[serde(tag = "do", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ChangeCluster {
-    /// Lets a refused copy of a directory take the place of its lost original.
+    /// Continues with what a server has: a refused copy of a directory, or replicas that are not in service.
     AcceptCopy {
         /// The copy's address.
         server: String,
@@ -24,6 +24,13 @@ pub enum ChangeCluster {
         /// The address of a server whose replicas stay, if there is a choice.
         keep: Option<String>,
         is_sure: bool,
+    },
+    /// Moves a replica that is not in service to the trash. It is refused without `may_lose`.
+    DiscardReplica {
+        volume: VolumeId,
+        /// As the status names it.
+        replica: String,
+        may_lose: bool,
     },
 }
 

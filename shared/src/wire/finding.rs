@@ -255,4 +255,13 @@ finding_codes! {
         "Wait, or run it again";
     S3StatusInvalid = "S3_STATUS_INVALID", AtRisk,
         "Run the same version everywhere";
+    // Replicas that are not in service
+    VolumeStale = "VOLUME_STALE", Unavailable,
+        "Start the server with the current replica, or put back the newer files. If they are lost, \
+         run `dulse cluster accept-copy HOST:PORT`";
+    ReplicaUnassigned = "REPLICA_UNASSIGNED", Unavailable,
+        "Put it in service or discard it, with the commands in the message";
+    ReplicaSetAside = "REPLICA_SET_ASIDE", AtRisk,
+        "Export the files that you need, then continue with it or discard it, with the commands in \
+         the message";
 }

@@ -131,10 +131,10 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
-    /// Let an old copy of a volume server's directory replace the original, which is permanently lost.
+    /// Put a volume server's old or moved files in service, because the current ones are permanently lost.
     ///
-    /// Start the server on the copy first: it is refused until then. Without --yes, this only prints which
-    /// volumes would lose their later writes.
+    /// Start the server on them first. Volumes that have a current replica elsewhere are not affected. Without
+    /// --yes, this only prints which volumes may lose their later writes.
     #[command(before_help = "Example:\n  dulse cluster accept-copy 10.0.0.2:8080 --yes")]
     AcceptCopy {
         /// The volume server that runs on the copy.

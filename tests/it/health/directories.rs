@@ -1,6 +1,6 @@
 //! Copied and restored directories never hide an acknowledged file.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs};
 
 use super::{
     LIMIT,
@@ -67,7 +67,7 @@ fn a_rolled_back_directory_serves_only_once_its_loss_is_accepted() {
     roll_back(&machines.dir(1), &machines.dir(2));
     server.spawn();
 
-    machines.await_finding(0, "SERVER_COPY", "accept-copy");
+    machines.await_finding(0, "VOLUME_STALE", "accept-copy");
     let accept = ["cluster", "accept-copy", &machines.volume(1)];
     let (is_accepted, loss) = machines.command(&accept);
     let volume = kept[0].0.split(',').next().unwrap();
@@ -165,85 +165,8 @@ fn a_restored_server_reuses_no_volume_id_of_a_server_that_joined_later() {
     assert!(grow(&machines).is_disjoint(&forgotten));
 }
 
-fn copy_volume(volume: &str, from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for suffix in ["dat", "idx", "vif", "dulse"] {
-        let name = format!("{volume}.{suffix}");
-        fs::copy(from.join(&name), to.join(&name)).unwrap();
-    }
-}
-
 #[test]
-fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
-    let machines = Machines::new();
-    let _master = machines.only_master().start();
-    let mut server = machines.volume_server(1, 1).start();
-    let kept = machines.upload(0, 1);
-    let volume = kept[0].0.split(',').next().unwrap();
-    let (dir, older, newer) = (machines.dir(1), machines.dir(2), machines.dir(3));
-    copy_volume(volume, &dir, &older);
-    let later = machines.upload(0, 4);
-    assert!(later[0].0.starts_with(&format!("{volume},")));
-    assert!(server.terminate().success());
-    copy_volume(volume, &dir, &newer);
-
-    // A start on a damaged volume does not make its older files pass.
-    let dat = fs::File::options().write(true).open(dir.join(format!("{volume}.dat"))).unwrap();
-    dat.set_len(dat.metadata().unwrap().len() / 2).unwrap();
-    server.spawn();
-    machines.await_finding(0, "VOLUME_DAMAGED", volume);
-    assert!(server.terminate().success());
-
-    let message = format!("files of volume {volume} are older");
-    copy_volume(volume, &older, &dir);
-    server.spawn();
-    machines.await_finding(0, "SERVER_COPY", &message);
-    assert!(server.terminate().success());
-    copy_volume(volume, &newer, &dir);
-    server.restart();
-    machines.await_readable(&later);
-
-    assert!(server.terminate().success());
-    copy_volume(volume, &older, &dir);
-    server.spawn();
-    machines.await_finding(0, "SERVER_COPY", &message);
-    let accept = ["cluster", "accept-copy", &machines.volume(1), "--yes"];
-    eventually("the acceptance", LIMIT, || machines.command(&accept).0.then_some(()));
-    server.await_ready();
-    assert!(server.terminate().success());
-    server.restart();
-    machines.await_readable(&kept);
-
-    // The files that were given up are longer, but lack what was written since.
-    assert!(machines.upload(0, 1)[0].0.starts_with(&format!("{volume},")));
-    assert!(server.terminate().success());
-    copy_volume(volume, &newer, &dir);
-    server.spawn();
-    machines.await_finding(0, "SERVER_COPY", &message);
-}
-
-#[test]
-fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
-    let machines = Machines::new();
-    let _master = machines.only_master().start();
-    let mut lost = machines.volume_server(1, 1).start();
-    let files = machines.upload(0, 1);
-    let volume = files[0].0.split(',').next().unwrap();
-    assert!(lost.terminate().success());
-    copy_volume(volume, &machines.dir(1), &machines.dir(2));
-    let _other = machines.volume_server(2, 2).start();
-    machines.await_finding(0, "CONTRADICTION", &machines.volume(2));
-
-    let address = machines.volume(1);
-    for words in [["cluster", "forget", &address, "--yes"], ["volume", "delete", volume, "--yes"]] {
-        let (has_succeeded, text) = machines.command(&words);
-        assert!(!has_succeeded && text.contains(&machines.volume(2)), "{text}");
-    }
-    assert!(machines.places_of(&files[0]).contains(&2));
-}
-
-#[test]
-fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
+fn a_copy_with_writes_that_restored_masters_lack_is_named_and_can_take_over() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut older = machines.volume_server(1, 1).start();
@@ -267,11 +190,11 @@ fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
     older.restart();
     newer.spawn();
     let accept = format!("accept-copy {}", machines.volume(2));
-    machines.await_finding(0, "SERVER_COPY", &format!("masters lack: run `dulse cluster {accept}"));
-    let at_older = format!("http://{}/{}", machines.volume(1), files[3].0);
-    eventually("a refusal", LIMIT, || (machines.status(&at_older) == Some(503)).then_some(()));
+    let finding = machines.await_finding(0, "SERVER_COPY", "that the cluster lacks");
+    assert_eq!(finding["commands"], serde_json::json!([]), "nothing may move it away");
+    machines.await_readable(&files[..1]);
 
-    // Nor does the newer one win by being alone.
+    // The newer one does not win by being alone.
     older.kill9();
     master.kill9();
     master.restart();
@@ -280,4 +203,41 @@ fn a_restored_server_denies_no_file_that_a_running_copy_of_it_has() {
     eventually("the older one has left", LIMIT, || machines.command(&accept).0.then_some(()));
     machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(2)));
     machines.await_readable(&files);
+}
+
+#[test]
+fn the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_service() {
+    let (production, rehearsal) = (Machines::new(), Machines::new());
+    let mut master = production.only_master().start();
+    let mut server = production.volume_server(1, 1).start();
+    let mut files = production.upload(0, 2);
+    assert!(server.terminate().success() && master.terminate().success());
+    [0, 1].into_iter().for_each(|n| copy_dir(&production.dir(n), &rehearsal.dir(n)));
+    {
+        let _master = rehearsal.only_master().start();
+        let mut copy = rehearsal.volume_server(1, 1).start();
+        for _ in 0..3 {
+            rehearsal.upload(0, 4);
+            assert!(copy.terminate().success());
+            copy.restart();
+        }
+    }
+    master.restart();
+    server.restart();
+    files.extend(production.upload(0, 2));
+
+    copy_dir(&rehearsal.dir(1), &production.dir(2));
+    let mut copy = production.volume_server(2, 2).spawn();
+    production.await_finding(0, "SERVER_COPY", "rehearsal");
+    assert!(server.terminate().success());
+    production.await_finding(0, "SERVER_COPY", "start that one instead");
+    server.restart();
+    production.await_readable(&files);
+
+    // Its log is longer and has the same epochs, but another run wrote them.
+    copy.kill9();
+    assert!(server.terminate().success());
+    roll_back(&production.dir(1), &production.dir(2));
+    server.spawn();
+    production.await_finding(0, "VOLUME_STALE", "accept-copy");
 }

@@ -42,12 +42,15 @@ use super::{
     heartbeat_error::{BeatError, log_failure},
     heartbeat_request,
     masters::{Masters, Outcome},
+    orders,
     tokens::TokenKeeper,
     warnings::warnings,
     watch::Watcher,
 };
 use crate::{
     config::check_volume_size_limit,
+    engine::marks::note_revert,
+    replication::{Replicator, remove_surplus},
     store::{Store, StoreError, Witness},
 };
 
@@ -87,6 +90,7 @@ pub struct Introduction {
 #[derive(Clone, Debug)]
 pub(crate) struct ReportContext {
     pub(crate) store: Store,
+    pub(crate) replicator: Replicator,
     pub(crate) introduction: Introduction,
     pub(crate) peers: PeerClient,
     pub(crate) tls: Option<PublicTls>,
@@ -150,6 +154,8 @@ pub(crate) struct Reporter {
     base: Option<(u64, HashMap<VolumeId, VolumeReport>)>,
     /// The master tracks only needle keys below this.
     keys_below: u64,
+    /// The level in its last response.
+    level: FeatureLevel,
 }
 
 impl Reporter {
@@ -160,7 +166,16 @@ impl Reporter {
         dropped: CancellationToken,
     ) -> Self {
         let (news, ended) = (Arc::default(), CancellationToken::new());
-        Self { context, master, news, dropped, ended, base: None, keys_below: u64::MAX }
+        Self {
+            context,
+            master,
+            news,
+            dropped,
+            ended,
+            base: None,
+            keys_below: u64::MAX,
+            level: FeatureLevel::HIGHEST,
+        }
     }
 
     /// The long poll at the same master, which wakes this reporter when there are changes.
@@ -257,7 +272,8 @@ impl Reporter {
         let reports: HashMap<_, _> = reports.await?;
         let seq = self.context.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let report = self.compose(seq, &reports, stopping);
-        let request = HeartbeatRequest { report, facts: heartbeat_request::facts(&self.context) };
+        let facts = heartbeat_request::facts(&self.context, &report, &reports);
+        let request = HeartbeatRequest { report, facts };
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
         let reply = heartbeat_request::send(&self.context, &cluster_port, &request).await;
@@ -266,12 +282,20 @@ impl Reporter {
         if orders.timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
         }
+        if self.context.seq.fetch_max(response.acknowledged, Ordering::Relaxed)
+            < response.acknowledged
+        {
+            self.restart_after_revert();
+            return Ok(Duration::ZERO);
+        }
         self.context.store.shared().clock_trust.heard(&self.master.to_string(), response.wall_ns);
         if response.has_lease {
             self.context.store.shared().lease.extend(sent);
         }
         self.keys_below = response.keys_below.unwrap_or(u64::MAX);
-        let is_acknowledged = response.acknowledged == seq;
+        // A master that has just reached a level needs a full report to apply its rules.
+        let is_upgraded = std::mem::replace(&mut self.level, orders.feature_level) < self.level;
+        let is_acknowledged = response.acknowledged == seq && !is_upgraded;
         let pause = match response.acknowledged {
             // The master lacks the base of this delta, usually after its restart. It cannot use
             // this server until it has a full report.
@@ -292,13 +316,25 @@ impl Reporter {
         if response.is_leader {
             self.context.masters.note_reachability(orders.unreachable);
         }
-        if self.apply(response).await && is_ready {
+        remove_surplus(&self.context.replicator, orders.surplus_replicas);
+        if !orders::apply(self.context.store.clone(), response, orders.marks).await {
+            // A full report brings all marks again.
+            self.base = None;
+        } else if is_ready {
             self.context.acknowledged.send_replace(true);
         }
         if let Some(position) = orders.catalog_position {
             self.record_position(position).await;
         }
         Ok(pause)
+    }
+
+    /// The master has acknowledged a report that was never sent, so this process was reverted with its memory. No
+    /// volume may reuse positions of its epoch, and a full report brings their marks.
+    fn restart_after_revert(&mut self) {
+        tracing::error!("this server was reverted to a snapshot, so its replicas may be stale");
+        self.context.store.volumes().iter().for_each(|volume| note_revert(volume));
+        self.base = None;
     }
 
     async fn record_position(&self, position: CatalogPosition) {
@@ -355,28 +391,6 @@ impl Reporter {
             stopping,
             traffic: self.context.traffic.total(),
         }
-    }
-
-    /// Applies the configurations, deletions and refusals in a response. Returns whether that succeeded.
-    async fn apply(&self, response: HeartbeatAnswer) -> bool {
-        let HeartbeatAnswer { cluster, configs, deleted, surplus, refused, .. } = response;
-        let store = self.context.store.clone();
-        let has_work =
-            !(configs.is_empty() && deleted.is_empty() && surplus.is_empty() && refused.is_empty());
-        let apply = move || {
-            for config in configs {
-                let id = config.id;
-                if let Err(error) = store.accept_config(cluster, config) {
-                    tracing::error!("cannot update the configuration of volume {id}: {error}");
-                }
-            }
-            store.discard(cluster, &deleted);
-            store.discard_surplus(cluster, &surplus);
-            for refused in refused {
-                store.foreign().refuse(refused.id, &refused.reason);
-            }
-        };
-        !has_work || spawn_blocking(apply).await.is_ok()
     }
 
     /// Joins the master's cluster, and adopts its volume size limit.

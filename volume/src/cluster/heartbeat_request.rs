@@ -1,29 +1,44 @@
 //! The facts that accompany a report, and the request that carries both to a master of any release.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use dulse_protocol::{
     heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
     legacy_heartbeat::{self, LegacyResponse, decode_refusal},
 };
 use dulse_shared::{
+    id::VolumeId,
     net::{
         peer::{CallError, PeerClient, PeerError},
         public_tls::PublicTls,
         public_url::HOST_PLACEHOLDER,
     },
-    wire::{Code, FeatureLevel},
+    wire::{Code, FeatureLevel, Heartbeat, VolumeReport},
 };
 
 use super::heartbeat::ReportContext;
-use crate::store::Witness;
+use crate::{
+    engine::marks::{commit_report, stale_in},
+    store::{Witness, disposal::set_aside},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn facts(context: &ReportContext) -> ServerFacts {
+/// `heartbeat` lists the volumes that have changed, and `reports` all.
+pub(super) fn facts(
+    context: &ReportContext,
+    heartbeat: &Heartbeat,
+    reports: &HashMap<VolumeId, VolumeReport>,
+) -> ServerFacts {
     let ReportContext { store, tls, introduction, .. } = context;
     let (tokens, dirs) = (context.tokens.current(), || store.data_dirs().iter());
+    let changed = heartbeat.volumes.iter().filter_map(|report| store.volume(report.id));
+    let stopped = reports.values().filter(|report| !report.condition.takes_deletes());
+    let stopped = stopped.filter_map(|report| store.volume(report.id));
     ServerFacts {
+        commits: changed.filter_map(|volume| commit_report(&volume)).collect(),
+        stale: stopped.filter_map(|volume| Some((volume.id(), stale_in(&volume)?))).collect(),
+        set_aside: set_aside(store),
         timeline: store.level().timeline(),
         generation: tokens.generation,
         tokens: tokens.values,

@@ -1,6 +1,6 @@
 //! This server as part of the cluster: what it reports to the masters, and what they order it to do.
 //!
-//! - `masters`: which masters it reports to. `heartbeat`: the reports, and what their responses cause.
+//! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their responses cause.
 //! - `watch`: the long poll that signals configuration changes one way, and a crash the other.
 //! - `warnings`: early signs of trouble that heartbeats include.
 //! - `admin`: the routes of the cluster port.
@@ -10,6 +10,7 @@ pub mod heartbeat;
 mod heartbeat_error;
 mod heartbeat_request;
 pub mod masters;
+mod orders;
 pub(crate) mod tokens;
 mod warnings;
 mod watch;

@@ -4,8 +4,8 @@
 //! A token is in every directory before a heartbeat presents it. If it cannot be stored, the previous
 //! one stays in force.
 //!
-//! Each draw also stores how far the volumes have been written. A server that starts with less presents none
-//! of its stored tokens, so it counts as an older copy too.
+//! At feature level 4, which has no marks, each draw also stores how far the volumes have been written. A server
+//! that starts with less presents none of its stored tokens, so it counts as an older copy too.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -149,12 +149,19 @@ impl TokenKeeper {
             return Ok(());
         }
         *last_draw = Some((now, digest));
-        self.store_log_ends(&reports)?;
+        match self.has_marks() {
+            true => self.dirs().try_for_each(|dir| LogEnds::delete(dir))?,
+            false => self.store_log_ends(&reports)?,
+        }
         let (mut next, value) = (self.current(), rand::random());
         add(&mut next, value);
         self.dirs().try_for_each(|dir| next.write(dir))?;
         self.tokens.lock().iter_mut().for_each(|tokens| add(tokens, value));
         Ok(())
+    }
+
+    fn has_marks(&self) -> bool {
+        self.store.level().active() >= FeatureLevel::MARKS
     }
 
     /// Puts back a file that was removed or replaced, or the next start would be taken for a copy.
@@ -207,6 +214,9 @@ impl TokenKeeper {
         let all = self.dirs().filter_map(read);
         let newest = all.max_by_key(|(tokens, _)| (tokens.generation, tokens.values.len()));
         let (tokens, ends) = newest.unwrap_or_default();
+        if self.has_marks() {
+            return tokens;
+        }
         let mut outdated = outdated_volumes(&ends, &self.store.reports());
         *self.absent.lock() = ends;
         if outdated.is_empty() {

@@ -1,7 +1,7 @@
 //! `log-ends.json`: how far each volume with a single replica had been written. It tells a volume's files from
-//! older copies of them, which no other replica can. Stored from feature level 4 on.
+//! older copies of them, which no other replica can. Stored at feature level 4 only: marks replace it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io};
 
 use dulse_shared::{
     id::{LogIndex, VolumeId},
@@ -9,7 +9,7 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::JsonFile;
+use super::{DataDir, JsonFile};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogEnds {
@@ -24,6 +24,11 @@ impl JsonFile for LogEnds {
 }
 
 impl LogEnds {
+    pub(crate) fn delete(dir: &DataDir) -> io::Result<()> {
+        let path = dir.path().join(Self::NAME);
+        if dir.files().is_there(&path)? { dir.files().remove(&path) } else { Ok(()) }
+    }
+
     /// Whether a volume lacks records that it had. A restore may shorten it, but begins a later epoch. The files
     /// of an earlier epoch lack what was written since, however long they are.
     pub(crate) fn is_ahead_of(&self, report: &VolumeReport) -> bool {

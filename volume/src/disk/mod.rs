@@ -5,6 +5,7 @@
 //! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `mount_guard`, `presence`: whether paths still name the open directories and files.
 //! - `capacity`, `space`: free space and its admission control. `trash`: deleted files.
+//! - `set_aside`: replicas that are kept for an operator.
 //! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
 //!   SeaweedFS.
 
@@ -21,6 +22,7 @@ mod platform;
 pub(crate) mod presence;
 mod real;
 pub(crate) mod seaweedfs_shards;
+mod set_aside;
 mod shard_file;
 pub mod simulated;
 mod space;
@@ -45,6 +47,7 @@ pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use presence::FileStamp;
 pub use real::{RealDisk, RealFile};
+pub(crate) use set_aside::{Entry as SetAsideEntry, SetAside};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
 pub(crate) use space::{Claim, DirSpace, NoSpace, Shortage, SpoolClaim};
 pub(crate) use stub::Stub;

@@ -15,6 +15,7 @@ use std::{
     sync::Arc,
 };
 
+pub(super) use self::deleted_volume::COMPANIONS;
 pub use self::deleted_volume::TrashedVolume;
 pub(super) use self::ledger::{TrashLedger, purge_oldest};
 use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
@@ -39,6 +40,11 @@ impl Trash {
     /// The trash of the data directory `dir`.
     pub fn of(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         Self { disk, dir: dir.to_owned(), path: dir.join(TRASH) }
+    }
+
+    /// The same trash, for files that are in `dir`.
+    pub(super) fn for_files_in(&self, dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), ..self.clone() }
     }
 
     /// Durably saves `bytes`, the truncated tail of the volume file with this stem, and returns the

@@ -30,7 +30,9 @@ impl Volume {
         let Some(mut log) = self.log.try_lock() else { return Ok(false) };
         // A write may have arrived since the check, or be uncommitted.
         let is_written = log.indexed < log.replica.log().end;
-        if is_written || (!is_due(self) && !is_unused(self, &log)) {
+        // The writes that a stale replica lacks may be recent.
+        let may_be_stale = log.replica.is_stale() || log.replica.awaits_mark();
+        if is_written || may_be_stale || (!is_due(self) && !is_unused(self, &log)) {
             return Ok(false);
         }
         log.has_expired = true;

@@ -8,6 +8,7 @@
 //! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 //! - `displaced`: files that were removed or replaced while they were open.
+//! - `marks`: whether a replica is stale, and what may become of its files.
 //! - `base`: the erasure-coded part of a volume.
 //! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 
@@ -22,6 +23,7 @@ pub mod findings;
 pub mod lease;
 pub mod log;
 pub mod map;
+pub(crate) mod marks;
 pub mod metrics;
 pub(crate) mod needle_data;
 mod obstacle;

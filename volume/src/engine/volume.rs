@@ -27,6 +27,7 @@ use super::{
     displaced::{Displacement, has_ended, is_displaced},
     lease::Lease,
     log::{Log, Outbox, Progress, Queue},
+    marks::MarkStatus,
     metrics::EngineMetrics,
     obstacle::Obstacle,
     records::Scanner,
@@ -88,6 +89,8 @@ pub struct Volume {
     pub(super) syncing_since: Mutex<Option<BootTime>>,
     /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
+    /// After its process was reverted, the epoch before which all are stuck. This run may have acted in them already.
+    pub(super) stuck_before: AtomicU64,
     pub(super) obstacle: Obstacle,
     pub(super) displacement: Displacement,
     /// Allows one compaction at a time.
@@ -104,9 +107,10 @@ pub struct Volume {
 /// The configuration in effect, readable without the log's lock.
 #[derive(Clone, Debug)]
 pub(super) struct Served {
-    config: Arc<VolumeConfig>,
+    pub(super) config: Arc<VolumeConfig>,
     /// What reads may return without a lease, and with one.
     reads: [Reads; 2],
+    pub(super) marks: MarkStatus,
 }
 
 /// A write was refused because of the volume's condition.
@@ -120,19 +124,18 @@ pub struct Refusal {
 impl Served {
     /// `indexed` is the end of the records that readers can find. After a restart it may be past
     /// the commit index, and reads are then refused.
-    pub(super) fn new(config: VolumeConfig, replica: &Replica, indexed: LogIndex) -> Self {
+    pub(super) fn new(config: Arc<VolumeConfig>, replica: &Replica, indexed: LogIndex) -> Self {
         let shows_too_much = replica.committed() < indexed;
         let reads =
             |has_lease| if shows_too_much { Reads::Refused } else { replica.reads(has_lease) };
-        Self { config: Arc::new(config), reads: [false, true].map(reads) }
+        Self { config, reads: [false, true].map(reads), marks: MarkStatus::of(replica) }
     }
 
     /// The condition that the configuration imposes, if it restricts writes on this member.
-    fn condition(&self, me: Member, stuck_in: u64) -> Option<Condition> {
+    fn condition(&self, me: Member, is_stuck: bool) -> Option<Condition> {
         match self.config.state {
-            VolumeState::Writable | VolumeState::Repairing { .. }
-                if stuck_in == self.config.epoch.0 =>
-            {
+            VolumeState::Writable if self.marks.is_stale => Some(Condition::Starting),
+            VolumeState::Writable | VolumeState::Repairing { .. } if is_stuck => {
                 Some(Condition::Stuck)
             }
             VolumeState::Writable if self.config.members.contains(&me) => {
@@ -283,8 +286,12 @@ impl Volume {
             let is_member = self.config().has_member(self.me.server);
             if is_member { Condition::Sealed } else { Condition::Damaged }
         } else {
-            let (me, stuck_in) = (self.me, self.stuck_in.load(Ordering::Relaxed));
-            let agreed = self.served.read().condition(me, stuck_in);
+            let agreed = {
+                let served = self.served.read();
+                let is_stuck = served.config.epoch.0 == self.stuck_in.load(Ordering::Relaxed)
+                    || served.config.epoch.0 < self.stuck_before.load(Ordering::Relaxed);
+                served.condition(self.me, is_stuck)
+            };
             agreed.unwrap_or_else(|| capacity_condition(self))
         }
     }

@@ -9,7 +9,11 @@ use dulse_shared::{
 };
 
 use crate::{
-    engine::{log::WriteError, volume::Refusal},
+    engine::{
+        log::WriteError,
+        marks::stale_in,
+        volume::{Refusal, Volume},
+    },
     erasure::UNAVAILABLE,
     io::reader::ReadError,
     store::Store,
@@ -26,6 +30,19 @@ pub(super) fn volume_not_here(store: &Store, id: VolumeId) -> Problem {
          /dir/lookup?volumeId={id}"
     );
     Problem::new(Code::VolumeNotFound, message)
+}
+
+/// Fails if this server's replica lacks acknowledged writes.
+pub(super) fn require_current(volume: &Volume) -> Result<(), Problem> {
+    if stale_in(volume).is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "this server's replica of volume {} lacks acknowledged writes: look the volume up at a master, \
+         or see `dulse status`",
+        volume.id()
+    );
+    Err(Problem::new(Code::VolumeUnavailable, message))
 }
 
 /// The problem for a failed read.

@@ -30,6 +30,7 @@ use tokio::{
 };
 
 use super::{
+    error::require_current,
     image::{self, Transform},
     needle_path::{self, NeedlePath},
     query::Query,
@@ -113,7 +114,11 @@ pub(super) async fn towards_primary(
     let store = &state.settings.store;
     match store.volume(id) {
         Some(_) if forward_count(request) >= MAX_FORWARDS => Ok(None),
-        Some(volume) => Ok(store.neighbours().primary(&volume).map(neighbour_ports)),
+        Some(volume) => match store.neighbours().primary(&volume) {
+            Some(primary) => Ok(Some(neighbour_ports(primary))),
+            None if volume.config().is_shared() => Ok(None),
+            None => require_current(&volume).map(|()| None),
+        },
         None => Ok(Box::pin(find(state, request, id)).await?.into_iter().next().map(holder_ports)),
     }
 }

@@ -7,6 +7,7 @@ use super::{
     needle_path::{self, NeedlePath},
     state::PublicPort,
 };
+use crate::engine::marks::stale_in;
 
 /// What a server has of a volume, the most useful first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,7 +31,7 @@ impl PublicPort {
     /// What this server has of a volume.
     pub fn holding(&self, id: VolumeId) -> Holding {
         let store = &self.settings.store;
-        match store.volume(id) {
+        match store.volume(id).filter(|volume| stale_in(volume).is_none()) {
             Some(volume) if store.neighbours().primary(&volume).is_none() => Holding::Primary,
             Some(_) => Holding::Replica,
             None => Holding::None,

@@ -23,7 +23,7 @@ use futures_util::{StreamExt, stream};
 use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
-    error::{read_problem, volume_not_here},
+    error::{read_problem, require_current, volume_not_here},
     failover::stream_needle,
     image::{self, Transform},
     manifest::Manifest,
@@ -61,10 +61,11 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let (key, cookie) = (path.fid.key, path.fid.cookie);
     let mut found = read_needle(&volume, key, cookie).await;
     // Rare branches are boxed: the future of every other read would be as large.
-    if matches!(found, Err(ReadError::NoLease(_)))
-        && Box::pin(state.settings.links.confirm(&volume)).await
-    {
-        found = Box::pin(read_confirmed(&volume, key, cookie, true)).await;
+    if matches!(found, Err(ReadError::NoLease(_))) {
+        require_current(&volume)?;
+        if Box::pin(state.settings.links.confirm(&volume)).await {
+            found = Box::pin(read_confirmed(&volume, key, cookie, true)).await;
+        }
     }
     if wants_deleted == Some(true) && matches!(found, Err(ReadError::NotFound)) {
         let text = "readDeleted is not supported: restore a deleted file from a backup";

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dulse_shared::net::tasks::Tasks;
 use tokio::task::spawn_blocking;
 
-use crate::store::Store;
+use crate::store::{Store, disposal};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSES_PER_EXPIRY: u64 = 60;
@@ -25,7 +25,11 @@ pub async fn run(store: Store, tasks: Tasks) {
             continue;
         }
         let store = store.clone();
-        if let Err(error) = spawn_blocking(move || store.purge_trash()).await {
+        let purge = move || {
+            store.purge_trash();
+            disposal::refresh_set_aside(&store);
+        };
+        if let Err(error) = spawn_blocking(purge).await {
             tracing::error!("cannot empty the trash: {error}");
         }
     }

@@ -46,6 +46,11 @@ impl EpochHistory {
         }
     }
 
+    /// Leaves the form that backups store, and that released programs read.
+    pub(crate) fn forget_writers(&mut self) {
+        self.0.iter_mut().for_each(|Entry(_, _, writer)| *writer = None);
+    }
+
     /// Drops the epochs that begin at or after `end`.
     fn cut(&mut self, end: LogIndex) {
         while self.0.last().is_some_and(|Entry(_, first, _)| *first >= end) {

@@ -7,9 +7,11 @@
 //! - `transfer`: replaces a replica by another's files.
 //! - `backup`, `restore`: send a volume to a backup, and receive one from it.
 //! - `repair`: fetches intact records for corrupt ones.
+//! - `disposal`: removes surplus replicas, and serves an operator's choice between replicas.
 //! - `exhausted`: tells primaries that a follower's disk is full.
 
 mod backup;
+mod disposal;
 mod exhausted;
 mod frame;
 mod receive;
@@ -19,4 +21,4 @@ mod send;
 mod transfer;
 
 pub use self::send::Replicator;
-pub(crate) use self::{exhausted::warn_primaries, receive::routes};
+pub(crate) use self::{disposal::remove_surplus, exhausted::warn_primaries, receive::routes};

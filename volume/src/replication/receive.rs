@@ -17,16 +17,15 @@ use axum::{
     extract::{Query, State},
     routing::{get, post},
 };
+use dulse_protocol::replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus};
 use dulse_shared::{
     id::{Fid, NeedleKey, ServerId, VolumeId},
-    wire::{
-        Code, Configure, CopyNeedles, CopyReport, DescribedNeedles, Discard, Epoch, Problem, route,
-    },
+    wire::{Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem, route},
 };
 use futures_util::StreamExt;
 use serde::Deserialize;
 
-use super::{exhausted, frame::Frames, repair::send_record, send::Replicator, transfer};
+use super::{disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, transfer};
 use crate::{
     engine::{
         log::{Incoming, deliver, report_receiving},
@@ -38,7 +37,7 @@ use crate::{
         reader::{ReadError, describe},
     },
     replica::MessageBody,
-    store::Store,
+    store::{Store, configure_replicas},
 };
 
 /// How long a message waits for its epoch's configuration, and for space in the volume's queue.
@@ -60,6 +59,8 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
         .route(route::DISCARD_REPLICA, post(discard))
+        .route(NamedReplica::CHOOSE_ROUTE, post(disposal::choose))
+        .route(NamedReplica::TRASH_ROUTE, post(disposal::trash))
         .route(exhausted::ROUTE, post(exhausted::pause_uploads))
         .route(route::REPLICA_TAIL, post(super::backup::send_tail))
         .route(route::RESTORE_REPLICA, post(super::restore::restore))
@@ -236,9 +237,10 @@ async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
 /// Accepts configurations from the leading master, and reports each log's position.
 async fn configure(
     State(Replicator { store, .. }): State<Replicator>,
-    Json(Configure { cluster, servers, volumes }): Json<Configure>,
-) -> Result<Json<Vec<CopyReport>>, Problem> {
+    Json(ConfigureReplicas { cluster, servers, volumes, marks }): Json<ConfigureReplicas>,
+) -> Result<Json<Vec<ReplicaStatus>>, Problem> {
     store.neighbours().meet(servers);
-    let configured = on_blocking_pool(move || Ok(store.configure_all(cluster, &volumes)));
+    let configured =
+        on_blocking_pool(move || Ok(configure_replicas(&store, cluster, &volumes, &marks)));
     configured.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }

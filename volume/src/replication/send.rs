@@ -49,6 +49,8 @@ pub struct Replicator {
     pub(super) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
     pub(super) repairing: Arc<InProgress>,
+    /// Held while surplus replicas are removed.
+    pub(super) removing: Arc<tokio::sync::Mutex<()>>,
     /// The rate limit for repair traffic.
     pub(crate) rate: Arc<Pacer>,
     /// The client writes in progress.
@@ -59,8 +61,17 @@ impl Replicator {
     /// A replicator for `store`. `repair_rate` is in bytes per second.
     pub fn new(store: Store, peers: PeerClient, tasks: Tasks, repair_rate: NonZeroU64) -> Self {
         let rate = Arc::new(Pacer::new(repair_rate));
-        let (transferring, repairing) = (Arc::default(), Arc::default());
-        Self { store, peers, tasks, transferring, repairing, rate, writes: TaskTracker::new() }
+        let (transferring, repairing, removing) = Default::default();
+        Self {
+            store,
+            peers,
+            tasks,
+            transferring,
+            repairing,
+            removing,
+            rate,
+            writes: TaskTracker::new(),
+        }
     }
 
     /// Counts a client write as in progress until the token is dropped.

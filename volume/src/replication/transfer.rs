@@ -111,8 +111,15 @@ async fn request(
 ) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
     let source = replicator.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
     let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
-    let body =
-        replicator.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
+    download(replicator, &source.cluster_url, &path).await
+}
+
+pub(super) async fn download(
+    replicator: &Replicator,
+    address: &str,
+    path: &str,
+) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
+    let body = replicator.peers.download(address, path).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
     let len = len.as_ref().try_into().map_or(0, u32::from_be_bytes) as usize;
@@ -211,6 +218,9 @@ pub(super) fn stream_volume(
         stub.verify_rows()?;
         snapshot.dat_len = stub.stored_offset(snapshot.dat_len);
         dat = stub.stored_file().clone();
+    }
+    if !pending_rows && !snapshot_only {
+        snapshot.log.history.forget_writers();
     }
     let first = length_prefixed(&snapshot)?;
     if snapshot_only {

@@ -10,10 +10,11 @@ use dulse_shared::{
     wire::{Condition, Epoch},
 };
 
-use super::Store;
+use super::{Store, disposal::dispose};
 use crate::{
-    disk::{DataDir, Trash},
-    engine::{expiry::give_up, log::close, volume::Volume},
+    disk::{DataDir, SetAside, Trash},
+    engine::{expiry::give_up, volume::Volume},
+    replica::Disposal,
 };
 
 /// How many volumes expire, or move to the trash, per heartbeat. Each takes several syncs, and the
@@ -94,10 +95,8 @@ impl Store {
 /// Closes the volume and moves its files to the trash. A failure is logged only once.
 fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     let id = volume.id();
-    close(volume);
-    match volume.withdraw() {
+    match dispose(store, volume, Disposal::Trash) {
         Ok(()) => {
-            store.remove(volume);
             tracing::info!("moved volume {id} to the trash: this replica is no longer needed");
         }
         Err(error) if is_first_attempt => {
@@ -107,9 +106,10 @@ fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     }
 }
 
-/// Finishes interrupted moves to the trash. It runs at startup, before any volume is opened.
+/// Finishes interrupted moves, aside and to the trash. It runs at startup, before any volume is opened.
 pub(super) fn finish_moves(dir: &DataDir) {
-    match dir.space().move_to_trash(Trash::finish_moves) {
+    let moved = SetAside::of(dir).finish_moves();
+    match moved.and_then(|()| dir.space().move_to_trash(Trash::finish_moves)) {
         Ok(volumes) => {
             for name in volumes {
                 tracing::info!(

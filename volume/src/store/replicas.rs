@@ -7,18 +7,17 @@ use std::{
     sync::Arc,
 };
 
+use dulse_protocol::{marks::VolumeMark, replicas::ReplicaStatus};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{Condition, CopyReport, Epoch, LogReport, Neighbour, VolumeConfig, VolumeState},
 };
 use parking_lot::Mutex;
 
-use super::{Store, StoreError, parallel::in_parallel, stubs::check_staged_stub};
-use crate::engine::{
-    log::{Snapshot, close},
-    salvage::repair_staged,
-    volume::Volume,
+use super::{
+    Store, StoreError, disposal::dispose, parallel::in_parallel, stubs::check_staged_stub,
 };
+use crate::engine::{log::Snapshot, marks, salvage::repair_staged, volume::Volume};
 
 /// How many configurations are accepted in parallel.
 const CONFIGURED_AT_ONCE: usize = 16;
@@ -73,7 +72,8 @@ impl Store {
     /// Replaces the replica `old` by the staged files of a transfer, if it is still in `epoch`. The
     /// volume is absent while the new files are scanned, which takes a while.
     ///
-    /// The received files are first verified and repaired from `old`, which stays if that fails.
+    /// The received files are first verified and repaired from `old`, which stays if that fails. It is
+    /// set aside if it has records that they lack, and that may be committed.
     pub fn replace_copy(
         &self,
         old: &Arc<Volume>,
@@ -87,13 +87,16 @@ impl Store {
         let config = {
             let _changing = self.0.changing.lock();
             let config = (*old.config()).clone();
-            if config.epoch != epoch {
+            let is_open = self.open_volume(id).is_some_and(|open| Arc::ptr_eq(&open, old));
+            if config.epoch != epoch || !is_open {
                 return Ok(());
             }
-            close(old);
-            old.withdraw().map_err(|error| StoreError::of(id, &error))?;
             self.0.replaced.lock().insert(id);
-            self.remove(old);
+            let disposal = marks::disposal(old, &snapshot.log);
+            disposal.and_then(|disposal| dispose(self, old, disposal)).map_err(|error| {
+                self.0.replaced.lock().remove(&id);
+                StoreError::of(id, &error)
+            })?;
             config
         };
         let dir = self.0.dirs.iter().find(|dir| dir.path() == old.dir().path());
@@ -107,7 +110,7 @@ impl Store {
         self.0.replaced.lock().remove(&id);
         self.0.changed.send_replace(());
         let adopted = adopted?;
-        let accepted = adopted.accept_config(cluster, config);
+        let accepted = accept(&adopted, cluster, config, marks::mark_of(old));
         // Another server may have the records that are still corrupt.
         adopted.ask_to_mend(None);
         accepted.map(drop).map_err(|error| StoreError::of(id, &error))
@@ -115,26 +118,30 @@ impl Store {
 
     /// Accepts configurations in parallel, because each takes several syncs.
     pub fn configure_all(&self, cluster: ClusterId, configs: &[VolumeConfig]) -> Vec<CopyReport> {
-        let reports = Mutex::new(Vec::new());
-        in_parallel(configs, CONFIGURED_AT_ONCE, |config| {
-            let report = self.configure(cluster, config.clone());
-            reports.lock().extend(report);
-        });
-        reports.into_inner()
+        let statuses = configure_replicas(self, cluster, configs, &[]).into_iter();
+        statuses.map(|ReplicaStatus { id, log, .. }| CopyReport { id, log }).collect()
     }
 
     /// Accepts a configuration, and creates the replica if it makes this server a repair target.
     /// Returns the log position, or `None` if there is no replica.
-    fn configure(&self, cluster: ClusterId, config: VolumeConfig) -> Option<CopyReport> {
+    fn configure(
+        &self,
+        cluster: ClusterId,
+        config: VolumeConfig,
+        mark: Option<VolumeMark>,
+    ) -> Option<ReplicaStatus> {
         let id = config.id;
         if self.0.replaced.lock().contains(&id) {
             let run = self.0.opener.shared.run;
-            return Some(CopyReport { id, log: LogReport { run, epoch: config.epoch, tip: None } });
+            return Some(ReplicaStatus::untested(
+                id,
+                LogReport { run, epoch: config.epoch, tip: None },
+            ));
         }
         let is_given = config.state == VolumeState::Repairing { target: self.server() };
         // The master waits after this report, whereas without any it gives the target up for a minute.
         let run = self.0.opener.shared.run;
-        let not_yet = CopyReport { id, log: LogReport { run, epoch: Epoch(0), tip: None } };
+        let not_yet = ReplicaStatus::untested(id, LogReport { run, epoch: Epoch(0), tip: None });
         if is_given && self.open_volume(id).is_none() {
             match self.create(cluster, config.clone()) {
                 Ok(_) => {}
@@ -149,8 +156,8 @@ impl Store {
         self.check_cluster(cluster).ok()?;
         // A foreign volume is not a replica.
         let volume = self.open_volume(id).filter(|volume| !volume.is_foreign())?;
-        match volume.accept_config(cluster, config) {
-            Ok(log) => Some(CopyReport { id, log }),
+        match accept(&volume, cluster, config, mark) {
+            Ok(status) => Some(status),
             // The replica is busy, or on its way to the trash, after which a new one can be
             // created.
             Err(error)
@@ -174,4 +181,32 @@ impl Store {
             self.0.changed.send_replace(());
         }
     }
+}
+
+/// Like [`Store::configure_all`], with the volumes' marks.
+pub(crate) fn configure_replicas(
+    store: &Store,
+    cluster: ClusterId,
+    configs: &[VolumeConfig],
+    marks: &[VolumeMark],
+) -> Vec<ReplicaStatus> {
+    let statuses = Mutex::new(Vec::new());
+    in_parallel(configs, CONFIGURED_AT_ONCE, |config| {
+        let mark = marks.iter().find(|mark| mark.volume == config.id).copied();
+        let status = store.configure(cluster, config.clone(), mark);
+        statuses.lock().extend(status);
+    });
+    statuses.into_inner()
+}
+
+fn accept(
+    volume: &Volume,
+    cluster: ClusterId,
+    config: VolumeConfig,
+    mark: Option<VolumeMark>,
+) -> io::Result<ReplicaStatus> {
+    if let Some(mark) = mark {
+        marks::learn_mark(volume, mark)?;
+    }
+    marks::status(volume, volume.accept_config(cluster, config)?)
 }

@@ -16,8 +16,8 @@ pub(super) fn check_no_last_copy<'a>(
         if let Some((server, _)) = reports.find(|(_, report)| report.live_needles > 0) {
             let message = format!(
                 "{} has an unassigned copy of volume {id}, which may be the last and would be deleted \
-                 too: stop that server, and move the volume's files to the server that lost them, or to \
-                 a new directory, from which `dulse export` reads them",
+                 too: put it in service or discard it as `dulse status` says, or stop that server and move \
+                 the volume's files to a new directory, from which `dulse export` reads them",
                 server.url
             );
             return Err(Problem::new(Code::Conflict, message));

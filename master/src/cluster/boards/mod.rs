@@ -4,6 +4,7 @@
 
 mod coding;
 mod colocation;
+mod commits;
 mod convergence;
 mod events;
 mod gateways;
@@ -13,6 +14,7 @@ mod stop_turn;
 pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
 pub use colocation::Colocation;
 pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
+pub(crate) use commits::CommitBoard;
 pub(crate) use convergence::{ConvergenceBoard, Settings};
 pub(crate) use events::{EventBoard, NumberedEvent, Scope};
 pub(crate) use gateways::{GatewayBoard, GatewayView};

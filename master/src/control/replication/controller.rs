@@ -11,20 +11,21 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use dulse_protocol::replicas::ReplicaStatus;
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::{
         peer::{PeerClient, PeerError},
         tasks::Tasks,
     },
-    wire::{CopyReport, route},
+    wire::{FeatureLevel, route},
 };
 use tokio::{task::JoinSet, time::timeout};
 
 use super::planner::{RepairPlanner, Round};
 use crate::{
     cluster::Cluster,
-    cluster_state::{Command, NextEpoch, VolumeChange},
+    cluster_state::{Command, NextEpoch, VolumeChange, marks::MarkChange},
     finding::named,
 };
 
@@ -42,7 +43,7 @@ const RESPONSE_WAIT: Duration = Duration::from_millis(50);
 /// The deadline of a poll. A server syncs each volume whose configuration it receives.
 const LIMIT: Duration = Duration::from_secs(10);
 
-type Polled = (ServerId, Vec<VolumeId>, Result<Vec<CopyReport>, PeerError>);
+type Polled = (ServerId, Vec<VolumeId>, Result<Vec<ReplicaStatus>, PeerError>);
 
 pub(crate) struct ReplicationController {
     cluster: Arc<Cluster>,
@@ -92,7 +93,13 @@ impl ReplicationController {
             return if self.planner.has_recent_work(BUSY) { BUSY_PAUSE } else { PAUSE };
         }
         volumes.iter().for_each(log_change);
-        match self.cluster.log.propose(Command::ChangeVolumes { volumes }).await {
+        let proposal = if self.cluster.feature_level() >= FeatureLevel::MARKS {
+            let commits = self.planner.commits(&volumes);
+            self.cluster.log.propose_desired(MarkChange::BeginEpochs { commits, volumes }.into())
+        } else {
+            self.cluster.log.propose(Command::ChangeVolumes { volumes })
+        };
+        match proposal.await {
             Ok(_) => self.cluster.refresh(),
             Err(error) => {
                 tracing::warn!("cannot update the replica sets of volumes, will retry: {error}");

@@ -1,13 +1,16 @@
 //! Predicates on the replicas of one volume, from the cluster state and the topology. Pure.
 
+use std::collections::BTreeMap;
+
+use dulse_protocol::replicas::ConfigureReplicas;
 use dulse_shared::{
     capacity::Work,
-    id::VolumeId,
-    wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
+    id::{ClusterId, ServerId, VolumeId},
+    wire::{Condition, FeatureLevel, Member, Neighbour, VolumeConfig, VolumeState},
 };
 
 use crate::{
-    cluster_state::{ClusterState, Move},
+    cluster_state::{ClusterState, Move, marks::Marks},
     placement::ReplicaTarget,
     topology::{Topology, VolumeServer, has_healthy_replica, replica_bytes},
 };
@@ -111,6 +114,33 @@ pub(crate) fn neighbours<'a>(
             || config.has_shard_on(server.id)
     });
     servers.map(VolumeServer::as_neighbour)
+}
+
+/// The latest configurations and marks for every live server that has or receives a replica, with its cluster
+/// address.
+pub(crate) fn configure_requests(
+    state: &ClusterState,
+    topology: &Topology,
+    marks: &Marks,
+    cluster: ClusterId,
+    volumes: &[VolumeId],
+) -> BTreeMap<ServerId, (String, ConfigureReplicas)> {
+    let mut requests = BTreeMap::new();
+    let configs = volumes.iter().filter_map(|id| state.volume(*id));
+    for config in configs.filter(|config| !is_being_created(state, topology, config)) {
+        for server in replica_servers(config, topology).filter(|server| server.is_alive) {
+            let (_, request) = requests.entry(server.id).or_insert_with(|| {
+                let (servers, volumes, marks) = Default::default();
+                (server.cluster_url.clone(), ConfigureReplicas { cluster, servers, volumes, marks })
+            });
+            request.servers.extend(neighbours(config, topology));
+            request.volumes.push(config.clone());
+            if state.feature_level >= FeatureLevel::MARKS {
+                request.marks.push(marks.for_config(config));
+            }
+        }
+    }
+    requests
 }
 
 /// Whether the current epoch cannot progress: a replica reports that it waits for another without

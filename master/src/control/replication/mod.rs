@@ -9,6 +9,6 @@ mod facts;
 mod planner;
 
 pub(crate) use controller::ReplicationController;
-pub(crate) use facts::{is_being_created, is_move_complete, neighbours};
+pub(crate) use facts::{configure_requests, is_being_created, is_move_complete, neighbours};
 #[cfg(test)]
 pub(crate) use planner::{RepairPlanner, Round};

@@ -1,6 +1,6 @@
 //! Tracks the volumes that are degraded or being moved, and plans their next epochs.
 //!
-//! [`plan_epoch`] holds the safety rules, and knows no time. This file supplies what depends on
+//! [`plan_epoch_with_stale`] holds the safety rules, and knows no time. This file supplies what depends on
 //! time and on other volumes: the repair delay, leases, the choice of a target, and targets that
 //! failed. It performs no I/O: [`super::ReplicationController`] sends its requests and commits its
 //! changes.
@@ -11,24 +11,26 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::{
+    marks::{CommitReport, Position},
+    replicas::{ConfigureReplicas, ReplicaStatus},
+};
 use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, ServerId, VolumeId},
-    wire::{
-        Configure, CopyReport, Epoch, Incarnation, LEASE, LogReport, VolumeConfig, VolumeState,
-    },
+    wire::{Epoch, Incarnation, LEASE, VolumeConfig, VolumeState},
 };
 
 use super::facts::{
-    cannot_resume, has_all_members, has_leaving, is_being_created, is_growing_its_log,
-    is_in_maintenance, is_move_complete, is_move_impossible, is_stuck, lacks_replica, neighbours,
-    replica_servers,
+    cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
+    is_growing_its_log, is_in_maintenance, is_move_complete, is_move_impossible, is_stuck,
+    lacks_replica, replica_servers,
 };
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, NextEpoch, VolumeChange},
     placement::{ReplicaTarget, TargetFinder},
-    plan::replication::{CopyView, VolumeView, plan_epoch},
+    plan::replication::{CopyView, VolumeView, plan_epoch_with_stale},
     topology::{Topology, has_healthy_replica},
 };
 
@@ -66,7 +68,7 @@ struct Degraded {
     /// When it was found. The repair delay counts from here.
     since: BootTime,
     /// Each server's latest log position.
-    reports: BTreeMap<ServerId, LogReport>,
+    reports: BTreeMap<ServerId, ReplicaStatus>,
     /// The targets that failed to create or fill a replica, and when.
     refused: BTreeMap<ServerId, BootTime>,
     /// The repair epochs that got stuck.
@@ -168,23 +170,25 @@ impl RepairPlanner {
         &self,
         cluster: ClusterId,
         due: &[VolumeId],
-    ) -> BTreeMap<ServerId, (String, Configure)> {
-        self.cluster.read(|state, topology| {
-            let mut requests: BTreeMap<ServerId, (String, Configure)> = BTreeMap::new();
-            for config in due.iter().filter_map(|id| state.volume(*id)) {
-                if is_being_created(state, topology, config) {
-                    continue;
-                }
-                for server in replica_servers(config, topology).filter(|server| server.is_alive) {
-                    let empty = Configure { cluster, servers: Vec::new(), volumes: Vec::new() };
-                    let request = requests.entry(server.id);
-                    let (_, request) = request.or_insert((server.cluster_url.clone(), empty));
-                    request.servers.extend(neighbours(config, topology));
-                    request.volumes.push(config.clone());
-                }
-            }
-            requests
+    ) -> BTreeMap<ServerId, (String, ConfigureReplicas)> {
+        self.cluster.read_marks(|state, topology, marks| {
+            configure_requests(state, topology, marks, cluster, due)
         })
+    }
+
+    /// What is committed when these epochs begin: the common log of those that open, and otherwise what the first
+    /// member last reported.
+    pub(super) fn commits(&self, changes: &[VolumeChange]) -> Vec<CommitReport> {
+        let commit = |change: &VolumeChange| {
+            if change.to != NextEpoch::Open {
+                return self.cluster.commits.latest(change.id);
+            }
+            let first =
+                self.degraded.get(&change.id)?.reports.get(&change.members.first()?.server)?;
+            let position = Position { tip: first.log.tip?, writer: first.writer };
+            Some(CommitReport { volume: change.id, epoch: change.epoch, position })
+        };
+        changes.iter().filter_map(commit).collect()
     }
 
     /// Records a server's response for the volumes `polled`. A repair target that omits a volume
@@ -193,7 +197,7 @@ impl RepairPlanner {
         &mut self,
         server: ServerId,
         polled: Vec<VolumeId>,
-        reports: &[CopyReport],
+        reports: &[ReplicaStatus],
     ) {
         let now = self.cluster.clock.boot();
         for id in polled {
@@ -203,7 +207,7 @@ impl RepairPlanner {
                 config.is_some_and(|c| c.state == VolumeState::Repairing { target: server })
             };
             match reports.iter().find(|replica| replica.id == id) {
-                Some(replica) => drop(degraded.reports.insert(server, replica.log)),
+                Some(replica) => drop(degraded.reports.insert(server, *replica)),
                 None if self.cluster.log.read(is_target) => {
                     degraded.refused.insert(server, now);
                 }
@@ -273,12 +277,8 @@ impl RepairPlanner {
                 };
                 let replicas = self.views(config, state, topology, degraded, now);
                 let is_stuck = is_stuck(config, topology);
-                let change = plan_epoch(&VolumeView {
-                    config,
-                    copies: replicas,
-                    room: replacement,
-                    is_stuck,
-                });
+                let view = VolumeView { config, copies: replicas, room: replacement, is_stuck };
+                let change = plan_epoch_with_stale(&view, &degraded.stale_servers());
                 if let Some(moved) = moved
                     && change.is_none()
                     && (is_move_complete(moved, config, state, topology)
@@ -325,7 +325,7 @@ impl RepairPlanner {
                 is_leaving: state.is_leaving(config.id, id),
                 may_have_lease: !server.is_some_and(|server| lacks_replica(server, config.id))
                     && (is_new_leader || self.cluster.leases.may_hold(id, now)),
-                report: degraded.reports.get(&id).copied(),
+                report: degraded.reports.get(&id).map(|status| status.log),
             }
         };
         let holders = config.holders().map(|member| member.server);
@@ -345,9 +345,17 @@ impl Degraded {
     fn has_caught_up(&self, config: &VolumeConfig) -> bool {
         let VolumeState::Repairing { target } = config.state else { return false };
         let tip =
-            |server| self.reports.get(&server).filter(|report| report.epoch == config.epoch)?.tip;
+            |server| self.reports.get(&server).filter(|it| it.log.epoch == config.epoch)?.log.tip;
         tip(target).is_some()
             && tip(target) == config.members.first().and_then(|first| tip(first.server))
+    }
+
+    fn stale_servers(&self) -> Vec<ServerId> {
+        self.reports
+            .iter()
+            .filter(|(_, status)| status.is_stale)
+            .map(|(server, _)| *server)
+            .collect()
     }
 
     fn is_refused(&self, now: BootTime) -> bool {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::{heartbeat::HeartbeatResponse, replicas::ReplicaStatus};
 use dulse_shared::{
     capacity::Work,
     clock::Clock,
@@ -199,15 +200,15 @@ impl World {
     pub(super) fn exchange_heartbeats(&mut self) {
         for at in self.fleet.running() {
             let heartbeat = self.fleet[at].heartbeat();
-            let response = receive(self.cluster(), heartbeat, Default::default())
-                .now_or_never()
-                .unwrap()
-                .unwrap()
-                .answer;
+            let HeartbeatResponse { answer: response, orders } =
+                receive(self.cluster(), heartbeat, Default::default())
+                    .now_or_never()
+                    .unwrap()
+                    .unwrap();
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
-            for volume in
-                response.deleted.into_iter().chain(response.surplus.into_iter().map(|(id, _)| id))
-            {
+            let surplus = orders.surplus_replicas.iter().map(|order| order.mark.volume);
+            let surplus = surplus.chain(response.surplus.iter().map(|(id, _)| *id));
+            for volume in response.deleted.into_iter().chain(surplus) {
                 self.fleet[at].discard_replica(volume);
                 self.fleet.changes += 1;
             }
@@ -238,6 +239,7 @@ impl World {
                     .volumes
                     .iter()
                     .filter_map(|config| self.fleet.configure(at, config))
+                    .map(|report| ReplicaStatus::untested(report.id, report.log))
                     .collect();
                 self.leader.repair.take_reports(
                     at,

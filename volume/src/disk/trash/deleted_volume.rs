@@ -15,7 +15,7 @@ use crate::disk::VolumeName;
 const VOLUME_FILE: &str = "dat";
 /// The files that accompany a `.dat`, a compaction's included. None may stay behind and pass for a
 /// volume that is still wanted.
-const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
+pub(in crate::disk) const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
 /// Whether a deleted volume can have a file with this suffix.
 pub(super) fn is_file_of_one(kind: &str) -> bool {

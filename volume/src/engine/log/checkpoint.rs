@@ -118,7 +118,7 @@ fn adopt_config(
     if let Some(stub) = volume.published().dat.stub() {
         stub.follow(&config);
     }
-    let served = Served::new(config, &log.replica, log.indexed);
+    let served = Served::new(log.config.clone(), &log.replica, log.indexed);
     *volume.served.write() = served;
     let (report, responses) = (log.replica.report(), std::mem::take(&mut log.responses));
     drop(log);
@@ -159,7 +159,8 @@ impl Log {
             next: self.next,
             ..Sidecar::new(self.cluster, (*self.config).clone(), file)
         };
-        sidecar.write(&**volume.dir.files(), volume.dir.path(), &volume.name)?;
+        let standing = self.replica.stored_standing();
+        sidecar.write_with(standing, &**volume.dir.files(), volume.dir.path(), &volume.name)?;
         let path = volume.name.sidecar(volume.dir.path());
         self.sidecar_stamp = volume.dir.files().stamp(&path).ok().flatten();
         self.sidecar_is_unknown = false;

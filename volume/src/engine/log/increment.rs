@@ -48,6 +48,7 @@ impl Committed {
         let (mut snapshot, [dat, idx]) = Snapshot::of(volume, &log)?;
         let published = volume.published();
         let appended = std::mem::replace(&mut snapshot.log.end, log.indexed);
+        snapshot.log.history.forget_writers();
         snapshot.dat_len = published.end;
         snapshot.file.checkpoint = Checkpoint::of_copy(published.end);
         let digest = (!log.idx_is_broken).then_some(published.counters.digest);

@@ -2,7 +2,8 @@
 //!
 //! `<base>.dulse` is one line of JSON and one line with its CRC-32C, and is replaced atomically. It
 //! records the cluster, the last accepted configuration (whose epoch is the fence), the epoch
-//! history of the log, and the checkpoint. An invalid sidecar counts as absent.
+//! history of the log, and the checkpoint. From feature level 5 on, it also has the replica's
+//! standing. An invalid sidecar counts as absent.
 
 use std::{io, path::Path};
 
@@ -16,7 +17,7 @@ use super::index_file::IndexFile;
 use crate::{
     disk::{Disk, VolumeName, durable_replace, read_small_file},
     engine::counters::Counters,
-    replica::EpochHistory,
+    replica::{EpochHistory, StoredStanding},
 };
 
 /// The format that is written. Format 1 lacks the fields that have defaults. A higher format comes
@@ -92,6 +93,15 @@ pub struct Checkpoint {
     pub modified_at_secs: u64,
 }
 
+/// A sidecar with the field that the released type lacks.
+#[derive(Serialize)]
+struct Extended<'a> {
+    #[serde(flatten)]
+    sidecar: &'a Sidecar,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standing: Option<StoredStanding>,
+}
+
 /// The result of reading a sidecar file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
@@ -150,7 +160,11 @@ impl Sidecar {
     }
 
     pub fn encode(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = serde_json::to_vec(self)?;
+        self.encode_with(None)
+    }
+
+    fn encode_with(&self, standing: Option<StoredStanding>) -> io::Result<Vec<u8>> {
+        let mut bytes = serde_json::to_vec(&Extended { sidecar: self, standing })?;
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(format!("\n{crc:08x}\n").as_bytes());
         Ok(bytes)
@@ -207,8 +221,36 @@ impl Sidecar {
 
     /// Replaces the file, durably.
     pub fn write(&self, disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
-        durable_replace(disk, &name.sidecar(dir), &self.encode()?)
+        self.write_with(None, disk, dir, name)
     }
+
+    pub(crate) fn write_with(
+        &self,
+        standing: Option<StoredStanding>,
+        disk: &dyn Disk,
+        dir: &Path,
+        name: &VolumeName,
+    ) -> io::Result<()> {
+        durable_replace(disk, &name.sidecar(dir), &self.encode_with(standing)?)
+    }
+}
+
+/// The standing in a volume's sidecar, if that is valid and has one.
+pub(crate) fn read_standing(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &VolumeName,
+) -> io::Result<Option<StoredStanding>> {
+    Ok(read_small_file(disk, &name.sidecar(dir))?.as_deref().and_then(decode_standing))
+}
+
+fn decode_standing(bytes: &[u8]) -> Option<StoredStanding> {
+    #[derive(Deserialize)]
+    struct Extension {
+        standing: Option<StoredStanding>,
+    }
+    let (json, _) = split(bytes).filter(|(json, crc)| crc32c::crc32c(json) == *crc)?;
+    serde_json::from_slice::<Extension>(json).ok()?.standing
 }
 
 fn split(bytes: &[u8]) -> Option<(&[u8], u32)> {
@@ -275,6 +317,17 @@ mod tests {
         assert_eq!(Sidecar::decode(&bytes), Found::Sidecar(Box::new(sidecar())));
         let expired = Sidecar { has_expired: true, ..sidecar() };
         assert_eq!(Sidecar::decode(&expired.encode().unwrap()), Found::Sidecar(Box::new(expired)));
+    }
+
+    #[test]
+    fn the_standing_and_the_writers_keep_their_format() {
+        let bytes = with_checksum(
+            include_str!("../../../../tests/fixtures/sidecar-standing-1.json").trim_end(),
+        );
+        let standing = Some(StoredStanding { was_stale: true, committed: LogIndex(6) });
+        assert_eq!(decode_standing(&bytes), standing);
+        let Found::Sidecar(sidecar) = Sidecar::decode(&bytes) else { panic!("it is valid") };
+        assert_eq!(sidecar.encode_with(standing).unwrap(), bytes);
     }
 
     #[test]

@@ -6,9 +6,10 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
+use dulse_protocol::marks::{Mark, VolumeMark};
 use dulse_shared::{
     id::{ClusterId, LogIndex},
-    wire::{Condition, Epoch, Member, ReadOnlyReason, VolumeConfig, VolumeState},
+    wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
 };
 use parking_lot::{Mutex, RwLock};
 
@@ -25,8 +26,9 @@ use crate::{
         displaced::Displacement,
         log::{
             FillAhead, Log, Pending, Progress, Queue, Snapshot,
-            sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar},
+            sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar, read_standing},
         },
+        marks::{learn_mark, recover_standing},
         obstacle::Obstacle,
         published::Published,
         scrub::ScrubBook,
@@ -83,6 +85,11 @@ impl Opener {
             stub.follow(&sidecar.config);
         }
         let volume = self.assemble(dir, &files, sidecar, facts, recovered);
+        if FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
+            let stored = read_standing(&**dir.files(), dir.path(), name);
+            let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
+            recover_standing(&volume, stored.unwrap_or_default());
+        }
         for stray in stray_names(name) {
             remove_stray(&**dir.files(), &dir.path().join(stray));
         }
@@ -110,7 +117,14 @@ impl Opener {
             remove_created(disk, path, &name);
             return Err(OpenError::at(&name.dat(path))(error));
         }
-        self.open(dir, &name)
+        let volume = self.open(dir, &name)?;
+        if volume.log().replica.awaits_mark() {
+            // A new volume has no mark yet, and the target of a repair is sent its volume's next.
+            let (epoch, mark) = (volume.config().epoch, Mark::default());
+            learn_mark(&volume, VolumeMark { volume: name.id, epoch, mark })
+                .map_err(OpenError::at(&name.dat(path)))?;
+        }
+        Ok(volume)
     }
 
     /// Installs and opens the files that were transferred to their [`staged_path`].
@@ -195,7 +209,7 @@ impl Opener {
             width: files.width,
             shared: self.shared.clone(),
             me,
-            served: RwLock::new(Served::new(config.clone(), &replica, next_index)),
+            served: RwLock::new(Served::new(config.clone().into(), &replica, next_index)),
             log: Mutex::new(Log {
                 replica,
                 config: config.into(),
@@ -226,6 +240,7 @@ impl Opener {
             progress: Progress::default(),
             syncing_since: Mutex::default(),
             stuck_in: AtomicU64::new(u64::MAX),
+            stuck_before: AtomicU64::new(0),
             obstacle: Obstacle::default(),
             displacement: Displacement::default(),
             compaction: Mutex::new(()),

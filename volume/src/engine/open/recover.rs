@@ -26,8 +26,9 @@ use crate::{
             sidecar::{Checkpoint, FileFacts},
         },
         map::NeedleMap,
+        records::Scanner,
     },
-    format::{IndexRow, Version},
+    format::{HEADER_LEN, IndexRow, Version},
 };
 
 /// Rows per write during a rebuild: few system calls, and little memory.
@@ -147,7 +148,8 @@ impl Files {
         self.sync_and_evict(from).map_err(OpenError::at(&dat_path))?;
         let index_rows = IndexRows { from: idx_len, is_sure: true };
         let walked = walk(subject, walked, from, index_rows, &mut keep);
-        let walked = walked.map_err(OpenError::at(&dat_path))?;
+        let mut walked = walked.map_err(OpenError::at(&dat_path))?;
+        walked.bad.extend(self.lost_last_records(facts).map_err(OpenError::at(&dat_path))?);
         let next_index = index.after(walked.log_records);
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
         // Overwritten before it is trimmed, so that after an interruption the next start finds the
@@ -163,6 +165,26 @@ impl Files {
             idx.close();
         }
         Ok(Recovered::new(walked, self.superblock.version, idx, next_index, damage))
+    }
+
+    /// The last records of the checkpoint, as far as the file has no header for them. An older copy of the file may
+    /// be long enough, and have its preallocated zeros there.
+    fn lost_last_records(&self, facts: FileFacts) -> io::Result<Vec<BadRecord>> {
+        let Checkpoint { dat_len, idx_len, idx_crc32c, index, .. } = facts.checkpoint;
+        let idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
+        let mut lost = Vec::new();
+        for count in 1..=index.0.saturating_sub(facts.log.index.0) {
+            let row = idx.row_before_end(count)?;
+            let (version, offset) = (self.superblock.version, row.offset.as_bytes());
+            if end_of_data(&*self.dat, offset, dat_len.min(offset + HEADER_LEN as u64))? > offset {
+                break;
+            }
+            let mut scanner =
+                Scanner::new(&*self.dat, version, offset, offset, dat_len).in_small_steps();
+            let reason = scanner.advance()?.and_then(Result::err);
+            lost.extend(reason.map(|reason| BadRecord { row, reason }));
+        }
+        Ok(lost)
     }
 
     /// Scans all of `.dat`, and replaces the index.

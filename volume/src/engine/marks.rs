@@ -1,0 +1,175 @@
+//! Connects an open volume to the rules for marks in [`crate::replica`].
+
+use std::{io, sync::atomic::Ordering};
+
+use dulse_protocol::{
+    marks::{CommitReport, Position, VolumeMark},
+    replicas::{ChosenReplica, Contents, ReplicaStatus},
+};
+use dulse_shared::wire::{Condition, Epoch, LogReport, LogTip, VolumeState};
+
+use super::{
+    base::base_of,
+    log::Log,
+    volume::{Served, Volume},
+};
+use crate::{
+    disk::SetAside,
+    replica::{Disposal, LogExtent, Replica, StoredStanding},
+};
+
+/// As of the last configuration or mark. Heartbeats and requests read it without the log's lock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MarkStatus {
+    pub(super) is_stale: bool,
+    lacks_mark: bool,
+    /// The epoch that came with the mark.
+    tested_in: Option<Epoch>,
+    committed: Option<Position>,
+}
+
+impl MarkStatus {
+    pub(super) fn of(replica: &Replica) -> Self {
+        Self {
+            is_stale: replica.is_stale(),
+            lacks_mark: replica.lacks_mark(),
+            tested_in: replica.mark().map(|mark| mark.epoch),
+            committed: replica.committed_position(),
+        }
+    }
+}
+
+pub(super) fn recover_standing(volume: &Volume, stored: StoredStanding) {
+    let mut log = volume.log();
+    log.replica.recover_standing(stored);
+    publish(volume, &log);
+}
+
+/// Makes a replica that was just opened stale, until an epoch makes it a member.
+pub(crate) fn declare_stale(volume: &Volume) {
+    let stored = volume.log().replica.stored_standing().unwrap_or_default();
+    recover_standing(volume, StoredStanding { was_stale: true, ..stored });
+}
+
+/// Stops a replica whose process was reverted, until an epoch begins after the one that its next mark names.
+pub(crate) fn note_revert(volume: &Volume) {
+    volume.note_stuck();
+    if volume.served.read().marks.tested_in.is_some() {
+        volume.stuck_before.store(u64::MAX, Ordering::Relaxed);
+    }
+}
+
+/// Has the replica test itself against its volume's mark. Fails if its log stays locked.
+pub(crate) fn learn_mark(volume: &Volume, mut mark: VolumeMark) -> io::Result<()> {
+    if volume.stuck_before.load(Ordering::Relaxed) == u64::MAX {
+        volume.stuck_before.store(mark.epoch.0.saturating_add(1), Ordering::Relaxed);
+    }
+    if is_member_beyond(volume, &mark) {
+        return Ok(());
+    }
+    let mut log = volume.try_lock_log()?;
+    if is_damaged(volume) {
+        // It already counts as absent, and fails the reads that it cannot serve. The others may be all that is left.
+        mark.mark.position = Position::default();
+    }
+    let was_stale = log.replica.is_stale();
+    log.replica.learn_mark(mark);
+    if log.replica.is_stale() && !was_stale && log.config.has_member(volume.me.server) {
+        tracing::warn!(volume = %volume.id(), "this replica is stale: it lacks acknowledged writes");
+    }
+    publish(volume, &log);
+    Ok(())
+}
+
+/// Whether a member has already passed the test in this epoch, and has committed the mark since. A busy volume thus
+/// needs no lock.
+fn is_member_beyond(volume: &Volume, mark: &VolumeMark) -> bool {
+    let Served { config, marks, .. } = volume.served.read().clone();
+    let has_passed = marks.tested_in == Some(mark.epoch) && !marks.is_stale;
+    has_passed
+        && config.epoch == mark.epoch
+        && config.members.contains(&volume.me)
+        && volume.published().log_end >= mark.mark.position.tip.end
+}
+
+fn publish(volume: &Volume, log: &Log) {
+    let served = Served::new(volume.config(), &log.replica, log.indexed);
+    *volume.served.write() = served;
+}
+
+/// Whether its file is known to have lost records. The end of its log is then unknown.
+fn is_damaged(volume: &Volume) -> bool {
+    volume.obstacle.condition() == Some(Condition::Damaged)
+}
+
+pub(crate) fn mark_of(volume: &Volume) -> Option<VolumeMark> {
+    volume.log().replica.mark()
+}
+
+/// If the replica is stale, the epoch in which that was found.
+pub(crate) fn stale_in(volume: &Volume) -> Option<Epoch> {
+    let Served { config, marks, .. } = &*volume.served.read();
+    marks.is_stale.then(|| marks.tested_in.filter(|_| marks.lacks_mark).unwrap_or(config.epoch))
+}
+
+/// How far the volume is committed, if this replica is its first member.
+pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
+    // The epoch is read first: if a later one has written since, the masters ignore the report.
+    let Served { config, marks, .. } = volume.served.read().clone();
+    let (epoch, mut position) = (config.epoch, marks.committed.filter(|_| !is_damaged(volume))?);
+    let end = volume.published().log_end;
+    if config.state == VolumeState::Writable && end > position.tip.end {
+        position = Position { tip: LogTip { epoch, end }, writer: Some(volume.me.run) };
+    }
+    Some(CommitReport { volume: volume.id(), epoch, position })
+}
+
+/// Completes the report with which the replica has just accepted a configuration.
+pub(crate) fn status(volume: &Volume, report: LogReport) -> io::Result<ReplicaStatus> {
+    let replica = &volume.try_lock_log()?.replica;
+    let writer = report.tip.and_then(|tip| replica.log().position_at(tip.end).writer);
+    Ok(ReplicaStatus { id: volume.id(), log: report, writer, is_stale: replica.is_stale() })
+}
+
+/// The log with which a reset would continue.
+pub(crate) fn describe_log(volume: &Volume) -> io::Result<ChosenReplica> {
+    if matches!(volume.condition(), Condition::Damaged | Condition::Failed | Condition::Deleted) {
+        return Err(io::Error::other(format!("it {}", volume.condition().sentence())));
+    }
+    let log = volume.try_lock_log()?;
+    let position = log.replica.log().position_at(log.replica.log().end);
+    Ok(ChosenReplica {
+        run: volume.me.run,
+        epoch: log.config.epoch,
+        position,
+        base: base_of(volume),
+    })
+}
+
+/// What becomes of the replica's files if `member`, the log of a member, takes their place.
+pub(crate) fn disposal(volume: &Volume, member: &LogExtent) -> io::Result<Disposal> {
+    let replica = &volume.try_lock_log()?.replica;
+    let epochs = replica.log().history.newest().zip(replica.mark());
+    let predates_reset = epochs.is_some_and(|(newest, known)| newest < known.mark.reset);
+    match replica.disposal(member) {
+        Some(_) if is_damaged(volume) && predates_reset => Ok(Disposal::SetAside),
+        Some(disposal) => Ok(disposal),
+        None => Err(io::Error::other("the other replica is stale")),
+    }
+}
+
+/// Like [`Volume::withdraw`], but the files are set aside.
+pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
+    let contents = Contents { base: base_of(volume), ..Contents::from(&volume.report()) };
+    let mut log = volume.log();
+    log.repair_claim = None;
+    volume.obstacle.set(Condition::Deleted, None);
+    let path = SetAside::of(&volume.dir).take(&volume.name, contents, volume.clock().wall_ns())?;
+    tracing::warn!(
+        volume = %volume.id(),
+        "this replica may have acknowledged writes that the volume lacks, so it is kept in {}: see \
+         `dulse status`",
+        path.display()
+    );
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! The leader's orders that take a replica out of service, or prepare its return.
+
+use std::{io, time::Duration};
+
+use axum::{Json, extract::State};
+use dulse_protocol::replicas::{ChosenReplica, NamedReplica, SurplusReplica};
+use dulse_shared::wire::{Code, Problem};
+use tokio::time::timeout;
+
+use super::{send::Replicator, transfer::download};
+use crate::{
+    io::blocking::on_blocking_pool,
+    store::{Store, disposal},
+};
+
+/// A member describes its log between two commits.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Compares surplus replicas with their members and removes them, in the background. Each heartbeat repeats the
+/// orders that remain.
+pub(crate) fn remove_surplus(replicator: &Replicator, orders: Vec<SurplusReplica>) {
+    if orders.is_empty() {
+        return;
+    }
+    let Ok(turn) = replicator.removing.clone().try_lock_owned() else { return };
+    let (tasks, replicator) = (&replicator.tasks, replicator.clone());
+    tasks.spawn_in_background(async move {
+        for order in orders.into_iter().take_while(|_| !replicator.tasks.is_stopping()) {
+            let id = order.mark.volume;
+            if let Err(error) = remove_one(&replicator, order).await {
+                tracing::warn!(
+                    "cannot remove the surplus replica of volume {id}, will retry: {error}"
+                );
+            }
+        }
+        drop(turn);
+    });
+}
+
+async fn remove_one(replicator: &Replicator, order: SurplusReplica) -> io::Result<()> {
+    let path = format!("/replica/file?volume={}&snapshot_only=true", order.mark.volume);
+    let (member, _) =
+        timeout(COMPARISON_TIMEOUT, download(replicator, &order.member, &path)).await??;
+    let store = replicator.store.clone();
+    on_blocking_pool(move || disposal::remove_surplus(&store, &order, &member.log)).await
+}
+
+pub(super) async fn choose(
+    State(replicator): State<Replicator>,
+    Json(named): Json<NamedReplica>,
+) -> Result<Json<ChosenReplica>, Problem> {
+    act_on(replicator.store, named, disposal::choose).await
+}
+
+pub(super) async fn trash(
+    State(replicator): State<Replicator>,
+    Json(named): Json<NamedReplica>,
+) -> Result<Json<()>, Problem> {
+    act_on(replicator.store, named, disposal::trash).await
+}
+
+async fn act_on<T: Send + 'static>(
+    store: Store,
+    named: NamedReplica,
+    action: fn(&Store, &NamedReplica) -> io::Result<T>,
+) -> Result<Json<T>, Problem> {
+    store.check_cluster(named.cluster)?;
+    let result = on_blocking_pool(move || action(&store, &named)).await;
+    result.map(Json).map_err(|error| Problem::new(Code::Conflict, error.to_string()))
+}

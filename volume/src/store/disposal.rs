@@ -1,0 +1,144 @@
+//! Takes replicas out of service, to the trash or aside, and acts on those that an operator names.
+
+use std::{io, sync::Arc};
+
+use dulse_protocol::replicas::{ChosenReplica, NamedReplica, SetAsideReplica, SurplusReplica};
+use dulse_shared::{id::VolumeId, wire::Epoch};
+
+use super::Store;
+use crate::{
+    disk::{DataDir, SetAside, SetAsideEntry},
+    engine::{expiry::give_up, log::close, marks, volume::Volume},
+    replica::{Disposal, LogExtent},
+};
+
+/// Closes a replica, moves its files, and removes it from the store. The caller holds the lock `changing`.
+pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -> io::Result<()> {
+    close(volume);
+    match disposal {
+        Disposal::Trash => volume.withdraw()?,
+        Disposal::SetAside => {
+            marks::set_aside(volume)?;
+            // First, so that every heartbeat has the replica in one of its lists.
+            list_set_aside(store);
+        }
+    }
+    store.remove(volume);
+    Ok(())
+}
+
+/// Removes a surplus replica, unless it has accepted a newer epoch. `member` is the log of a member.
+pub(crate) fn remove_surplus(
+    store: &Store,
+    order: &SurplusReplica,
+    member: &LogExtent,
+) -> io::Result<()> {
+    let _changing = store.0.changing.lock();
+    let Some(volume) = store.open_volume(order.mark.volume) else { return Ok(()) };
+    marks::learn_mark(&volume, order.mark)?;
+    let disposal = match marks::disposal(&volume, member)? {
+        disposal if !volume.is_foreign() => disposal,
+        // It lost its history with its sidecar.
+        _ if volume.report().digest == order.digest => Disposal::Trash,
+        _ => Disposal::SetAside,
+    };
+    if volume.dir().failure().is_none() && give_up(&volume, order.epoch) {
+        dispose(store, &volume, disposal)?;
+        tracing::info!("removed the replica of volume {}: it is no longer needed", volume.id());
+    }
+    Ok(())
+}
+
+/// The replicas that are set aside, as last listed. It does not block.
+pub(crate) fn set_aside(store: &Store) -> Vec<SetAsideReplica> {
+    store.0.set_aside.lock().clone()
+}
+
+/// Notices the replicas that an operator has moved away or put back.
+pub(crate) fn refresh_set_aside(store: &Store) {
+    let _changing = store.0.changing.lock();
+    list_set_aside(store);
+}
+
+fn list_set_aside(store: &Store) {
+    match entries(store) {
+        Ok(entries) => {
+            let reports = entries.into_iter().map(|(dir, entry)| SetAside::of(dir).report(entry));
+            let reports = reports.collect();
+            *store.0.set_aside.lock() = reports;
+        }
+        Err(error) => tracing::error!("cannot list the replicas that are set aside: {error}"),
+    }
+}
+
+fn entries(store: &Store) -> io::Result<Vec<(&Arc<DataDir>, SetAsideEntry)>> {
+    let mut entries = Vec::new();
+    for dir in store.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
+        entries.extend(SetAside::of(dir).entries()?.into_iter().map(|entry| (dir, entry)));
+    }
+    Ok(entries)
+}
+
+fn find_entry<'a>(
+    store: &'a Store,
+    id: VolumeId,
+    name: &str,
+) -> io::Result<(&'a Arc<DataDir>, SetAsideEntry)> {
+    let mut entries = entries(store)?.into_iter();
+    entries.find(|(_, entry)| entry.volume.id == id && entry.name == name).ok_or_else(not_here)
+}
+
+fn not_here() -> io::Error {
+    io::Error::other("the server does not have that replica")
+}
+
+/// Describes the log of a replica that a reset is to continue with.
+pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenReplica> {
+    let _changing = store.0.changing.lock();
+    if let Some(name) = &named.set_aside {
+        let result = put_back(store, named.volume, name);
+        list_set_aside(store);
+        result?;
+    }
+    marks::describe_log(&*store.open_volume(named.volume).ok_or_else(not_here)?)
+}
+
+fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
+    let (dir, entry) = find_entry(store, id, name)?;
+    if store.0.unserved.lock().has(id) || store.0.replaced.lock().contains(&id) {
+        return Err(io::Error::other(
+            "other files of the volume are arriving or cannot be opened: see `dulse status`",
+        ));
+    }
+    if let Some(present) = &store.open_volume(id) {
+        dispose(store, present, Disposal::SetAside)?;
+    }
+    SetAside::of(dir).put_back(&entry)?;
+    let volume = store.0.opener.open(dir, &entry.volume).map_err(|error| {
+        store.0.unserved.lock().note(&entry.volume, &error.to_string());
+        io::Error::other(error)
+    })?;
+    // The reset may fail, and this log is not the volume's before it.
+    marks::declare_stale(&volume);
+    store.0.foreign.note(&volume);
+    store.insert(volume);
+    store.0.changed.send_replace(());
+    Ok(())
+}
+
+/// Moves a replica to the trash, whatever it holds.
+pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
+    let _changing = store.0.changing.lock();
+    let Some(name) = &named.set_aside else {
+        let volume = store.open_volume(named.volume).ok_or_else(not_here)?;
+        return match give_up(&volume, Epoch(u64::MAX)) {
+            true => dispose(store, &volume, Disposal::Trash),
+            false => Err(io::ErrorKind::TimedOut.into()),
+        };
+    };
+    let (dir, entry) = find_entry(store, named.volume, name)?;
+    SetAside::of(dir).trash(&entry, store.shared().clock.wall_ns())?;
+    list_set_aside(store);
+    store.0.changed.send_replace(());
+    Ok(())
+}
