@@ -68,6 +68,8 @@ const VOLUME_ROUTES: &[Route] = &[
     (Method::GET, "/replica/file"),
     (Method::GET, "/replica/needle"),
     (Method::POST, "/replica/discard"),
+    (Method::POST, "/replica/choose"),
+    (Method::POST, "/replica/trash"),
     (Method::GET, "/gateway/status"),
 ];
 

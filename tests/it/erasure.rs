@@ -6,5 +6,6 @@ mod fixture;
 mod lifecycle;
 mod machines;
 mod offline;
+mod rollbacks;
 mod s3;
 mod servers;

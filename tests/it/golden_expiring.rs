@@ -1,4 +1,4 @@
-//! SeaweedFS's expiring needles, served under a clock that stands still: in this process, because
+//! Expiring needles, SeaweedFS's too, served under a clock that stands still: in this process, because
 //! a program has only the machine's clock.
 
 use std::{num::NonZeroU64, path::Path, time::Duration};
@@ -12,10 +12,12 @@ use dulse_shared::{
 use dulse_volume::{
     DirConfig, VolumeServer, VolumeServerConfig, config::ReadMode, maintenance::Routine,
 };
+use reqwest::Method;
 
 use crate::{
     golden::{EXPIRING, Expected, assert_served, await_admission, expected, golden, volumes_of},
-    http::{get, runtime},
+    harness::eventually,
+    http::{get, runtime, send},
 };
 
 const HOST: &str = "127.0.0.1";
@@ -143,4 +145,47 @@ fn expiring_needles_with_4_byte_offsets_are_served_until_their_time() {
 #[test]
 fn expiring_needles_with_5_byte_offsets_are_served_until_their_time() {
     served_until_it_expires("offset5");
+}
+
+#[test]
+fn older_files_whose_needles_have_all_expired_do_not_end_their_volume() {
+    const MINUTE: u64 = 60;
+    let dir = tempfile::tempdir().unwrap();
+    let start = |minutes| runtime().block_on(Store::start(dir.path(), NEXT_DAY + minutes * MINUTE));
+    let paths = ["1.dat", "1.idx", "1.dulse"].map(|name| dir.path().join(name));
+    let upload_at = |minutes| {
+        let store = start(minutes);
+        let url = format!("{}/submit?ttl=1h", store.master_url());
+        let fid = send(Method::POST, &url, &[("content-type", "text/plain")], "brief".into())
+            .json()["fid"]
+            .clone();
+        runtime().block_on(store.stop());
+        (
+            fid.as_str().unwrap().to_owned(),
+            paths.each_ref().map(|path| std::fs::read(path).unwrap()),
+        )
+    };
+    let ((_, older), (fid, newer)) = (upload_at(0), upload_at(50));
+    // This run's first report brings the mark up to date.
+    let store = start(51);
+    await_verdict(&store, "healthy");
+    runtime().block_on(store.stop());
+
+    for (minutes, files, verdict, status) in
+        [(80, older, "unavailable", 503), (81, newer, "healthy", 200)]
+    {
+        paths.iter().zip(files).for_each(|(path, bytes)| std::fs::write(path, bytes).unwrap());
+        let store = start(minutes);
+        await_verdict(&store, verdict);
+        assert_eq!(get(&format!("{}/{fid}", store.volume_url())).status, status);
+        runtime().block_on(store.stop());
+        assert!(!std::fs::read_to_string(&paths[2]).unwrap().contains("has_expired"));
+    }
+}
+
+fn await_verdict(store: &Store, verdict: &str) {
+    eventually(verdict, Duration::from_secs(30), || {
+        (get(&format!("{}/cluster/health", store.master_url())).json()["verdict"] == verdict)
+            .then_some(())
+    });
 }

@@ -3,6 +3,8 @@
 #[cfg(target_os = "linux")]
 mod directories;
 #[cfg(target_os = "linux")]
+mod last_copy;
+#[cfg(target_os = "linux")]
 mod machines;
 #[cfg(target_os = "linux")]
 mod masters;
@@ -11,6 +13,8 @@ mod remedies;
 mod replication;
 #[cfg(target_os = "linux")]
 mod servers;
+#[cfg(target_os = "linux")]
+mod stale_replicas;
 
 use std::time::Duration;
 

@@ -164,6 +164,22 @@ impl Machines {
         }
     }
 
+    /// Runs a command as a finding prints it. It must refuse to act until `flag` confirms it.
+    #[track_caller]
+    pub(super) fn confirm(&self, command: &str, flag: &str) {
+        let words: Vec<&str> = command.split(' ').skip(1).collect();
+        let (has_succeeded, text) = self.command(&words);
+        assert!(!has_succeeded && text.contains(flag), "{command}: {text}");
+        self.succeed(&[&words[..], &[flag]].concat());
+    }
+
+    /// Awaits a finding that offers to put the files of place `n` in service, and does so.
+    #[track_caller]
+    pub(super) fn accept_copy(&self, code: &str, n: usize) {
+        let finding = self.await_finding(0, code, &format!("accept-copy {}", self.volume(n)));
+        self.confirm(finding["commands"][0].as_str().unwrap(), "--yes");
+    }
+
     /// Uploads files through master `n`, and returns their fids and contents.
     pub(super) fn upload(&self, n: usize, count: usize) -> Vec<(String, String)> {
         let upload = |_| {
@@ -212,4 +228,25 @@ pub(super) fn copy_dir(from: &Path, to: &Path) {
 pub(super) fn roll_back(dir: &Path, copy: &Path) {
     fs::remove_dir_all(dir).unwrap();
     copy_dir(copy, dir);
+}
+
+/// The suffixes of a volume's files. The last is the sidecar's.
+pub(super) const VOLUME_FILES: [&str; 4] = ["dat", "idx", "vif", "dulse"];
+
+pub(super) fn volume_of((fid, _): &(String, String)) -> &str {
+    fid.split(',').next().unwrap()
+}
+
+/// Replaces the files of a volume in `to` by those with these suffixes in `from`.
+pub(super) fn copy_volume(volume: &str, suffixes: &[&str], from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    remove_volume(volume, to);
+    for name in suffixes.iter().map(|suffix| format!("{volume}.{suffix}")) {
+        fs::copy(from.join(&name), to.join(&name)).unwrap();
+    }
+}
+
+pub(super) fn remove_volume(volume: &str, dir: &Path) {
+    let paths = VOLUME_FILES.map(|suffix| dir.join(format!("{volume}.{suffix}")));
+    paths.iter().filter(|path| path.exists()).for_each(|path| fs::remove_file(path).unwrap());
 }
