@@ -29,6 +29,9 @@ def placements(master: str) -> dict[int, Placement]:
     for volume in view["volumes"]:
         locations = get_json(master, f"/dir/lookup?volumeId={volume['id']}")["locations"]
         coding = coded.get(volume["id"], {"code": None, "shards": []})
+        # The verdict is the leader's, but each master polls for shards itself, and 0.1.1 lists none until it has.
+        if coding["code"] and {shard["state"] for shard in coding["shards"]} != {"intact"}:
+            raise ScriptError(f"{master} has not seen all shards of volume {volume['id']}: {coding['shards']}")
         found[volume["id"]] = Placement(
             replication=volume["replication"],
             code=coding["code"],

@@ -184,18 +184,23 @@ pub fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
 
 /// The placement of every volume, once the cluster is healthy.
 pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
-    // The verdict is the leader's, but a follower lists only the replicas that were reported to itself.
+    // The verdict is the leader's, but a follower lists only the replicas and shards that were reported to itself.
     let is_complete = |view: &Value| {
         let mut volumes = view["volumes"].as_array().into_iter().flatten();
         volumes.all(|volume| volume["state"] != "server_gone" && volume["state"] != "not_there")
     };
-    let view = eventually("the cluster is healthy", LIMIT, || {
-        sleep(Duration::from_millis(50));
-        let view = Some(ask(server, "/ui/status.json"));
-        view.filter(|view| view["health"]["verdict"] == "healthy" && is_complete(view))
-    });
-    let coding = ask(server, "/cluster/erasure-coding");
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let has_shards =
+        |volume: &Value| list(&volume["shards"]).iter().all(|shard| shard["state"] == "intact");
+    let (view, coding) = eventually("the cluster is healthy", LIMIT, || {
+        sleep(Duration::from_millis(50));
+        let view = ask(server, "/ui/status.json");
+        if view["health"]["verdict"] != "healthy" || !is_complete(&view) {
+            return None;
+        }
+        let coding = ask(server, "/cluster/erasure-coding");
+        list(&coding["volumes"]).iter().all(has_shards).then_some((view, coding))
+    });
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let find = |among: &Value, field: &str, value: &Value| {
         list(among).into_iter().find(|entry| entry[field] == *value).unwrap_or_default()

@@ -65,12 +65,13 @@ impl Coordinator {
         let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
         // A server that has not reported since this master started is not lost.
         let is_early = cluster.read(|state, topology| cluster.awaits_members(state, topology));
-        let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
-            return PAUSE;
-        };
-        self.rounds_since_poll += 1;
         let is_coded =
             cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
+        let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
+            // Coded volumes are not healthy before the first poll.
+            return if is_coded { BUSY_PAUSE } else { PAUSE };
+        };
+        self.rounds_since_poll += 1;
         let has_shards = is_coded || !cluster.coding.survey().volumes.is_empty();
         if has_shards || self.rounds_since_poll >= ROUNDS_PER_IDLE_POLL {
             let survey = self.poller.poll(&cluster, &self.peers, id, has_shards).await;

@@ -80,9 +80,8 @@ fn coded_volume(
     tolerated_failures: Option<usize>,
 ) -> Option<CodedVolume> {
     let (coding, view) = (config.coding.as_deref()?, survey.view(config));
-    // A volume that the poll does not cover yet has no missing shards.
-    let active = coding.active().filter(|_| survey.volumes.contains_key(&config.id));
-    let shards = active
+    let shards = coding
+        .active()
         .map_or_else(Vec::new, |generation| shard_states(&view, generation, topology, survey));
     let replica_bytes: u64 = topology.reports_of(config).map(|(_, report)| report.size_bytes).sum();
     let running = view.facts.jobs.iter().find_map(|(_, job)| match job.state {
@@ -112,12 +111,15 @@ fn shard_states(
     topology: &Topology,
     survey: &Survey,
 ) -> Vec<ShardStatus> {
+    let is_polled = survey.volumes.contains_key(&view.config.id);
     let status = |(number, holder)| {
         let is_alive = topology.server(holder).is_some_and(|server| server.is_alive);
         let state = match view.shard(generation, number).filter(|_| is_alive) {
             Some(shard) if shard.is_intact() => ShardState::Intact,
             Some(_) => ShardState::Corrupt,
-            None if is_alive && survey.responded.contains(&holder) => ShardState::Missing,
+            None if is_alive && is_polled && survey.responded.contains(&holder) => {
+                ShardState::Missing
+            }
             None => ShardState::Unreachable,
         };
         ShardStatus { server: topology.name_of(holder), state }
@@ -146,6 +148,10 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
         .iter()
         .filter(is_degraded)
         .partition(|volume| volume.tolerated_failures.is_some());
+    let (unreported, degraded): (Vec<&CodedVolume>, Vec<&CodedVolume>) =
+        degraded.into_iter().partition(|volume| {
+            volume.shards.iter().all(|shard| shard.state == ShardState::Unreachable)
+        });
     let names = |volumes: &[&CodedVolume]| {
         named(volumes.iter().map(|volume| volume.id).collect::<Vec<VolumeId>>())
     };
@@ -163,6 +169,14 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
             "shards of erasure-coded {} are missing or corrupt (further failures tolerated: {least}); \
              restart their servers, or forget them and add a failure domain with free space; see `dulse volume shards`",
             names(&degraded)
+        );
+        findings.push(Finding::new(FindingCode::VolumeDegraded, sentence));
+    }
+    if !unreported.is_empty() {
+        let sentence = format!(
+            "no shard of erasure-coded {} has been reported yet: a master asks for them within seconds \
+             of its start; see `dulse volume shards`",
+            names(&unreported)
         );
         findings.push(Finding::new(FindingCode::VolumeDegraded, sentence));
     }

@@ -132,9 +132,9 @@ impl Holdings {
         let view = survey.view(config);
         let shard = |(number, server): (usize, &ServerId)| {
             topology.server(*server).filter(|server| server.is_alive)?;
-            // A volume that the poll does not cover yet has its shards where they were assigned.
-            let is_intact = !survey.volumes.contains_key(&config.id)
-                || view.shard(generation, number)?.is_intact();
+            // Until a poll covers the volume, its shards count neither as lost nor as spares.
+            let is_intact = survey.volumes.contains_key(&config.id)
+                && view.shard(generation, number)?.is_intact();
             Some(Holder { server: *server, is_intact })
         };
         let is_full = |member: &&Holder| {

@@ -106,6 +106,29 @@ fn shards_and_stubs_that_are_all_removed_return_from_their_open_files() {
 }
 
 #[test]
+fn a_restarted_master_vouches_for_no_shard_before_it_has_seen_it() {
+    let mut cluster = Cluster::start(4, &["--repair-delay=1h"]);
+    cluster.put([1_000]);
+    cluster.encode();
+    cluster.servers.iter_mut().for_each(|server| server.kill9());
+    cluster.all_files(".shard").iter().for_each(|path| fs::remove_file(path).unwrap());
+    cluster.servers.iter_mut().for_each(|server| server.restart());
+    for _ in 0..3 {
+        cluster.master.kill9();
+        cluster.master.restart();
+        eventually("the shards are missed", LIMIT, || {
+            assert_ne!(cluster.findings(), "[]");
+            let status = cluster.status();
+            let volume = status["volumes"].get(0)?;
+            let shards = volume["shards"].as_array().unwrap();
+            assert_eq!(shards.len(), 4, "{volume}");
+            assert_eq!(volume["tolerated_failures"].as_u64().unwrap_or(0), 0, "{volume}");
+            shards.iter().all(|shard| shard["state"] == "missing").then_some(())
+        });
+    }
+}
+
+#[test]
 fn a_page_that_is_lost_in_too_many_shards_costs_only_its_needle() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([100_000; 4]);
