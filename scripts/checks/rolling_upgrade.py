@@ -2,16 +2,17 @@
 
     scripts/check rolling-upgrade [--before OLD_BINARY] [--scenario NAME] [--watch 15] [--requests 60]
 
-It follows docs/upgrades.md, while clients upload, read and delete through /submit and S3. Machines are loopback
-addresses. The old binary is by default RELEASED_DULSE, or a build of the last release that is made once.
-Both scenarios run unless one is named:
+It follows docs/upgrades.md, while clients upload, read and delete through /submit and S3. If finalizing raises the
+feature level, each server then restarts once more, under the new level's rules. Machines are loopback addresses. The
+old binary is by default RELEASED_DULSE, or a build of the last release that is made once. The scenarios are:
 
-    spread            Every server has its own machine. The cluster must be healthy after each step.
+    spread            The default. Every server has its own machine. The cluster must be healthy after each step.
     shared-machine    The old binary has put both replicas of some volumes on the first machine, as when a server with a
                       second volume server grows into a cluster. The final verdict and findings are only printed.
+                      It needs a release before 0.1.1, since later ones move such replicas apart.
 
 Exit 1 if an acknowledged file is lost or changed, or if a volume's files appear on or vanish from a server, until
---watch seconds after finalize-upgrade.
+--watch seconds after the last step.
 """
 
 import argparse
@@ -112,6 +113,7 @@ class Upgrade:
 
     def run(self, new: str, watch_s: float) -> None:
         self._start()
+        old_level = self._health()["feature_level"]
         self.cluster.admin("cluster", "backup", str(self.cluster.directory / "backup"))
         fid_load = BackgroundLoad(self.ledger, [self.fid_api] * 2, LOAD_PAUSE_S)
         s3_load = BackgroundLoad(self.ledger, [self.s3_api] * 2, LOAD_PAUSE_S)
@@ -119,10 +121,14 @@ class Upgrade:
             with fid_load, s3_load:
                 for host in self.cluster.hosts:
                     self._begin(f"with the upgrade of {host.name}", fid_load, s3_load)
-                    self._replace(host, new)
+                    self._restart(host, new)
                 self._begin("after finalize-upgrade", fid_load, s3_load)
                 self.cluster.binary = new
-                say(wait_until("the upgrade is finalized", lambda: self.cluster.admin("cluster", "finalize-upgrade")))
+                say(self.cluster.finalize_upgrade())
+                if self._health()["feature_level"] > old_level:
+                    for host in self.cluster.hosts:
+                        self._begin(f"with the restart of {host.name} at the new level", fid_load, s3_load)
+                        self._restart(host, new)
                 time.sleep(watch_s)
                 self._begin("after the load", fid_load, s3_load)
             files = self.ledger.read_all()
@@ -184,13 +190,13 @@ class Upgrade:
         self.disks.verify()
         self.disks.step = step
 
-    def _replace(self, host: Dulse, new: str) -> None:
+    def _restart(self, host: Dulse, binary: str) -> None:
         with self.cluster.stopped(host):
-            host.binary = new
+            host.binary = binary
             host.launch()
             self.cluster.wait_until_joined(host)
             self._settle()
-        say(f"{host.name} upgraded; {self.cluster.leader().name} leads")
+        say(f"done {self.disks.step}; {self.cluster.leader().name} leads")
 
     def _settle(self) -> None:
         if self.shares_machine:
@@ -202,8 +208,11 @@ class Upgrade:
     def _wait_until_healthy(self) -> None:
         self.cluster.admin("cluster", "wait", "--healthy", f"--servers={len(self.cluster.hosts)}")
 
+    def _health(self) -> Any:
+        return get_json(self.cluster.leader().master, "/cluster/health")
+
     def _print_health(self) -> None:
-        health: dict[str, Any] = get_json(self.cluster.leader().master, "/cluster/health")
+        health = self._health()
         shared = len(self.disks.on_one_machine())
         print(f"after: {health['verdict']} at feature level {health['feature_level']}; {shared} volumes on one machine")
         for finding in (*health["findings"], *health.get("notices", ())):
@@ -211,20 +220,15 @@ class Upgrade:
 
 
 def main() -> None:
-    scenarios = ("spread", "shared-machine")
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--before", type=os.path.realpath, help="the binary to upgrade from")
-    parser.add_argument("--scenario", choices=scenarios)
-    parser.add_argument("--watch", type=float, default=15, help="seconds to watch for moves after finalizing")
+    parser.add_argument("--scenario", choices=("spread", "shared-machine"), default="spread")
+    parser.add_argument("--watch", type=float, default=15, help="seconds to watch for moves after the last step")
     parser.add_argument("--requests", type=int, default=60, help="of each load between two steps")
     options = parser.parse_args()
-    old = options.before or released_binary()
-    for scenario in [options.scenario] if options.scenario else scenarios:
-        print(f"== {scenario}", flush=True)
-        directory = Path(os.environ["SCRATCH"], scenario)
-        directory.mkdir()
-        with Deployment(old, directory=directory) as cluster:
-            Upgrade(cluster, scenario == "shared-machine", options.requests).run(os.environ["DULSE"], options.watch)
+    with Deployment(options.before or released_binary()) as cluster:
+        upgrade = Upgrade(cluster, options.scenario == "shared-machine", options.requests)
+        upgrade.run(os.environ["DULSE"], options.watch)
 
 
 if __name__ == "__main__":

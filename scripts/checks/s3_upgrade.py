@@ -1,4 +1,4 @@
-"""Upgrades a cluster one process at a time under fid and S3 load, then finalizes the upgrade.
+"""Upgrades a cluster one process at a time under fid and S3 load, finalizes, and restarts each server again.
 
     scripts/check s3-upgrade [OLD_BINARY] [--objects 5500] [--writes 200] [--watch 30]
 
@@ -205,11 +205,16 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int, watch_s: f
             placed.verify(f"with the upgrade of {host.name}")
             say(f"{host.name} upgraded")
         compare(cluster, forgotten, sample, expected)
-        say(wait_until("the upgrade is finalized", lambda: cluster.admin("cluster", "finalize-upgrade")))
+        say(cluster.finalize_upgrade())
         load.wait_for_writes(writes)
         placed.watch(watch_s, "after finalize-upgrade")
         require_gateway_refused(cluster, forgotten)
         require_servers_refused(cluster, old)
+        # Replicas and stubs that the old binary wrote must also pass a start at the new level.
+        for host in (*cluster.servers[1:], *volume_servers):
+            with cluster.stopped(host):
+                host.launch()
+            placed.verify(f"with the restart of {host.name}")
         load.wait_for_writes(writes)
 
     time.sleep(2 * GC_GRACE_S)

@@ -1,9 +1,10 @@
-"""Compares the public Rust API of every library crate with that of the last release, using cargo-semver-checks.
+"""Compares the public Rust API of the library crates with that of the last release, using cargo-semver-checks.
 
     scripts/check semver
 
 Additions pass. Exit 1 for a removed item, a new field or variant of an exhaustive type, or any other change that the
 tool rejects in a minor release. It compares neither the types of fields and parameters nor re-exports of other crates.
+Internal crates promise no API, and are skipped.
 
 Needs the release's commit in the clone. Unless the pinned version of the tool is on PATH, the first run builds it.
 """
@@ -24,6 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # It must read the rustdoc JSON of the compiler in rust-toolchain.toml.
 TOOL, TOOL_VERSION = "cargo-semver-checks", "0.50.0"
 TOOL_FOUND_VIOLATIONS = 100
+INTERNAL_CRATES = {"dulse_protocol"}
 # The tool's own flags. It needs the private items to tell which types a caller can construct or implement.
 RUSTDOC_FLAGS = (
     "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow"
@@ -99,7 +101,8 @@ def main() -> None:
     cache, scratch = Path(os.environ["CHECK_CACHE"]), Path(os.environ["SCRATCH"])
     tool = find_tool(cache, scratch)
     # The workspace's other library stands in for a third party's crate.
-    crates = sorted(released_api(cache, scratch).glob("dulse_*.json"))
+    documented = released_api(cache, scratch).glob("dulse_*.json")
+    crates = sorted(crate for crate in documented if crate.stem not in INTERNAL_CRATES)
     if not crates:
         raise ScriptError(f"no crate of release {RELEASE} was documented: remove {cache} and try again")
     say("documenting the working tree")

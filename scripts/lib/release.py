@@ -8,7 +8,8 @@ from launcher import run
 from programs import executable
 from servers import say
 
-RELEASE = "3f9cc79b"
+# The commit of 0.1.1.
+RELEASE = "6194be87"
 BUILD_LIMIT_S = 3 * 3600
 
 

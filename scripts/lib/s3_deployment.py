@@ -80,6 +80,16 @@ class Deployment(contextlib.ExitStack):
             # An open window could hold back a move that a check is to find.
             wait_until("the maintenance ends", lambda: self.admin(*maintenance, "--for=0s"))
 
+    def finalize_upgrade(self) -> str:
+        """Returns the command's output. Raises unless every master is then at its highest feature level."""
+        output = wait_until("the upgrade is finalized", lambda: self.admin("cluster", "finalize-upgrade"))
+        views = [get_json(server.master, "/cluster/health") for server in self.servers]
+        levels = [view["feature_level"] for view in views]
+        notices = [notice["code"] for view in views for notice in view.get("notices", ())]
+        if len(set(levels)) > 1 or "UPGRADE_NOT_FINALIZED" in notices:
+            raise ScriptError(f"after finalize-upgrade, the masters are at the levels {levels}, with {notices}")
+        return output
+
     def has_joined(self, host: Dulse) -> bool:
         servers = get_json(self.leader().master, "/ui/status.json")["servers"]
         return any(server["is_alive"] and server["url"] == host.volume for server in servers)

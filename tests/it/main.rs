@@ -65,6 +65,7 @@ mod process;
 mod readme;
 mod recovery;
 mod release_3f9cc79b;
+mod release_6194be87;
 mod release_d99a105;
 mod release_stores;
 mod released;

@@ -52,10 +52,7 @@ fn upgrade(name: &str) {
     let root = Caller::new(&servers[0], &expected.keys["root"]);
     assert!(try_new_action(&root).text().contains("finalize-upgrade"));
 
-    eventually("the upgrade is finalized", LIMIT, || {
-        admin(&["cluster", "finalize-upgrade"]).status.success().then_some(())
-    });
-    assert!(feature_level(&servers[0]) > RELEASE_LEVEL);
+    unpacked.finalize(&servers[0]);
     expected.write(&servers[0], "after");
     assert_eq!(backup_format(), 4);
     eventually("the action is accepted", LIMIT, || {

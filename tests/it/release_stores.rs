@@ -1,6 +1,8 @@
 //! Runs a store that `tests/fixtures/write_clusters.py` packed, and compares it with the responses of the
 //! release that wrote it.
 
+pub mod upgrade;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -10,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_shared::wire::FeatureLevel;
 use reqwest::Method;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -117,6 +120,7 @@ impl Unpacked {
     pub fn builder(&self, arguments: &[String]) -> ServerBuilder {
         let server = match arguments[0].as_str() {
             "server" => Server::builder().flag(REPAIR_DELAY),
+            "master" => Server::builder().role(Role::Master),
             _ => Server::builder().role(Role::Volume),
         };
         let in_root = ["env", "-C", self.path().to_str().unwrap()];
@@ -133,6 +137,15 @@ impl Unpacked {
             .env("DULSE_CLUSTER_SECRET_FILE", "cluster.secret")
             .env("DULSE_S3_KEY_FILE", "master.keys")
             .env(URL, &self.catalog_url))
+    }
+
+    /// Raises the cluster to the highest feature level.
+    pub fn finalize(&self, master: &Server) {
+        eventually("the upgrade is finalized", LIMIT, || {
+            let output = self.admin(&master.master_address(), &["cluster", "finalize-upgrade"]);
+            output.status.success().then_some(())
+        });
+        assert_eq!(feature_level(master), u64::from(FeatureLevel::HIGHEST.0));
     }
 
     /// The output of a command that has to succeed.
@@ -153,6 +166,17 @@ fn relocate_roster(dir: &Path) {
     let stored = roster["disks"].as_object().unwrap().keys().next().unwrap();
     let parent = |dir: &Path| dir.parent().unwrap().display().to_string();
     fs::write(path, text.replace(&parent(Path::new(stored)), &parent(dir))).unwrap();
+}
+
+/// A later release may add fields.
+#[track_caller]
+pub fn assert_same_rows(found: &[Value], stored: &[Value]) {
+    assert_eq!(found.len(), stored.len(), "{found:?}");
+    for (row, stored) in found.iter().zip(stored) {
+        for (field, value) in stored.as_object().unwrap() {
+            assert_eq!(row.get(field), Some(value), "{field} of {row}");
+        }
+    }
 }
 
 /// Kills all servers at once, and starts them again.
@@ -282,14 +306,7 @@ impl Expected {
 
     /// The users are unchanged, and every object has its data.
     pub fn verify_catalog(&self, unpacked: &Unpacked, master: &str) {
-        let users = unpacked.json_lines(master, &["s3", "users", "--json"]);
-        assert_eq!(users.len(), self.users.len());
-        // A later release may add fields.
-        for (user, stored) in users.iter().zip(&self.users) {
-            for (field, value) in stored.as_object().unwrap() {
-                assert_eq!(user.get(field), Some(value), "{field} of {user}");
-            }
-        }
+        assert_same_rows(&unpacked.json_lines(master, &["s3", "users", "--json"]), &self.users);
         let checked = unpacked.admin(master, &["s3", "check"]);
         assert!(checked.status.success(), "{checked:?}");
     }

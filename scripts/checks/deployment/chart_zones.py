@@ -47,7 +47,6 @@ def check_upgrade() -> None:
     release.upgrade("--wait")
     names = ("dulse-cluster", "dulse-root", "dulse-user-app")
     secrets, client = [release.secret(name) for name in names], SteadyClient(release.s3("dulse-root"))
-    expect_failure("a drain of the last release", lambda: drain(release, "--dry-run=server"), "--delete-emptydir-data")
     with client.during("upgrade from the last release's chart"):
         release.chart = CHART
         release.upgrade("--wait", "--reuse-values")
@@ -72,9 +71,9 @@ def check_upgrade() -> None:
     release.uninstall()
 
 
-def drain(release: Release, *options: str) -> None:
+def drain(release: Release) -> None:
     try:
-        release.kubectl("drain", HOST_NAME, "--pod-selector=statefulset.kubernetes.io/pod-name=dulse-1", *options)
+        release.kubectl("drain", HOST_NAME, "--pod-selector=statefulset.kubernetes.io/pod-name=dulse-1")
     finally:
         release.kubectl("uncordon", HOST_NAME)
 

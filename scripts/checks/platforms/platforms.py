@@ -44,7 +44,12 @@ SINGLE_SERVERS = (
     "erasure::fixture::",
     "backup::formats::",
 )
-CLUSTERS = ("readme::machines::the_cluster_recipe_works", "release_3f9cc79b::", "release_d99a105::")
+CLUSTERS = (
+    "readme::machines::the_cluster_recipe_works",
+    "release_6194be87::",
+    "release_3f9cc79b::",
+    "release_d99a105::",
+)
 
 # Cargo's build scripts pass the target in Apple's spelling, which Zig rejects.
 ZIG_CC = """

@@ -1,0 +1,96 @@
+//! Data that the release 0.1.1 (6194be87) wrote opens whole, with its identities, roster and backup, and no
+//! upgrade step moves a volume.
+//!
+//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
+
+mod identities;
+#[cfg(target_os = "linux")]
+mod rival;
+
+use std::fs;
+
+use serde_json::Value;
+
+use self::identities::Identities;
+use crate::{
+    harness::{Server, ServerBuilder, eventually},
+    release_stores::{Expected, LIMIT, Unpacked, ask, upgrade::verify_upgrade},
+    s3_postgres::{NO_URL, URL},
+};
+
+const RELEASE: &str = "6194be87";
+const RELEASE_LEVEL: u64 = 4;
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_server_with_several_disks_opens_whole_and_stays_in_place() {
+    upgrade("several-disks");
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_cluster_opens_whole_and_stays_in_place() {
+    upgrade("cluster");
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn an_s3_catalog_in_postgres_opens_whole() {
+    upgrade("postgres");
+}
+
+/// Only the stored roster knows the address of a server that has not reported.
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn the_roster_names_a_server_that_does_not_return() {
+    let unpacked = Unpacked::new(RELEASE, "cluster");
+    let expected: Expected = unpacked.expected();
+    let (absent, others) = expected.commands.split_last().unwrap();
+    let host = absent.iter().find_map(|word| word.strip_prefix("--ip=")).unwrap();
+    await_finding(&unpacked.start(others)[0], "SERVER_GONE", host);
+}
+
+#[test]
+fn a_mirror_is_restored_and_promoted_without_its_deleted_volumes() {
+    let unpacked = Unpacked::new(RELEASE, "several-disks");
+    let manifest = fs::read(unpacked.path().join("mirror/backup.json")).unwrap();
+    let manifest: Value = serde_json::from_slice(&manifest).unwrap();
+    assert_eq!(manifest["format"], 4);
+    let volumes = manifest["backup"]["volumes"].as_array().unwrap();
+    assert!(volumes.iter().any(|volume| volume["collection"] == "deleted"));
+    let verified = unpacked.admin("", &["cluster", "verify-backup", "mirror"]);
+    assert!(verified.status.success(), "{verified:?}");
+    let verify = |server: Server| {
+        unpacked.expected::<Expected>().verify_data(&server);
+        unpacked.expected::<Identities>().verify(&unpacked, &server);
+    };
+
+    let server = new_server(&unpacked).start();
+    let restore = ["cluster", "restore", "mirror", "--replication=000"];
+    let restored = unpacked.admin(&server.master_address(), &restore);
+    assert!(restored.status.success(), "{restored:?}");
+    verify(server);
+    verify(new_server(&unpacked).dir(unpacked.path().join("mirror")).start());
+}
+
+fn upgrade(name: &str) {
+    let unpacked = Unpacked::new(RELEASE, name);
+    let identities: Identities = unpacked.expected();
+    verify_upgrade(&unpacked, RELEASE_LEVEL, |server| identities.verify(&unpacked, server));
+}
+
+/// The server of a new cluster, with the store's secrets.
+fn new_server(unpacked: &Unpacked) -> ServerBuilder {
+    let root = unpacked.path().display();
+    Server::builder()
+        .env(URL, NO_URL)
+        .flag(format!("--s3-key-file={root}/master.keys"))
+        .flag(format!("--cluster-secret-file={root}/cluster.secret"))
+}
+
+fn await_finding(master: &Server, code: &str, host: &str) {
+    let is_it = |it: &Value| it["code"] == code && it["sentence"].to_string().contains(host);
+    eventually(&format!("{code} names {host}"), LIMIT, || {
+        ask(master, "/cluster/health")["findings"].as_array()?.iter().any(is_it).then_some(())
+    });
+}
