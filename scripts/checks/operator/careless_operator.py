@@ -49,13 +49,14 @@ def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> N
     allow_blocking()
     # Syncs of many clusters would queue on one disk.
     run("mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", root)
-    site = Site(root, logs)
+    site = Site(journal.seed, root, logs)
     try:
-        play(site, journal.seed, options.skip)
+        play(site, options.skip)
     finally:
         site.close()
         journal.steps = [f"  logs: {logs}", *site.journal]
         journal.counts.update({"uploads": site.ledger.uploads, "destroyed by the operator": site.ledger.written_off})
+        journal.counts.update({"rolled back before their mark": site.ledger.unprotected, **site.counts})
         files = sorted(str(path.relative_to(root)) for path in root.rglob("*") if path.is_file())
         (logs / "files.txt").write_text("\n".join(files) + "\n")
     if not options.verbose:

@@ -10,6 +10,8 @@ from operator_ledger import send
 ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
 VOLUME_LIST = re.compile(r"\bvolumes? \(?(\d+(?:, \d+)*)\b(?!\.\d)")
 NO_REMEDY = re.compile(r"\b[A-Z]{2,}\b|masters add$|^dulse status")
+# Findings about files that are kept, but not served.
+SPARE_REPLICA_CODES = ("REPLICA_UNASSIGNED", "REPLICA_SET_ASIDE")
 
 
 @dataclass(frozen=True)
@@ -49,6 +51,7 @@ class Status:
     notices: dict[str, str]
     default_replicas: int
     volume_replicas: dict[int, int]
+    writable: frozenset[int]
     # By `servers`, `machines` and `masters`; 0 if it is unknown.
     tolerance: dict[str, int]
     voters: int
@@ -64,10 +67,15 @@ class Status:
             notices={notice["code"]: notice["sentence"] for notice in stated["notices"]},
             default_replicas=_replicas(stated["default_replication"]),
             volume_replicas={volume["id"]: _replicas(volume["replication"]) for volume in stated["volumes"]},
+            writable=frozenset(volume["id"] for volume in stated["volumes"] if volume["state"] == "writable"),
             tolerance={scope: stated["tolerance"][scope] or 0 for scope in ("servers", "machines", "masters")},
             voters=stated["tolerance"]["of"]["masters"],
             connected=tuple(server["url"] for server in stated["servers"] if server["state"] == "alive"),
         )
+
+    @property
+    def has_leader(self) -> bool:
+        return all(finding.code not in ("NO_LEADER", "MASTER_REMOVED") for finding in self.findings)
 
     def replicas_of(self, volume: int) -> int:
         is_excepted = "REPLICATION_BELOW_DEFAULT" in self.notices

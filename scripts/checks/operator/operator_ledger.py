@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,11 +11,14 @@ from urllib.parse import urlsplit
 
 from operator_nodes import Node
 
+from seeds import Violation
 from servers import request
 
 # Random, so that finding these bytes in a volume file finds the needle.
 FILE_BYTES = 200
 REQUEST_LIMIT_S = 4
+# One look at the disks can miss a file that is being renamed or written back.
+CONSERVATION_LOOKS, LOOK_PAUSE_S = 10, 0.5
 
 
 @dataclass(frozen=True)
@@ -36,6 +40,10 @@ class File:
     replicas: int
     # The operator has destroyed its last copy. It stays in the ledger until the loss has been named.
     is_destroyed: bool = False
+    # The operator has agreed to go on without it. It need not be served, but its copies must still be kept.
+    is_given_up: bool = False
+    # The masters have had the time to raise its volume's mark past it.
+    is_marked: bool = False
 
     @property
     def volume(self) -> int:
@@ -45,7 +53,7 @@ class File:
 class Ledger:
     def __init__(self) -> None:
         self.files: list[File] = []
-        self.uploads = self.written_off = 0
+        self.uploads = self.written_off = self.unprotected = 0
 
     def upload(self, master: str, replicas: int) -> Response:
         content = os.urandom(FILE_BYTES)
@@ -55,23 +63,57 @@ class Ledger:
             self.uploads += 1
         return response
 
+    def stored_in(self, directories: Iterable[Path]) -> set[File]:
+        found: set[File] = set()
+        for directory in directories:
+            data = {volume: _read(directory / f"{volume}.dat") for volume in {file.volume for file in self.files}}
+            found.update(file for file in self.files if file.content in data[file.volume])
+        return found
+
     def holders(self, nodes: Iterable[Node]) -> dict[File, frozenset[Node]]:
-        """The nodes in whose directory each file is. The trash does not count."""
-        volumes = {file.volume for file in self.files}
-        stored = {node: {volume: _read(node.directory / f"{volume}.dat") for volume in volumes} for node in nodes}
-        return {
-            file: frozenset(node for node, data in stored.items() if file.content in data[file.volume])
-            for file in self.files
-        }
+        """The nodes on whose disks each file is. Neither the trash nor what is set aside counts."""
+        stored = {node: self.stored_in(node.disks) for node in nodes}
+        return {file: frozenset(node for node in stored if file in stored[node]) for file in self.files}
+
+    def kept(self, nodes: Iterable[Node]) -> set[File]:
+        """The files that have a copy outside the trash."""
+        return self.stored_in(directory for node in nodes for directory in node.disks + node.set_aside())
+
+    def require_conservation(self, nodes: list[Node]) -> None:
+        """Call before the operator changes a directory, or the loss would pass for the operator's."""
+        missing = {file for file in self.files if not file.is_destroyed}
+        for _ in range(CONSERVATION_LOOKS):
+            missing -= self.kept(nodes)
+            if not missing:
+                return
+            time.sleep(LOOK_PAUSE_S)
+        fids = ", ".join(sorted(file.fid for file in missing))
+        raise Violation("last-copy-discarded", f"no disk has {fids}, which the operator has not destroyed")
 
     def note_destruction(self, nodes: Iterable[Node]) -> None:
         """Call after the operator has changed a directory."""
-        for file, holders in self.holders(nodes).items():
-            file.is_destroyed = not holders
+        kept = self.kept(nodes)
+        for file in self.files:
+            file.is_destroyed = file not in kept
+
+    def note_rollback(self, node: Node, volumes: Iterable[int]) -> None:
+        """Nothing protects the later writes from a replica that has gone back, but not to before its mark."""
+        stored = self.stored_in(node.disks)
+        for volume in volumes:
+            later = {file for file in self.files if file.volume == volume} - stored
+            if not any(file.is_marked for file in later):
+                self.files = [file for file in self.files if file not in later]
+                self.unprotected += len(later)
+
+    def give_up(self, files: Iterable[File]) -> None:
+        for file in files:
+            file.is_given_up, file.is_marked = True, False
 
     def write_off(self, volumes: set[int] | None = None) -> None:
         """Drops the destroyed files of these volumes, or of all."""
-        lost = {file for file in self.files if file.is_destroyed and (volumes is None or file.volume in volumes)}
+        self.drop({file for file in self.files if file.is_destroyed and (volumes is None or file.volume in volumes)})
+
+    def drop(self, lost: set[File]) -> None:
         self.files = [file for file in self.files if file not in lost]
         self.written_off += len(lost)
 

@@ -9,8 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from operator_hung_disk import HungDisk
+
 from dulse_process import MASTER_PORT, VOLUME_PORT
 from launcher import Process, wait_until
+from process import ScriptError
 
 Role = Literal["server", "master", "volume"]
 # By the name without dashes. A name in capitals is an environment variable.
@@ -19,8 +22,10 @@ Flags = dict[str, str]
 DEFAULT_HOST = "127.0.0.1"
 CLUSTER_PORT_OFFSET = 10000
 START_LIMIT_S = 120
+REPAIR_DELAY_S = 2
 # Idle masters cost less, a busy machine causes fewer elections, and repairs begin within a step.
-MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", "--repair-delay=2s"]
+MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", f"--repair-delay={REPAIR_DELAY_S}s"]
+SET_ASIDE = "set-aside"
 
 
 @dataclass(frozen=True)
@@ -32,11 +37,16 @@ class Identity:
 
 
 class Node(Process):
-    def __init__(self, name: str, role: Role, flags: Flags, root: Path, logs: Path) -> None:
+    def __init__(self, name: str, role: Role, flags: Flags, repair_rate: str, root: Path, logs: Path) -> None:
         super().__init__(logs / f"{name}.log")
-        self.role = role
+        self.role, self.repair_rate = role, repair_rate
         self.intended, self.flags = flags, dict(flags)
         self.directory, self.backup = root / name, root / f"{name}.backup"
+        # A volume server uses it if it exists. It is inside the first, so that both are copied or erased together.
+        self.second_disk = self.directory / "disk2"
+        self.hung_disk: HungDisk | None = None
+        # Volumes whose files have arrived while it ran. It finds them at its next start.
+        self.unopened: set[int] = set()
         self.is_frozen = self.is_draining = False
         self.blocked_port: tuple[str, int] | None = None
         # Every address by which a finding may name it.
@@ -86,6 +96,10 @@ class Node(Process):
         return self.directory / "master" if self.role == "server" else self.directory
 
     @property
+    def disks(self) -> list[Path]:
+        return [self.directory, self.second_disk] if self.second_disk.exists() else [self.directory]
+
+    @property
     def is_running(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
@@ -96,7 +110,7 @@ class Node(Process):
     @property
     def is_in_order(self) -> bool:
         """It runs with the right command, and nothing keeps others from it."""
-        return self.is_awake and self.flags == self.intended and self.blocked_port is None
+        return self.is_awake and self.flags == self.intended and not (self.blocked_port or self.hung_disk)
 
     @property
     def has_given_up(self) -> bool:
@@ -110,6 +124,16 @@ class Node(Process):
             return None
         return Identity(stored["server"], stored.get("cluster"))
 
+    def volumes(self) -> list[int]:
+        return sorted(int(path.stem) for disk in self.disks for path in disk.glob("*.dat") if path.stem.isdigit())
+
+    def volume_files(self, volume: int) -> list[Path]:
+        return [path for disk in self.disks for path in disk.glob(f"{volume}.*")]
+
+    def set_aside(self) -> list[Path]:
+        """The directories of the replicas that it has set aside."""
+        return [path for disk in self.disks for path in (disk / SET_ASIDE).glob("*")]
+
     def master_inode(self) -> int | None:
         """Follows a master's directory when it is moved, and differs for a copy or a replacement."""
         try:
@@ -120,8 +144,10 @@ class Node(Process):
     def launch(self) -> None:
         variables = {name: value for name, value in self.flags.items() if name.isupper()}
         flags = [f"--{name}={value}" for name, value in self.flags.items() if name not in variables]
-        command = [os.environ["DULSE"], self.role, f"--dir={self.directory}", *flags]
+        command = [os.environ["DULSE"], self.role, *(f"--dir={disk}" for disk in self.disks), *flags]
         command += MASTER_TIMERS if self.has_master else []
+        command += [f"--repair-rate={self.repair_rate}"] if self.has_volumes else []
+        self.unopened.clear()
         self.known_addresses |= self.advertised_addresses
         with self.log_path.open("a") as log:
             print("$", *(f"{name}={value}" for name, value in variables.items()), *command, file=log, flush=True)
@@ -137,6 +163,10 @@ class Node(Process):
         )
 
     def halt(self, *, is_orderly: bool = True) -> None:
+        if self.hung_disk and self.process:
+            # Its held writes must never happen.
+            self.process.kill()
+        self.release_disk()
         if is_orderly and not self.is_frozen:
             self.stop()
         else:
@@ -147,6 +177,20 @@ class Node(Process):
         if self.process and self.is_running:
             self.process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
             self.is_frozen = is_frozen
+
+    def hang_disk(self) -> None:
+        self.hung_disk = HungDisk(self.log_path.with_suffix(".strace"), self.pid)
+        try:
+            self.hung_disk.start()
+        except ScriptError:
+            self.release_disk()
+            if self.is_running:
+                raise
+
+    def release_disk(self) -> None:
+        if self.hung_disk:
+            self.hung_disk.kill9()
+            self.hung_disk = None
 
     def block(self, port: int) -> None:
         self.blocked_port = (self.machine, port)

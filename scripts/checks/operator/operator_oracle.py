@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from operator_claims import ADDRESS, Finding, Status, is_ready
+from operator_claims import ADDRESS, SPARE_REPLICA_CODES, Finding, Status, is_ready
 from operator_ledger import File, Response, send
 from operator_nodes import CLUSTER_PORT_OFFSET, Node, accepts
 from operator_site import Site
@@ -22,6 +22,8 @@ DETECTION_S = 30
 LEAST_DETECTION_SHARE = 1 / 3
 # The status has settled once all masters are healthy, or their findings have stayed the same for so long.
 STEADY_S, SETTLE_LIMIT_S, SETTLE_PAUSE_S = 2.5, 12, 0.6
+# While there is a leader, a mark follows a write within three seconds.
+MARK_LAG_S = 3.5
 # What dulse exits with when it refuses its command or its directory.
 REFUSAL_CODES = (None, 0, 1, 2)
 
@@ -43,16 +45,19 @@ class Observation:
         self.holders = site.ledger.holders(site.nodes)
         self.identities = {node: identity for node in site.volume_servers() if (identity := node.identity())}
         self.members = [node for node, it in self.identities.items() if node.is_awake and it.cluster == site.cluster]
-        self.files = [
-            file
-            for file, holders in self.holders.items()
-            if not site.is_record_lost or any(node.is_in_order or site.has_refused_loss(node) for node in holders)
-        ]
+        self.files = list(filter(self._is_known, self.holders))
         # Files of one volume that are on the same disks share their fate.
         self.sample = list({(file.volume, self.holders[file]): file for file in self.files}.values())
         self._reads: dict[tuple[str, File], Response] = {}
         self._uploads: dict[Node, Response] = {}
         self._reachable: dict[str, bool] = {}
+
+    def _is_known(self, file: File) -> bool:
+        """Whether the masters answer for it: they have it on record, or a server can tell them of it."""
+        if not (self.site.is_record_lost or file.is_given_up):
+            return True
+        holders = [node for node in self.holders[file] if file.volume not in node.unopened]
+        return any(node.is_in_order or self.site.has_refused_loss(node) for node in holders)
 
     def read(self, address: str, file: File) -> Response:
         if (address, file) not in self._reads:
@@ -90,6 +95,7 @@ def audit(site: Site) -> dict[Node, Status]:
     stopwatch, since = Stopwatch(site, LEAST_DETECTION_SHARE), dict[Contradiction, float]()
     while True:
         _require_no_crash(site)
+        site.ledger.require_conservation(site.nodes)
         statuses, ready = site.statuses(), _ready_addresses(site)
         seen = Observation(site)
         found = set(_contradictions(seen, statuses, ready))
@@ -121,6 +127,19 @@ def settle(site: Site) -> dict[Node, Status]:
         if are_healthy(statuses) or stopwatch.elapsed_s > min(changed_s + STEADY_S, SETTLE_LIMIT_S):
             return statuses
         stopwatch.pause(SETTLE_PAUSE_S)
+
+
+def await_marks(site: Site) -> None:
+    """Notes the files as marked whose volumes stay writable under a leader for as long as a mark may lag."""
+    stopwatch = Stopwatch(site)
+    files = [file for file in site.ledger.files if not (file.is_marked or file.is_given_up or file.is_destroyed)]
+    while files and stopwatch.elapsed_s < MARK_LAG_S:
+        stopwatch.pause(SETTLE_PAUSE_S)
+        led = [status for status in site.statuses().values() if status.has_leader]
+        files = [file for file in files if led and all(file.volume in status.writable for status in led)]
+    if not site.is_record_lost and not any(node.hung_disk for node in site.masters()):
+        for file in files:
+            file.is_marked = True
 
 
 def are_healthy(statuses: dict[Node, Status]) -> bool:
@@ -163,26 +182,27 @@ def _ready_addresses(site: Site) -> list[str]:
 
 
 def _contradictions(seen: Observation, statuses: dict[Node, Status], ready: list[str]) -> Iterator[Contradiction]:
-    for file in seen.holders:
-        if not seen.holders[file] and not file.is_destroyed:
-            detail = f"no disk has {file.fid}, although the operator has not destroyed it"
-            yield Contradiction("file-vanished", file.fid, detail)
+    findings = [finding for status in statuses.values() for finding in status.findings]
+    disputed = {volume for it in findings if it.code in SPARE_REPLICA_CODES for volume in it.volumes()}
     for address in ready:
-        yield from _denials(seen, address)
+        # Masters that have lost their marks serve one history, and name the other.
+        yield from _denials(seen, address, excused=disputed if seen.site.is_record_lost else set())
     for master, status in statuses.items():
         yield from _harmful_advice(seen.site, master, status)
         yield from _false_tolerance(seen, master, status)
         yield from _false_count(seen, master, status)
         if status.is_healthy:
             yield from _missing_replicas(seen, master, status)
+            yield from _unnamed_trouble(seen, master)
             yield from _missing_servers(seen, master, status)
             yield from _failed_requests(seen, master, is_ours=status.cluster == seen.site.cluster)
 
 
-def _denials(seen: Observation, address: str) -> Iterator[Contradiction]:
+def _denials(seen: Observation, address: str, excused: set[int]) -> Iterator[Contradiction]:
     for file in seen.sample:
         # A read that waits for a frozen server only costs time.
-        if any(node.is_frozen for node in seen.holders[file]):
+        is_slow = any(node.is_frozen or node.hung_disk for node in seen.holders[file])
+        if is_slow or file.is_given_up or file.volume in excused:
             continue
         response = seen.read(address, file)
         if response.status is None:
@@ -204,7 +224,7 @@ def _false_tolerance(seen: Observation, master: Node, status: Status) -> Iterato
     for scope in ("servers", "machines"):
         tolerated = status.tolerance[scope]
         for file in seen.sample:
-            if tolerated and seen.spread(file)[scope] <= tolerated:
+            if tolerated and not file.is_given_up and seen.spread(file)[scope] <= tolerated:
                 detail = f"{master} tolerates the loss of {tolerated} of the {scope}, but {seen.describe(file)}"
                 yield Contradiction("false-tolerance", f"{master} {scope} {file.volume}", detail)
     running, tolerated = sum(node.is_awake for node in seen.site.masters()), status.tolerance["masters"]
@@ -234,6 +254,16 @@ def _missing_replicas(seen: Observation, master: Node, status: Status) -> Iterat
             yield Contradiction("healthy-lacks-replica", f"{master} {file.volume}", detail)
         elif spread["machines"] < min(replicas, machines):
             yield Contradiction("healthy-shares-machine", f"{master} {file.volume}", detail)
+
+
+def _unnamed_trouble(seen: Observation, master: Node) -> Iterator[Contradiction]:
+    for node in seen.members:
+        if node.hung_disk and node.hung_disk.holds_a_call() and node.volume_address in seen.site.roster.values():
+            detail = f"{master} is healthy, but {node} waits for its disk"
+            yield Contradiction("healthy-disk-hangs", f"{master} {node}", detail)
+        if node.is_in_order and seen.site.ledger.stored_in(node.set_aside()):
+            detail = f"{master} is healthy, but {node} has set files aside"
+            yield Contradiction("healthy-hides-replica", f"{master} {node}", detail)
 
 
 def _missing_servers(seen: Observation, master: Node, status: Status) -> Iterator[Contradiction]:

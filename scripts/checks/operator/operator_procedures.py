@@ -1,4 +1,4 @@
-"""The steps that the manual describes: restart, stop, add, grow, drain and shrink.
+"""The steps that the manual describes: restart, stop, add, grow, move, drain and shrink, and a hung disk.
 
 The operator takes them whatever state the cluster is in. Each returns False if the site has nothing to apply it to.
 """
@@ -8,15 +8,15 @@ import time
 from operator_claims import is_safe_to_stop
 from operator_mistakes import MAX_NODES, Turn, back_up, mistype
 from operator_nodes import Node, start
-from operator_oracle import DETECTION_S, audit, service_failure, settle
+from operator_oracle import DETECTION_S, are_healthy, audit, service_failure, settle
 from operator_remedies import follow_remedies
 from operator_site import Site
 from operator_stopwatch import Stopwatch
 
 from seeds import Violation
 
-# A drain goes on after its command was interrupted.
-DRAIN_WAIT_S = 8
+# A drain or a move goes on after its command was interrupted.
+DRAIN_WAIT_S, HASTY_WAIT_S = 8, 1
 LATE_START_S = 6
 # For each command of a shrink.
 SHRINK_LIMIT_S = 30
@@ -83,8 +83,35 @@ def drain(turn: Turn) -> bool:
     if node := turn.pick([node for node in turn.running() if node.has_volumes and not node.is_draining]):
         turn.site.note(f"drain {node}")
         _begin_drain(turn.site, node)
-        turn.site.dulse("cluster", "drain", node.volume_address, limit_s=DRAIN_WAIT_S)
+        turn.site.dulse("cluster", "drain", node.volume_address, limit_s=_wait_s(turn))
     return node is not None
+
+
+def move_replica(turn: Turn) -> bool:
+    source = turn.pick([node for node in turn.running() if node.volumes()])
+    if source is None or not (volumes := source.volumes()):
+        return False
+    volume = turn.random.choice(volumes)
+    if target := turn.pick_other([it for it in turn.running() if it.has_volumes and volume not in it.volumes()]):
+        turn.site.note(f"have volume {volume} moved from {source} to {target}")
+        ends = (f"--from={source.volume_address}", f"--to={target.volume_address}")
+        turn.site.dulse("volume", "move", str(volume), *ends, limit_s=_wait_s(turn))
+    return target is not None
+
+
+def hang_disk(turn: Turn) -> bool:
+    """A cluster that can do without a machine must also do without its disk."""
+    site = turn.site
+    node = turn.pick([node for node in turn.running() if not node.hung_disk])
+    if node is None:
+        return False
+    is_sound = not turn.is_hasty and all(it.is_in_order for it in site.nodes) and are_healthy(audit(site))
+    is_safe = is_sound and _is_safe_to_stop(site)
+    site.note(f"hang the disk of {node}")
+    node.hang_disk()
+    if is_safe and (failure := _lasting_failure(site)):
+        raise Violation("hung-disk-interrupts", f"it was safe to stop {node}, but {failure}")
+    return True
 
 
 def shrink(turn: Turn) -> bool:
@@ -115,6 +142,10 @@ def shrink(turn: Turn) -> bool:
             node.intended |= {} if node is kept else {"master": kept.machine}
             node.flags = dict(node.intended)
     return True
+
+
+def _wait_s(turn: Turn) -> float:
+    return HASTY_WAIT_S if turn.is_hasty else DRAIN_WAIT_S
 
 
 def _begin_drain(site: Site, node: Node) -> None:
@@ -149,12 +180,22 @@ def _stop_machine(site: Site, machine: str) -> list[Node]:
 
 
 def _failure_after_stop(site: Site, nodes: list[Node]) -> str | None:
-    is_safe = not site.is_record_lost and any(is_safe_to_stop(node.master_address) for node in site.speakers())
+    is_safe = _is_safe_to_stop(site)
     for node in nodes:
         node.halt()
         back_up(node)
+    return _lasting_failure(site) if is_safe else None
+
+
+def _is_safe_to_stop(site: Site) -> bool:
+    # A disk that is idle is not known to hang.
+    is_informed = not site.is_record_lost and not any(node.hung_disk for node in site.nodes)
+    return is_informed and any(is_safe_to_stop(node.master_address) for node in site.speakers())
+
+
+def _lasting_failure(site: Site) -> str | None:
     stopwatch = Stopwatch(site)
-    while is_safe and (failure := service_failure(site)):
+    while failure := service_failure(site):
         if stopwatch.elapsed_s >= DETECTION_S:
             return failure
         stopwatch.pause()

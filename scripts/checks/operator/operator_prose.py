@@ -2,12 +2,15 @@
 
 import re
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 from operator_claims import ADDRESS, Finding, Status
 from operator_nodes import Node
 from operator_site import Site
+
+from seeds import Violation
 
 # A description, and what carries it out.
 Remedy = tuple[str, Callable[[], None]]
@@ -18,7 +21,6 @@ UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is as
 REMAINS = re.compile(rf"volume (\d+) on ({ADDRESS.pattern}) is not served:.*?its remaining files can be moved away")
 FOREIGN_SIDECAR = re.compile(r"(/\S+\.dulse) does not list this server as a replica.*?move that file aside")
 TWINS = re.compile(rf"({ADDRESS.pattern}) and ({ADDRESS.pattern}) run on copies of one data directory")
-LAST_COPY = re.compile(rf"({ADDRESS.pattern}) has an unassigned copy of volume (\d+)")
 
 
 def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
@@ -32,20 +34,22 @@ def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
                 yield description, partial(_move_volume_away, site, node, volume)
 
 
-def save_last_copy(site: Site, refusal: str) -> bool:
-    """Returns whether a command was refused because it would have deleted one."""
-    found = [(node, volume) for address, volume in LAST_COPY.findall(refusal) for node in _at(site, [address])]
-    for node, volume in found:
-        site.note(f"    move the last copy of volume {volume} away from {node}")
-        _move_volume_away(site, node, volume)
-    return bool(found)
+@contextmanager
+def sparing_last_copies(site: Site) -> Iterator[None]:
+    """For a remedy that takes files out of a data directory without asking for consent to a loss."""
+    site.ledger.require_conservation(site.nodes)
+    yield
+    try:
+        site.ledger.require_conservation(site.nodes)
+    except Violation as violation:
+        raise Violation("remedy-removes-last-copy", str(violation)) from None
 
 
 def import_copied_volumes(site: Site, refusal: str) -> None:
     """A recovery has left out volumes that were copied by hand, and says how to import those that no other has."""
     for sidecar in map(Path, FOREIGN_SIDECAR.findall(refusal)):
-        holders = [node for node in site.nodes if (node.directory / sidecar.name).exists()]
-        if [node.directory for node in holders] == [sidecar.parent]:
+        holders = [node for node in site.nodes if any((disk / sidecar.name).exists() for disk in node.disks)]
+        if len(holders) == 1 and sidecar.parent in holders[0].disks:
             site.note(f"    move {sidecar.name} away from {holders[0]}")
             with site.stopped(holders[0]):
                 _move_aside(site, holders[0], [sidecar])
@@ -84,8 +88,7 @@ def choice_of_history(site: Site) -> Iterator[Remedy]:
 
 
 def has_leader(site: Site, statuses: dict[Node, Status]) -> bool:
-    own = [status for status in statuses.values() if status.cluster == site.cluster]
-    return any(all(it.code not in ("NO_LEADER", "MASTER_REMOVED") for it in status.findings) for status in own)
+    return any(status.has_leader for status in statuses.values() if status.cluster == site.cluster)
 
 
 def _keep_history(site: Site, kept: list[Node], given_up: list[Node]) -> None:
@@ -111,7 +114,7 @@ def _to_be_emptied(site: Site, finding: Finding) -> list[Node]:
     addresses = ADDRESS.findall(finding.text)
     if finding.code == "SERVER_COPY":
         return _at(site, addresses[:1])
-    return [node for node in _at(site, addresses) if not any(node.directory.glob("*.dat"))]
+    return [node for node in _at(site, addresses) if not node.volumes()]
 
 
 def _move_aside(site: Site, node: Node, paths: list[Path]) -> None:
@@ -129,8 +132,8 @@ def _move_files_aside(site: Site, node: Node) -> None:
 
 
 def _move_volume_away(site: Site, node: Node, volume: str) -> None:
-    with site.stopped(node):
-        _move_aside(site, node, list(node.directory.glob(f"{volume}.*")))
+    with site.stopped(node), sparing_last_copies(site):
+        _move_aside(site, node, node.volume_files(int(volume)))
 
 
 def _recover(site: Site, survivor: Node) -> None:

@@ -7,11 +7,12 @@ are for what cannot be undone. Only if that does not help are the other mistakes
 import re
 import shlex
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from random import Random
 
-from operator_claims import ADDRESS, Finding, Status, quoted_commands
+from operator_claims import ADDRESS, SPARE_REPLICA_CODES, Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
 from operator_prose import (
@@ -20,10 +21,10 @@ from operator_prose import (
     import_copied_volumes,
     recovery_from_survivor,
     remedies_in_words,
-    save_last_copy,
+    sparing_last_copies,
     stop_older_copy,
 )
-from operator_site import Site, Undo
+from operator_site import CONSENT_FLAGS, Site, Undo
 from operator_stopwatch import Stopwatch
 
 from seeds import Violation
@@ -32,6 +33,7 @@ from seeds import Violation
 ESCALATE_S, PATIENCE_S = 4, 60
 RETRY_S, COMMAND_ATTEMPTS, MAX_ACTIONS = 10, 4, 60
 LOSS_CODES = {"VOLUME_MISSING", "VOLUME_UNAVAILABLE"}
+COUNTED_REMEDIES = ("accept-copy", "--from", "--discard")
 ASKS_FOR_SERVER = re.compile(r"\badd (a|another|more|one) (volume )?(server|machine)|\bstart one\b|\bor add\b", re.I)
 
 
@@ -40,6 +42,15 @@ class Action:
     description: str
     run: Callable[[], None]
     is_repeatable: bool = True
+
+
+def begin_remedies(site: Site) -> None:
+    """Takes only the first action, and does not wait for its effect."""
+    statuses = site.statuses()
+    if not site.is_record_lost and (
+        action := next(_actions(site, statuses, _findings(statuses), is_stalled=False), None)
+    ):
+        _perform(site, action)
 
 
 def follow_remedies(site: Site) -> bool:
@@ -52,7 +63,7 @@ def follow_remedies(site: Site) -> bool:
             _perform(site, undo)
     statuses = settle(site)
     while not (are_healthy(statuses) and _confirm_health(site)):
-        findings = list(dict.fromkeys(finding for status in statuses.values() for finding in status.findings))
+        findings = _findings(statuses)
         idle_s = stopwatch.elapsed_s - progress_s
         actions = list(_actions(site, statuses, findings, is_stalled=idle_s >= ESCALATE_S))
         new = [action for action in actions if action.description not in tried]
@@ -76,6 +87,10 @@ def follow_remedies(site: Site) -> bool:
     return True
 
 
+def _findings(statuses: dict[Node, Status]) -> list[Finding]:
+    return list(dict.fromkeys(finding for status in statuses.values() for finding in status.findings))
+
+
 def _perform(site: Site, action: Action) -> None:
     site.note(f"  {action.description}")
     action.run()
@@ -87,6 +102,10 @@ def _confirm_health(site: Site) -> bool:
         return False
     site.cluster, site.is_record_lost = next(iter(statuses.values())).cluster, False
     site.undos.clear()
+    if all(node.is_in_order and not node.unopened and not node.set_aside() for node in site.nodes):
+        site.has_gone_back = False
+        for file in site.ledger.stored_in(disk for node in site.nodes for disk in node.disks):
+            file.is_given_up = False
     site.note_health(statuses)
     return True
 
@@ -119,12 +138,16 @@ def _undos(site: Site, nodes: list[Node]) -> Iterator[Action]:
             yield Action(f"unblock {node}", node.unblock)
         if node.is_frozen:
             yield Action(f"thaw {node}", partial(node.set_frozen, False))
+        if node.hung_disk:
+            yield Action(f"release the disk of {node}", node.release_disk)
     if wrong := [node for node in nodes if node.flags != node.intended or not node.is_running]:
         yield Action(f"start {', '.join(map(str, wrong))} with the right command", partial(_restart, wrong))
     for undo in site.undos:
         if set(undo.nodes) & set(nodes):
             yield Action(undo.description, partial(_take_back, site, undo))
     for node in nodes:
+        if node.unopened:
+            yield Action(f"restart {node}, which was given volume files", partial(_restart, [node]))
         if node.is_draining:
             yield Action(f"cancel the drain of {node}", partial(_cancel_drain, site, node))
 
@@ -150,10 +173,18 @@ def _cancel_drain(site: Site, node: Node) -> None:
 
 def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:
     refused = {ADDRESS.findall(finding.text)[0] for finding in findings if finding.code == "SERVER_COPY"}
-    for finding in findings:
+    for finding in (_choose_remedy(site, finding) for finding in findings):
         is_premature = any(_presumes_false_loss(site, shlex.split(line), refused) for line in finding.commands)
         if finding.commands and not is_premature:
             yield Action(f"{finding.code}: {'; '.join(finding.commands)}", partial(_run_commands, site, finding))
+
+
+def _choose_remedy(site: Site, finding: Finding) -> Finding:
+    """Either of two replicas may be kept, whichever the finding recommends. The choice lasts for a step."""
+    offered = sorted({line for line in quoted_commands(finding.text) if line.startswith("dulse volume repair")})
+    if finding.code not in SPARE_REPLICA_CODES or len(offered) != 2:
+        return finding
+    return replace(finding, commands=(Random(f"{site.seed} {site.step} {offered}").choice(offered),))
 
 
 def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> bool:
@@ -168,7 +199,8 @@ def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> boo
             return bool(set(rest) & present)
         case ["dulse", "cluster", "accept-copy", *rest]:
             originals = [node.identity() for node in site.volume_servers() if node.volume_address not in refused]
-            return any(node.identity() in originals for node in site.volume_servers() if node.volume_address in rest)
+            copies = [node for node in site.volume_servers() if node.volume_address in refused & set(rest)]
+            return any(node.identity() in originals for node in copies)
         case ["dulse", "volume", "delete", *rest]:
             return any(_is_on_a_disk(site, int(word)) for word in rest if word.isdigit())
     return "--survivor" in words and not site.is_record_lost
@@ -215,8 +247,8 @@ def _move_aside(site: Site, finding: Finding, words: list[str]) -> bool:
     for node in site.nodes:
         if source in (node.directory, node.directory / "dulse.json"):
             site.lost_addresses |= node.known_addresses
-    source.rename(target)
-    # A last copy in there is not destroyed, but no server has it: the status must name that loss.
+    with sparing_last_copies(site):
+        source.rename(target)
     site.note_destruction()
     return True
 
@@ -228,13 +260,12 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
     for _ in range(COMMAND_ATTEMPTS):
         outcome = site.dulse(*words[1:])
         if outcome.code == 0:
+            site.counts.update(f"`{word}`" for word in words if word in COUNTED_REMEDIES and "recover" not in words)
             return True
         if outcome.code == 2 and not finding.is_prose:
             raise Violation("remedy-cannot-run", f"{outcome.output}\n{finding}")
-        if "--yes" in outcome.output and "--yes" not in words:
-            words = [*words, "--yes"]
-        elif save_last_copy(site, outcome.output):
-            stopwatch.pause(2)
+        if consent := [flag for flag in CONSENT_FLAGS if flag in outcome.output and flag not in words]:
+            words = [*words, consent[-1]]
         elif outcome.code == 1 and len(finding.commands) > 1:
             # The finding may be gone by now, and with it this command.
             stopwatch.pause(2)
@@ -308,4 +339,4 @@ def _is_true_loss(site: Site, finding: Finding) -> bool:
 
 
 def _is_on_a_disk(site: Site, volume: int) -> bool:
-    return any((node.directory / f"{volume}.dat").exists() for node in site.nodes)
+    return any(volume in node.volumes() for node in site.nodes)

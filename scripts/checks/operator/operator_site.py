@@ -5,19 +5,23 @@ import re
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from operator_claims import Status, status_of
-from operator_ledger import Ledger, Response
-from operator_nodes import Flags, Node, Role, base_environment, start
+from operator_ledger import File, Ledger, Response
+from operator_nodes import SET_ASIDE, Flags, Node, Role, base_environment, start
 
 from launcher import attempt
+from seeds import Violation
 
 COMMAND_LIMIT_S = 60
 LOST_VOLUMES = re.compile(r"; lost volumes? (\d+(?:, \d+)*)")
+CONSENT_FLAGS = ("--yes", "--may-lose")
+ROLLBACK_CODES = ("VOLUME_STALE", "REPLICA_SET_ASIDE")
 # What a master needs to hear from the rest of its cluster.
 CONTACT_FLAGS = ("peers", "ip", "cluster-secret-file")
 
@@ -40,8 +44,8 @@ class Undo:
 
 
 class Site:
-    def __init__(self, root: Path, logs: Path) -> None:
-        self.root, self.logs, self.began = root, logs, time.monotonic()
+    def __init__(self, seed: int, root: Path, logs: Path) -> None:
+        self.seed, self.root, self.logs, self.began = seed, root, logs, time.monotonic()
         self.secret = root / "cluster.secret"
         self.nodes: list[Node] = []
         # Nodes that are lost for good, with their directories.
@@ -65,8 +69,11 @@ class Site:
         self.is_record_lost = False
         # The processes that had ended by then.
         self.ended_before_loss: list[subprocess.Popen[bytes] | None] = []
-        # The volumes that the operator has copied or moved by hand, and where to.
-        self.hand_copies: set[tuple[int, Node]] = set()
+        # Since all was last in order, the operator has put old or copied files in place, or has agreed to a loss.
+        self.has_gone_back = False
+        self.repair_rate = "100MB"
+        # How often the rarer situations were reached.
+        self.counts = Counter[str]()
         self.promised_replicas = 1
         self._machines = self._names = 0
 
@@ -86,7 +93,7 @@ class Site:
     def add(self, role: Role, flags: Flags) -> Node:
         self._names += 1
         flags = flags | {"cluster-secret-file": str(self.secret)}
-        self.nodes.append(Node(f"{role}{self._names}", role, flags, self.root, self.logs))
+        self.nodes.append(Node(f"{role}{self._names}", role, flags, self.repair_rate, self.root, self.logs))
         return self.nodes[-1]
 
     def add_volume_server(self, beside: Node | None = None) -> Node:
@@ -122,7 +129,17 @@ class Site:
         return [node for node in self.masters() if node.is_awake and not self.is_apart(node)]
 
     def statuses(self) -> dict[Node, Status]:
-        return {node: status for node in self.speakers() if (status := status_of(node.master_address))}
+        statuses = {node: status for node in self.speakers() if (status := status_of(node.master_address))}
+        if not self.has_gone_back:
+            self._require_no_alarm(statuses)
+        return statuses
+
+    def _require_no_alarm(self, statuses: dict[Node, Status]) -> None:
+        """Unlike other claims, these may not be made even for a moment."""
+        alarms = [str(it) for status in statuses.values() for it in status.findings if it.code in ROLLBACK_CODES]
+        alarms += [f"{node} has set {path.name} aside" for node in self.nodes for path in node.set_aside()]
+        if alarms:
+            raise Violation("false-alarm", f"nothing was rolled back or given up, but {alarms[0]}")
 
     def upload(self, master: Node) -> Response:
         if all(node.flags.get("default-replication") == "000" for node in self.masters()):
@@ -151,6 +168,9 @@ class Site:
             self.ledger.write_off()
 
     def lose_record(self) -> None:
+        self.has_gone_back = True
+        for file in self.ledger.files:
+            file.is_marked = False
         if not self.is_record_lost:
             self.is_record_lost = True
             self.ended_before_loss = [node.process for node in self.nodes if node.has_given_up]
@@ -168,6 +188,7 @@ class Site:
     def discard(self, node: Node) -> None:
         node.halt(is_orderly=False)
         node.unblock()
+        self.ledger.require_conservation(self.nodes)
         self.erase(node, node.directory)
         self.nodes.remove(node)
         self.undos = [undo for undo in self.undos if node not in undo.nodes]
@@ -178,6 +199,7 @@ class Site:
         """For work on their directories. They all run afterwards."""
         for node in nodes:
             node.halt()
+        self.ledger.require_conservation(self.nodes)
         yield
         self.note_destruction()
         start(*nodes)
@@ -187,6 +209,7 @@ class Site:
         masters = ",".join(node.master_address for node in self.speakers() or self.masters(self.lost))
         env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
         env |= {"DULSE_MASTER": masters} if masters else {}
+        at_stake = self.discarded_by(words)
         try:
             done = attempt(os.environ["DULSE"], *words, env=env, limit_s=limit_s)
             outcome = Outcome(done.returncode, (done.stdout + done.stderr).strip())
@@ -195,21 +218,35 @@ class Site:
         with (self.logs / "commands.log").open("a") as log:
             print("$ dulse", *words, f"\n{outcome.output}\nexit code {outcome.code}", file=log)
         # A command that fails may have taken effect, unless it asks for consent.
-        if outcome.code == 0 or (outcome.code != 2 and "--yes" not in outcome.output):
+        if outcome.code == 0 or (outcome.code != 2 and not any(flag in outcome.output for flag in CONSENT_FLAGS)):
+            self.ledger.drop(at_stake)
             self._note_command(words)
         if outcome.code == 0 and "--yes" in words and (lost := LOST_VOLUMES.search(outcome.output)):
-            self._give_up_hand_copies({int(volume) for volume in lost[1].split(", ")})
+            self.ledger.give_up(file for file in self.ledger.files if str(file.volume) in lost[1].split(", "))
         return outcome
 
-    def _give_up_hand_copies(self, volumes: set[int]) -> None:
-        """A command has named the loss of these volumes. It cannot know of files that no running server has opened."""
-        for file, holders in self.ledger.holders(self.nodes).items():
-            if file.volume in volumes and all((file.volume, node) in self.hand_copies for node in holders):
-                file.is_destroyed = True
-        self.ledger.write_off(volumes)
+    def discarded_by(self, words: Sequence[str]) -> set[File]:
+        """The files whose last copy a command asks to discard."""
+        match words:
+            case ("volume", "repair", volume, "--from", replica, *_):
+                remaining = self._directories_of(replica)
+            case ("volume", "repair", volume, "--discard", replica, *_):
+                remaining = {directory for node in self.nodes for directory in node.disks + node.set_aside()}
+                remaining -= self._directories_of(replica)
+            case _:
+                return set()
+        lost = self.ledger.kept(self.nodes) - self.ledger.stored_in(remaining)
+        return {file for file in lost if file.volume == int(volume)}
+
+    def _directories_of(self, replica: str) -> set[Path]:
+        """Of HOST:PORT, or of HOST:PORT/NAME if the replica is set aside."""
+        address, _, name = replica.partition("/")
+        disks = [disk for node in self.volume_servers() if node.volume_address == address for disk in node.disks]
+        return {disk / SET_ASIDE / name if name else disk for disk in disks}
 
     def _note_command(self, words: tuple[str, ...]) -> None:
-        if {"--yes", "--may-lose", "accept-copy"} & set(words):
+        if {*CONSENT_FLAGS, "accept-copy"} & set(words):
+            self.has_gone_back = True
             self.ledger.write_off()
         match words:
             case ("cluster", "forget", *rest):
@@ -226,12 +263,12 @@ class Site:
                 self.real_masters &= {node.master_inode() for node in survivors}
 
     def _give_up_other_copies(self, address: str) -> None:
-        """The command has named the loss of what only they have."""
+        """The command has named the loss of what the accepted files lack."""
         for accepted in [node for node in self.volume_servers() if node.volume_address == address]:
             others = {node for node in self.nodes if node is not accepted and node.identity() == accepted.identity()}
-            for file, holders in self.ledger.holders(self.nodes).items():
-                file.is_destroyed = holders <= others
-        self.ledger.write_off()
+            holders, volumes = self.ledger.holders(self.nodes), accepted.volumes()
+            self.ledger.drop({file for file in holders if holders[file] and holders[file] <= others})
+            self.ledger.give_up(file for file in holders if file.volume in volumes and accepted not in holders[file])
 
     def close(self) -> None:
         for node in self.nodes:
