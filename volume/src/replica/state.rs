@@ -394,6 +394,10 @@ impl Replica {
         if self.role != Role::Follower || segment.first != self.log.end {
             return;
         }
+        // A stale log may be as long as the primary's. New records would make it seem to contain a later mark.
+        if segment.written == self.epoch && self.is_stale() {
+            return;
+        }
         if segment.count > 0 {
             self.append(segment, actions);
             actions.push(Action::Sync);
