@@ -3,6 +3,7 @@
 //!
 //! `cases` shows that no order violates a guarantee. `weakened` shows that each rule is needed,
 //! because without it some order does. Rules are broken around the product's code, never in it.
+//! `marks` does both for rollbacks and resets, and `coding` for erasure coding.
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
@@ -12,6 +13,7 @@ mod coding;
 mod engines;
 mod explore;
 mod intern;
+mod marks;
 mod monitor;
 mod scenario;
 mod server;

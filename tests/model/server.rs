@@ -4,7 +4,9 @@ use dulse_shared::{
     id::{LogIndex, ServerId},
     wire::{Incarnation, Member, VolumeConfig, VolumeState},
 };
-use dulse_volume::replica::{Action, Event, LogExtent, Message, MessageBody, Reads, Replica};
+use dulse_volume::replica::{
+    Action, Event, LogExtent, Message, MessageBody, Reads, Replica, StoredStanding,
+};
 
 use crate::scenario::{NEEDLES, Weakening, Write};
 
@@ -20,6 +22,31 @@ pub(crate) struct Disk {
     pub(crate) records: Vec<u8>,
     /// As many of them survive for certain.
     synced: usize,
+    /// `None` below feature level 5.
+    pub(crate) standing: Option<StoredStanding>,
+}
+
+impl Disk {
+    pub(crate) fn empty(config: &VolumeConfig, standing: Option<StoredStanding>) -> Self {
+        Self {
+            config: config.clone(),
+            log: LogExtent::default(),
+            values: [None; NEEDLES],
+            records: Vec::new(),
+            synced: 0,
+            standing,
+        }
+    }
+
+    /// The set of writes that it holds before `end`, compacted or not.
+    pub(crate) fn writes_before(&self, end: LogIndex) -> u8 {
+        let records = (self.log.begin.0..end.0).zip(&self.records).map(|(_, write)| write);
+        records.chain(self.values.iter().flatten()).fold(0, |set, write| set | 1 << write)
+    }
+
+    pub(crate) fn writes(&self) -> u8 {
+        self.writes_before(LogIndex(u64::MAX))
+    }
 }
 
 /// A server: its replica and its disk.
@@ -31,7 +58,7 @@ pub(crate) struct Server {
     pub(crate) accepted: VolumeConfig,
     pub(crate) disk: Disk,
     /// The set of writes whose clients wait here for a response.
-    clients: u8,
+    pub(crate) clients: u8,
     /// The directory as it was once.
     pub(crate) older: Option<Box<Disk>>,
 }
@@ -47,20 +74,18 @@ pub(crate) enum Output {
 
 impl Server {
     pub(crate) fn new(server: ServerId, config: &VolumeConfig) -> Self {
-        let disk = Disk {
-            config: config.clone(),
-            log: LogExtent::default(),
-            values: [None; NEEDLES],
-            records: Vec::new(),
-            synced: 0,
-        };
-        Self::started(Member { server, run: Incarnation(1) }, disk)
+        Self::started(Member { server, run: Incarnation(1) }, Disk::empty(config, None))
     }
 
-    fn started(me: Member, disk: Disk) -> Self {
+    /// Opens the files, which syncs them.
+    pub(crate) fn started(me: Member, mut disk: Disk) -> Self {
+        disk.synced = disk.records.len();
         let end = disk.log.begin.after(disk.records.len() as u64);
         let log = LogExtent { end, ..disk.log.clone() };
-        let core = Replica::recovered(me, &disk.config, log);
+        let mut core = Replica::recovered(me, &disk.config, log);
+        if let Some(stored) = disk.standing {
+            core.recover_standing(stored);
+        }
         Self { core, me, accepted: disk.config.clone(), disk, clients: 0, older: None }
     }
 
@@ -114,7 +139,9 @@ impl Server {
         outputs
     }
 
-    fn fence(&mut self) {
+    /// Writes the sidecar.
+    pub(crate) fn fence(&mut self) {
+        self.disk.standing = self.core.stored_standing();
         self.disk.config = self.accepted.clone();
         self.disk.log.history = self.core.log().history.clone();
     }
@@ -178,7 +205,8 @@ impl Server {
 
     /// Replaces the local file by a transfer from another member.
     pub(crate) fn copied(&self, from: &Self) -> Self {
-        let disk = Disk { config: self.accepted.clone(), ..from.disk.clone() };
+        let standing = self.disk.standing.map(|_| StoredStanding::default());
+        let disk = Disk { config: self.accepted.clone(), standing, ..from.disk.clone() };
         let (clients, older) = (self.clients, self.older.clone());
         Self { clients, older, ..Self::started(self.me, disk) }
     }
@@ -192,7 +220,6 @@ impl Server {
     fn restarted(&self, disk: &Disk, left: usize) -> Self {
         let mut disk = disk.clone();
         disk.records.truncate(left);
-        disk.synced = left;
         let me = Member { run: Incarnation(self.me.run.0 + 1), ..self.me };
         Self { older: self.older.clone(), ..Self::started(me, disk) }
     }

@@ -28,7 +28,7 @@ pub(crate) struct InFlight {
     pub(crate) from: u8,
     pub(crate) to: u8,
     pub(crate) message: Message,
-    records: Vec<u8>,
+    pub(crate) records: Vec<u8>,
 }
 
 /// What happens to a server.
@@ -54,6 +54,19 @@ pub(crate) enum Out {
     Send(u16),
     Response(u8),
     Copy(u8),
+}
+
+impl Out {
+    pub(crate) fn of(from: u8, output: Output, messages: &mut Interner<InFlight>) -> Self {
+        match output {
+            Output::Send(to, message, records) => {
+                let in_flight = InFlight { from, to: index_of(to), message, records };
+                Self::Send(u16::try_from(messages.number(in_flight) + 1).unwrap())
+            }
+            Output::Response(write) => Self::Response(write),
+            Output::Copy(from) => Self::Copy(index_of(from)),
+        }
+    }
 }
 
 /// What a stimulus did.
@@ -109,6 +122,28 @@ pub(crate) fn index_of(server: ServerId) -> u8 {
     u8::try_from(server.as_u128() - 1).unwrap()
 }
 
+/// A new volume on the first `count` servers, as the product creates it.
+pub(crate) fn first_config(count: usize) -> VolumeConfig {
+    let mut state = ClusterState::default();
+    let members = (0..count).map(|at| (server_id(at), Incarnation(1)));
+    state.apply(&Command::CreateVolumes {
+        collection: Collection::default(),
+        placement: format!("00{}", count - 1).parse().unwrap(),
+        ttl: Ttl::NONE,
+        disk: DiskType::default(),
+        members: vec![members.collect()],
+    });
+    state.volume(VolumeId::new(1).unwrap()).unwrap().clone()
+}
+
+/// The configuration once the masters have committed `command`.
+pub(crate) fn config_after(config: &VolumeConfig, command: &Command) -> VolumeConfig {
+    let mut state = ClusterState::default();
+    state.volumes.insert(config.id, config.clone().into());
+    state.apply(command);
+    state.volume(config.id).unwrap().clone()
+}
+
 impl Tables {
     pub(crate) fn new(scenario: Scenario) -> Self {
         Self {
@@ -128,20 +163,6 @@ impl Tables {
         }
     }
 
-    /// A new volume on all members, as the product makes it.
-    pub(crate) fn first_config(&self) -> VolumeConfig {
-        let mut state = ClusterState::default();
-        let members = (0..self.scenario.members).map(|at| (server_id(at), Incarnation(1)));
-        state.apply(&Command::CreateVolumes {
-            collection: Collection::default(),
-            placement: format!("00{}", self.scenario.members - 1).parse().unwrap(),
-            ttl: Ttl::NONE,
-            disk: DiskType::default(),
-            members: vec![members.collect()],
-        });
-        state.volume(VolumeId::new(1).unwrap()).unwrap().clone()
-    }
-
     /// Lets something happen to a server; none if it cannot.
     pub(crate) fn act(&mut self, server: u32, stimulus: Stimulus) -> Option<Done> {
         if let Some(done) = self.done.get(&(server, stimulus)) {
@@ -150,7 +171,10 @@ impl Tables {
         let mut changed = self.servers.value(server).clone();
         let done = self.apply(&mut changed, stimulus).map(|outputs| {
             let from = index_of(changed.me.server);
-            let outs = outputs.into_iter().map(|output| self.out(from, output)).collect();
+            let outs = outputs
+                .into_iter()
+                .map(|output| Out::of(from, output, &mut self.messages))
+                .collect();
             Done { server: self.servers.number(changed), outs }
         });
         self.done.insert((server, stimulus), done.clone());
@@ -222,17 +246,6 @@ impl Tables {
             }
         }
         server.step(Event::Configured(Box::new(config)), &[], self.scenario.weakened)
-    }
-
-    fn out(&mut self, from: u8, output: Output) -> Out {
-        match output {
-            Output::Send(to, message, records) => {
-                let in_flight = InFlight { from, to: index_of(to), message, records };
-                Out::Send(u16::try_from(self.messages.number(in_flight) + 1).unwrap())
-            }
-            Output::Response(write) => Out::Response(write),
-            Output::Copy(from) => Out::Copy(index_of(from)),
-        }
     }
 
     /// A message by number, from 1.
@@ -364,12 +377,8 @@ impl Tables {
             return *planned;
         }
         let config = self.configs.value(key.config).clone();
-        let planned = self.command(&key, &config).map(|command| {
-            let mut state = ClusterState::default();
-            state.volumes.insert(config.id, config.clone().into());
-            state.apply(&command);
-            self.configs.number(state.volume(config.id).unwrap().clone())
-        });
+        let command = self.command(&key, &config);
+        let planned = command.map(|command| self.configs.number(config_after(&config, &command)));
         self.plans.insert(key, planned.filter(|next| *next != key.config));
         self.plans[&key]
     }

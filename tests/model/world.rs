@@ -12,7 +12,7 @@ use crate::{
     monitor::Monitor,
     scenario::{Faults, NEEDLES, Scenario, Write},
     server::Server,
-    tables::{InFlight, Out, SERVERS, Stimulus, Tables, index_of, server_id},
+    tables::{InFlight, Out, SERVERS, Stimulus, Tables, first_config, index_of, server_id},
 };
 
 /// Most messages on their way.
@@ -280,7 +280,7 @@ impl Model for Search {
     type Step = Label;
 
     fn start(&mut self) -> World {
-        let config = self.tables.first_config();
+        let config = first_config(self.scenario().members);
         let scenario = self.scenario().clone();
         let (mut servers, mut reports) = ([0; SERVERS], [0; SERVERS]);
         for (at, number) in servers.iter_mut().enumerate() {
