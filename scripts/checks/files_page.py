@@ -270,6 +270,15 @@ def read_answers(visitor: Visitor, looks: list[str], state: str, *expected: str)
     say(f"{state}: four answers without scrolling in {', '.join(looks)}")
 
 
+def one_copy(visitor: Visitor, looks: list[str]) -> None:
+    with Dulse(visitor.scratch / "alone") as server:
+        stored = ("POST", "/submit", b"the only copy", {"Content-Type": "text/plain"})
+        wait_until("a file is stored", lambda: request(server.master, *stored)[0] == 201)
+        visitor.browser.open(f"http://{server.master}/ui")
+        read_answers(visitor, looks, "one-copy", "one copy, no backup", "dulse cluster backup", "1 file")
+        visitor.leave()
+
+
 def answers(visitor: Visitor, looks: list[str]) -> None:
     first = Dulse(visitor.scratch / "first", "--default-replication=001", "--repair-delay=1h", "--s3-gc-grace=8s")
     others = [Dulse(visitor.scratch / f"other-{n}", f"--master={first.master}", role="volume") for n in range(2)]
@@ -304,7 +313,7 @@ def answers(visitor: Visitor, looks: list[str]) -> None:
 
 
 def main() -> None:
-    flows = {"files": files, "one-origin": active_content, "answers": answers}
+    flows = {"files": files, "one-origin": active_content, "one-copy": one_copy, "answers": answers}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--flow", action="append", choices=flows)
     parser.add_argument("--look", action="append", choices=LOOKS)

@@ -18,4 +18,6 @@ pub(crate) use in_place::InPlaceRestore;
 pub(crate) use needles::{ScannedNeedles, open_files, verify_volume};
 pub(crate) use references::ReferenceCheck;
 pub(crate) use restore::{Restore, await_served, require_inventory};
-pub(crate) use round::{LossArgs, OUTDATED, Published, Rounds, remind_of_master_key};
+pub(crate) use round::{
+    LossArgs, OUTDATED, Published, Rounds, remind_of_master_key, show_in_status,
+};

@@ -6,8 +6,12 @@ use std::{io::ErrorKind, str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_catalog::Catalog;
-use dulse_client::backup::{
-    BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
+use dulse_client::{
+    Client,
+    backup::{
+        BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
+        record_backup,
+    },
 };
 use dulse_s3::{
     KeyVersion,
@@ -213,6 +217,13 @@ impl Published {
         } else {
             self.is_outdated.then(|| OUTDATED.to_owned())
         }
+    }
+}
+
+/// Reports a complete round to the masters. The backup is good whether or not they learn of it.
+pub(crate) async fn show_in_status(client: &Client, took: Duration) {
+    if let Err(error) = record_backup(client, took).await {
+        eprintln!("note: `dulse status` will not show this backup: {error}");
     }
 }
 

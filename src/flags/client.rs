@@ -23,6 +23,10 @@ pub(crate) struct ClientArgs {
     pub(crate) master: Vec<String>,
     #[command(flatten)]
     pub(crate) tls: AuthorityArgs,
+    // Every command takes it, so that one set of flags serves all. Only those that call cluster ports read
+    // the file, which the users of the others may not be allowed to.
+    #[command(flatten)]
+    secret: SecretArgs,
 }
 
 impl ClientArgs {
@@ -46,8 +50,6 @@ pub(crate) struct OutputArgs {
 #[derive(Debug, Args)]
 pub(crate) struct AdminArgs {
     #[command(flatten)]
-    secret: SecretArgs,
-    #[command(flatten)]
     master: ClientArgs,
 }
 
@@ -55,19 +57,17 @@ impl AdminArgs {
     /// How a server with these flags administers its own cluster.
     pub(crate) fn of_server(listen: &ListenArgs, masters: &[ServerAddress]) -> Self {
         let master = masters.iter().map(ToString::to_string).collect();
-        Self {
-            secret: listen.secret.clone(),
-            master: ClientArgs { master, tls: listen.tls.authority.clone() },
-        }
+        let (tls, secret) = (listen.tls.authority.clone(), listen.secret.clone());
+        Self { master: ClientArgs { master, tls, secret } }
     }
 
     pub(crate) fn connect(&self) -> Result<Client, Exit> {
-        self.master.connect(self.secret.identity()?.as_ref())
+        self.master.connect(self.master.secret.identity()?.as_ref())
     }
 
     /// For cluster ports.
     pub(crate) fn peers(&self) -> Result<PeerClient, Exit> {
-        Ok(PeerClient::new(self.secret.identity()?.as_ref()))
+        Ok(PeerClient::new(self.master.secret.identity()?.as_ref()))
     }
 
     /// For public ports.

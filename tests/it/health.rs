@@ -8,19 +8,24 @@ mod last_copy;
 mod machines;
 #[cfg(target_os = "linux")]
 mod masters;
+mod racks;
 mod remedies;
 #[cfg(target_os = "linux")]
 mod replication;
 #[cfg(target_os = "linux")]
+mod safety;
+#[cfg(target_os = "linux")]
 mod servers;
 #[cfg(target_os = "linux")]
 mod stale_replicas;
+mod unknowns;
 
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::{
+    backup::commands::succeeds,
     harness::{Server, dulse, eventually, run},
     http::get,
     masters::{Addresses, ready, submit, try_submit},
@@ -154,4 +159,14 @@ fn the_last_server_of_three_gives_one_account_and_says_what_it_does_not_know() {
     assert!(page.contains("It is unknown how many failures"), "{page}");
     let files = get(&format!("{}/ui/fids", addresses.url(0))).text();
     assert!(files.contains(&format!("{}/submit", addresses.url(0))), "{files}");
+}
+
+#[test]
+fn commands_that_need_no_cluster_secret_accept_its_flag_without_reading_the_file() {
+    let server = Server::builder().start();
+    let fid = submit(&server.master_url(), "a file");
+    let (lookup, delete) = (format!("lookup {fid}"), format!("delete {fid}"));
+    for words in ["status", "cluster wait", "cluster events", "collection list", &lookup, &delete] {
+        succeeds(&server, &format!("{words} --cluster-secret-file"), &server.dir().join("absent"));
+    }
 }

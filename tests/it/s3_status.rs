@@ -1,10 +1,11 @@
 //! What a gateway publishes about its background work shows in health, status, metrics and the page.
 
 use dulse_client::{Client, S3Catalog};
-use dulse_shared::wire::{Commit, S3Status};
+use dulse_shared::wire::{Commit, GatewayReport, S3Status};
 use serde_json::json;
 
 use crate::{
+    backup::commands::call_master,
     harness::{Role, Server, dulse, run},
     http::{get, runtime},
 };
@@ -17,6 +18,7 @@ fn quarantine_and_backlog_are_information_and_findings_are_risks() {
     let publish = |value: String| {
         let rows = vec![(S3Status::KEY.to_owned(), Some(value.into()))];
         assert!(runtime().block_on(catalog.commit(&Commit { rows, ..Commit::default() })).unwrap());
+        call_master(&master, GatewayReport::ROUTE, &json!({"status_age_secs": 0}));
     };
     let page = |path: &str| get(&format!("{}/{path}", master.master_url()));
     let status = || {

@@ -8,8 +8,11 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
+    backup::commands::{assert_failure, command},
+    copies::{LIMIT, cluster, lose},
     harness::{Server, dulse, eventually, run},
-    http::{get, send},
+    health::{await_finding, await_healthy, health},
+    http::{attempt, get, send},
     needles::{Needles, body, grow},
 };
 
@@ -139,6 +142,55 @@ fn what_a_scrub_found_is_known_after_a_restart() {
         (is_known && status["State"] == "corrupt").then_some(())
     });
     get(&bad.url).error(500, "corrupt");
+}
+
+#[test]
+fn corruption_that_a_read_finds_in_the_only_replica_is_reported_until_the_file_is_replaced() {
+    for bytes in [5_000, 2 << 20] {
+        let (mut server, data) = (Server::builder().start(), body(1, bytes));
+        let bad = Needles::default().put(&server, &data);
+        damage(&server, &data[..1_000]);
+        assert!(!attempt(Method::GET, &bad.url, &[], vec![]).is_ok_and(|it| it.status == 200));
+        await_finding(&server, "VOLUME_CORRUPT");
+        assert!(server.terminate().success());
+        server.restart();
+        await_finding(&server, "VOLUME_CORRUPT");
+        eventually("the upload", LIMIT, || {
+            (send(Method::PUT, &bad.url, &[], data.clone()).status == 201).then_some(())
+        });
+        await_healthy(&server);
+    }
+}
+
+#[test]
+fn a_scrub_or_vacuum_of_one_volume_names_the_replica_that_it_skipped() {
+    let (master, mut servers) = cluster(2);
+    let needle = Needles::default().put(&master, b"two replicas");
+    let (volume, absent) = (volume_of(&needle.fid), servers[1].volume_url().replace("http://", ""));
+    assert!(scrub(&master, &["--volume", volume]).status.success());
+    let assert_named = |job| {
+        let output = run(&mut command(&master, &format!("volume {job} --volume {volume}")));
+        assert_failure(output, &format!("volume {volume} was skipped on {absent}"));
+    };
+    lose(&master, &mut servers[1]);
+    assert_named("scrub");
+    eventually("the failover", LIMIT, || {
+        let detail = get(&format!("{}/cluster/volumes/{volume}", master.master_url())).json();
+        (detail["servers"].as_array()?.len() == 1).then_some(())
+    });
+    assert_named("scrub");
+    assert_named("vacuum");
+}
+
+#[test]
+fn a_scrub_of_all_volumes_names_one_whose_file_a_running_server_has_lost() {
+    let (mut server, data) = (Server::builder().start(), body(1, 5_000));
+    Needles::default().put(&server, &data);
+    assert!(server.terminate().success());
+    std::fs::remove_file(damage(&server, &data)).unwrap();
+    server.restart();
+    eventually("a finding", LIMIT, || (health(&server)["verdict"] == "unavailable").then_some(()));
+    assert_failure(scrub(&server, &[]), "replicas were skipped");
 }
 
 #[test]

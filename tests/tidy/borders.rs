@@ -16,7 +16,7 @@ const LAYERS: [(&str, &[&str]); 9] = [
     ("s3", &["dulse_shared", "dulse_catalog", "dulse_codec"]),
     ("master", &["dulse_shared", "dulse_protocol", "dulse_catalog"]),
     ("volume", &["dulse_shared", "dulse_protocol", "dulse_codec"]),
-    ("client", &["dulse_shared", "dulse_catalog"]),
+    ("client", &["dulse_shared", "dulse_protocol", "dulse_catalog"]),
 ];
 /// All crates of ours.
 const OURS: [&str; 10] = [

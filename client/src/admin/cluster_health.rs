@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use dulse_protocol::status::{Safety, Space};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -69,6 +70,15 @@ pub(crate) struct HealthReport {
     pub(crate) summary: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tolerance: Option<Tolerance>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) safety: Option<Safety>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) space: Option<Space>,
+    #[serde(default)]
+    pub(crate) unreachable_masters: Vec<String>,
+    /// The volume servers that have not reported to the responding master.
+    #[serde(default)]
+    pub(crate) unreported_servers: Vec<String>,
     #[serde(flatten)]
     pub(crate) inventory: Inventory,
     /// The findings and notices as the master sent them, with the fields that the released types lack.

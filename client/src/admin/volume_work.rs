@@ -8,11 +8,13 @@ use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
 use dulse_shared::{
     backoff::Backoff,
     id::VolumeId,
+    net::peer::PeerError,
     wire::{
-        JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub, VolumeVacuum, route,
+        FindingCode, JobPhase, JobReport, StartScrub, StartVacuum, VolumeJob, VolumeScrub,
+        VolumeVacuum, route,
     },
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::cluster_health::HealthyServer;
 use crate::{error::ClientError, files::client::Client};
@@ -21,6 +23,10 @@ use crate::{error::ClientError, files::client::Client};
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The attempts to poll a server before it counts as unreachable.
 const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
+
+/// The findings about replicas that a running server should have, and therefore leaves out of its jobs.
+const UNSERVED: [FindingCode; 3] =
+    [FindingCode::VolumeMissing, FindingCode::VolumeNotServed, FindingCode::VolumeOtherKind];
 
 /// The status of a job on one volume, as its server reports it.
 pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
@@ -69,6 +75,8 @@ pub struct Work<W> {
     volume: Option<VolumeId>,
     servers: Vec<AskedServer>,
     missing: Vec<String>,
+    /// The messages of the [`UNSERVED`] findings, if the jobs are for all volumes.
+    unserved: Vec<String>,
     kind: PhantomData<W>,
 }
 
@@ -110,16 +118,20 @@ impl<W: VolumeWork> Work<W> {
         request: &(impl Serialize + Sync),
     ) -> Result<Self, ClientError> {
         let health = client.health().await?;
-        let holders = match volume {
-            Some(volume) => Some(client.lookup(volume).await?),
-            None => None,
+        let (holders, missing) = match volume {
+            Some(id) => (Some(client.lookup(id).await?), absent_servers(client, id).await?),
+            None => (None, Vec::new()),
         };
         let holds = |server: &HealthyServer| {
             let Some(holders) = &holders else { return true };
             holders.iter().any(|holder| server.is_at(holder))
         };
-        let (servers, missing, kind) = (Vec::new(), Vec::new(), PhantomData);
-        let mut this = Self { client: client.clone(), volume, servers, missing, kind };
+        let unserved = health.findings.iter().filter(|finding| {
+            volume.is_none() && UNSERVED.iter().any(|code| finding.code == code.as_str())
+        });
+        let unserved = unserved.map(|finding| finding.sentence.clone()).collect();
+        let (servers, kind) = (Vec::new(), PhantomData);
+        let mut this = Self { client: client.clone(), volume, servers, missing, unserved, kind };
         let sharing = |url: &str| health.servers.iter().filter(|s| s.public_url == url).count();
         for mut server in health.servers.iter().filter(|server| holds(server)).cloned() {
             // The disks of a machine share a public URL, which would not distinguish them in the report.
@@ -128,7 +140,7 @@ impl<W: VolumeWork> Work<W> {
             }
             if server.state == "alive" {
                 this.ask(server, request).await?;
-            } else {
+            } else if !this.missing.contains(&server.url) {
                 this.missing.push(server.public_url);
             }
         }
@@ -152,9 +164,25 @@ impl<W: VolumeWork> Work<W> {
         Ok(())
     }
 
-    /// The servers that were skipped because they are not alive.
+    /// The servers that were skipped because they are not alive, or do not serve their replica.
     pub fn missing(&self) -> &[String] {
         &self.missing
+    }
+
+    /// A message for everything that the jobs leave out.
+    #[doc(hidden)]
+    pub fn omissions(&self) -> Vec<String> {
+        let of_server = |server| match self.volume {
+            Some(id) => format!(
+                "volume {id} was skipped on {server}, which is unreachable or does not serve it: \
+                 see `dulse status`"
+            ),
+            None => format!(
+                "volume server {server} is unreachable from the master: its volumes were skipped"
+            ),
+        };
+        let unserved = self.unserved.iter().map(|why| format!("replicas were skipped: {why}"));
+        self.missing.iter().map(of_server).chain(unserved).collect()
     }
 
     /// Polls all servers. Fails if one is unreachable, or if a job was lost to a restart or a removed volume.
@@ -200,6 +228,20 @@ impl<W: VolumeWork> Work<W> {
                 }
             }
         }
+    }
+}
+
+/// The servers that a lookup leaves out, because their replica or shard cannot be read.
+async fn absent_servers(client: &Client, id: VolumeId) -> Result<Vec<String>, ClientError> {
+    #[derive(Deserialize)]
+    struct Volume {
+        #[serde(default)]
+        absent_servers: Vec<String>,
+    }
+    match client.fetch_from_master::<Volume>(&format!("/cluster/volumes/{id}")).await {
+        // An older master lacks the route.
+        Err(ClientError::Peer(PeerError::Refused { status: 400 | 404, .. })) => Ok(Vec::new()),
+        volume => Ok(volume?.absent_servers),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
 
 use axum::body::Body;
+use dulse_protocol::status::BackupReport;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
@@ -85,6 +86,17 @@ pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientErro
 #[doc(hidden)]
 pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
     client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
+}
+
+/// Records in the cluster's status that a complete backup, which took this long, has just been published.
+#[doc(hidden)]
+pub async fn record_backup(client: &Client, took: Duration) -> Result<(), ClientError> {
+    let report = BackupReport { round_ms: took.as_millis() as u64 };
+    match client.post_to_the_leader(BackupReport::ROUTE, &report, CALL_LIMIT).await {
+        // The status of an older leader shows no backups.
+        Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(()),
+        response => response,
+    }
 }
 
 /// Has the leader choose a server for a volume, unless one has a replica.

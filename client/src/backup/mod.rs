@@ -18,7 +18,8 @@ mod writer;
 pub use append::IndexTail;
 pub use catalog_file::CatalogRows;
 pub use cluster_calls::{
-    assign_volume, inventory, report_mirror, reserve_ids, restore_settings, upload_volume,
+    assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
+    upload_volume,
 };
 pub use copier::CopyOptions;
 pub use directory::BackupDir;

@@ -14,7 +14,7 @@ pub async fn cluster_status(client: &Client, json: bool) -> Result<Outcome, Clie
 }
 
 fn render(ClusterMasters { masters, health }: &ClusterMasters) -> String {
-    let mut text = status::summary(health);
+    let mut text = status::verdict_line(health) + &status::leader_and_volumes(health);
     text.extend(health.findings.iter().map(status::finding_line));
     add_table(&mut text, ["MASTER", "ROLE", "TERM"], masters.iter().map(master_row).collect());
     let servers = health.servers.iter().map(|server| {

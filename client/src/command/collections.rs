@@ -17,6 +17,8 @@ struct Collection {
     name: String,
     volumes: usize,
     coded_volumes: usize,
+    #[serde(default)]
+    unreported_volumes: usize,
     replication: Vec<String>,
     live_needles: u64,
     live_bytes: u64,
@@ -40,13 +42,14 @@ pub(super) fn label(name: &str) -> &str {
 }
 
 fn row(collection: &Collection) -> [String; 7] {
+    let bound = if collection.unreported_volumes > 0 { "at least " } else { "" };
     [
         label(&collection.name).to_owned(),
         collection.volumes.to_string(),
         collection.coded_volumes.to_string(),
-        collection.live_needles.to_string(),
-        ByteSize(collection.live_bytes).to_string(),
-        ByteSize(collection.garbage_bytes).to_string(),
+        format!("{bound}{}", collection.live_needles),
+        format!("{bound}{}", ByteSize(collection.live_bytes)),
+        format!("{bound}{}", ByteSize(collection.garbage_bytes)),
         collection.replication.join(", "),
     ]
 }

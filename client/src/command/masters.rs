@@ -1,5 +1,6 @@
 //! `dulse cluster masters`: lists the masters, and changes their membership.
 
+use dulse_protocol::status::is_silent;
 use dulse_shared::{
     net::pages::in_words,
     wire::{ChangeMasters, MasterReport, MasterRole},
@@ -22,9 +23,13 @@ pub async fn masters(
         say::json(&masters)?;
     } else {
         let mut text = String::new();
-        add_masters(&mut text, &masters);
-        say::data(text.trim())?;
         let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
+        // Only a leader knows, and after a change it may not have heard from all yet.
+        let is_known = change.is_none() && leader.is_some_and(|leader| leader.is_this_one);
+        let silent = masters.iter().filter(|master| is_known && is_silent(master));
+        let unreachable: Vec<String> = silent.map(|master| master.address.clone()).collect();
+        add_masters(&mut text, &masters, &unreachable);
+        say::data(text.trim())?;
         if let (Some(ChangeMasters::Transfer(_)), Some(leader)) = (change, leader) {
             eprintln!("{} is now the leader", leader.address);
         }
@@ -39,15 +44,16 @@ pub async fn masters(
     Ok(Outcome::Done)
 }
 
-pub(super) fn add_masters(text: &mut String, masters: &[MasterReport]) {
+pub(super) fn add_masters(text: &mut String, masters: &[MasterReport], unreachable: &[String]) {
     let head = ["MASTER", "ROLE", "ENTRIES BEHIND", "LAST SEEN", "NODE"];
-    let mut rows: Vec<_> = masters.iter().map(row).collect();
+    let mut rows: Vec<_> = masters.iter().map(|master| row(master, unreachable)).collect();
     rows.sort();
     add_table(text, head, rows);
 }
 
-fn row(master: &MasterReport) -> [String; 5] {
+fn row(master: &MasterReport, unreachable: &[String]) -> [String; 5] {
     let role = match master.role {
+        _ if unreachable.contains(&master.address) => "unreachable",
         MasterRole::Leader => "leader",
         MasterRole::Follower => "follower",
         MasterRole::Learner => "learner",

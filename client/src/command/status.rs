@@ -1,7 +1,8 @@
-//! `dulse status`: the masters, volume servers and health findings, as tables.
+//! `dulse status`: whether the data is safe, the health findings, and tables of the servers.
 
 use std::fmt::Write;
 
+use dulse_protocol::status::Safety;
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
@@ -45,10 +46,19 @@ fn render(status: &HealthReport) -> String {
         erasure_coding,
         summary: meaning,
         tolerance,
+        safety,
+        space,
+        unreachable_masters,
+        unreported_servers,
         inventory,
         verbatim: _,
     } = status;
-    let mut text = format!("{}features  level {feature_level}\n", summary(health));
+    let mut text = match safety {
+        Some(safety) => safety_lines(health, safety),
+        None => verdict_line(health),
+    };
+    text.extend(space.iter().map(|space| format!("space     {}\n", space.summary)));
+    text += &format!("{}features  level {feature_level}\n", leader_and_volumes(health));
     text.extend(inventory.disk_usage.as_ref().map(usage_line));
     match tolerance {
         Some(tolerance) => {
@@ -59,18 +69,23 @@ fn render(status: &HealthReport) -> String {
     }
     let is_stale = notices.iter().any(|notice| notice.code == FindingCode::S3StatusStale.as_str());
     text.extend(s3.as_ref().filter(|_| !is_stale).map(s3_line));
-    text.extend(
-        meaning.iter().filter(|_| health.is_healthy()).map(|meaning| format!("{meaning}\n")),
-    );
+    let meaning = meaning.iter().filter(|_| health.is_healthy() && safety.is_none());
+    text.extend(meaning.map(|meaning| format!("{meaning}\n")));
     text.extend(health.findings.iter().map(finding_line));
     for notice in notices {
         // Writing into a String cannot fail.
         let _ = writeln!(text, "{}: {}", notice.code, notice.sentence);
     }
-    add_masters(&mut text, &health.masters);
-    let servers = health.servers.iter().map(server_row).collect();
+    add_masters(&mut text, &health.masters, unreachable_masters);
+    let servers = health.servers.iter().map(|server| {
+        let [url, data_center, rack, state, mut volumes] = server_row(server);
+        if server.volumes == 0 && server.state == "gone" && unreported_servers.contains(&url) {
+            "unknown".clone_into(&mut volumes);
+        }
+        [url, data_center, rack, state, volumes]
+    });
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
-    add_table(&mut text, head, servers);
+    add_table(&mut text, head, servers.collect());
     add_inventory(&mut text, inventory);
     add_event_targets(&mut text, event_targets);
     add_table(&mut text, ["MIRROR", "STATE", "AGE"], mirrors.iter().map(mirror_row).collect());
@@ -81,7 +96,25 @@ fn mirror_row(mirror: &MirrorStatus) -> [String; 3] {
     [mirror.name.clone(), mirror.state.clone(), format!("{} s", mirror.age_secs)]
 }
 
-pub(super) fn summary(health: &ClusterHealth) -> String {
+/// The headline comes first if it says more than the verdict.
+fn safety_lines(health: &ClusterHealth, safety: &Safety) -> String {
+    let Safety { headline, next_step, data, service, backup, .. } = safety;
+    let mut text = String::new();
+    if headline.text != health.verdict.replace('_', " ") {
+        text += &format!("safety    {}\n", headline.text);
+    }
+    text.extend(next_step.iter().map(|step| format!("next      {step}\n")));
+    text += &verdict_line(health);
+    let statements = [("data", data), ("service", service), ("backup", backup)];
+    text.extend(statements.map(|(name, statement)| format!("{name:<10}{}\n", statement.text)));
+    text
+}
+
+pub(super) fn verdict_line(health: &ClusterHealth) -> String {
+    format!("health    {}\n", health.verdict.replace('_', " "))
+}
+
+pub(super) fn leader_and_volumes(health: &ClusterHealth) -> String {
     let leader = match health.leader.as_str() {
         "" => "none: fids cannot be assigned until a leader is elected".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
@@ -91,8 +124,7 @@ pub(super) fn summary(health: &ClusterHealth) -> String {
         none if none.is_empty() => "none yet".to_owned(),
         counts => counts,
     };
-    let verdict = health.verdict.replace('_', " ");
-    format!("health    {verdict}\nleader    {leader}\nvolumes   {volumes}\n")
+    format!("leader    {leader}\nvolumes   {volumes}\n")
 }
 
 pub(super) fn finding_line(finding: &Finding) -> String {
@@ -189,6 +221,10 @@ mod tests {
             erasure_coding: None,
             summary: None,
             tolerance: None,
+            safety: None,
+            space: None,
+            unreachable_masters: vec!["b:9333".to_owned()],
+            unreported_servers: Vec::new(),
             inventory: crate::admin::inventory::Inventory::default(),
             mirrors: Vec::new(),
         });
@@ -202,10 +238,10 @@ mod tests {
                 "features  level 2",
                 "SERVER_GONE: volume server b:8080 is not heard: start it again",
                 "",
-                "MASTER  ROLE      ENTRIES BEHIND  LAST SEEN  NODE",
-                "a:9333  leader    0               -          7",
-                "b:9333  follower  0               70 s ago   7",
-                "c:9333  follower  0               40 ms ago  7",
+                "MASTER  ROLE         ENTRIES BEHIND  LAST SEEN  NODE",
+                "a:9333  leader       0               -          7",
+                "b:9333  unreachable  0               70 s ago   7",
+                "c:9333  follower     0               40 ms ago  7",
             ]
         );
     }

@@ -31,7 +31,7 @@ async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientE
     Ok(progress)
 }
 
-/// Waits for the jobs and prints the result. It is `Partial` if a volume fails `is_well` or a server was skipped.
+/// Waits for the jobs and prints the result. It is `Partial` if a volume fails `is_well` or a replica was skipped.
 pub(super) async fn report<W: VolumeWork>(
     work: &Work<W>,
     json: bool,
@@ -40,12 +40,14 @@ pub(super) async fn report<W: VolumeWork>(
 ) -> Result<Outcome, ClientError> {
     let (done, missing) = (watch(work).await?, work.missing());
     let is_well = done.servers.iter().flat_map(|server| &server.volumes).all(is_well);
-    for server in missing {
-        eprintln!(
-            "error: volume server {server} is unreachable from the master: its volumes were skipped"
-        );
+    let (mut text, omissions) = (render(&done), work.omissions());
+    for omission in &omissions {
+        eprintln!("error: {omission}");
+    }
+    if !omissions.is_empty() {
+        text += "; some replicas were skipped";
     }
     let value = json!({ W::OUTCOME: is_well, "servers": done.servers, "missing": missing });
-    say::result(json, &value, &render(&done))?;
-    Ok(Outcome::of(is_well && missing.is_empty()))
+    say::result(json, &value, &text)?;
+    Ok(Outcome::of(is_well && omissions.is_empty()))
 }

@@ -9,9 +9,9 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress,
-    replicas, report::Redundancy, restart, s3_status, servers, tolerance::Tolerance, uploads,
-    volumes,
+    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress, racks, replicas,
+    report::Redundancy, restart, s3_status, safety::Protection, servers, tolerance::Tolerance,
+    uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -35,6 +35,12 @@ pub(crate) struct Assessment {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) mirrors: Vec<MirrorStatus>,
     pub(crate) masters: Vec<MasterReport>,
+    /// Their addresses.
+    #[serde(default)]
+    pub(crate) unreachable_masters: Vec<String>,
+    /// `None` from a leader of an earlier release.
+    #[serde(default)]
+    pub(super) protection: Option<Protection>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
     /// The assignments that the assessing master has refused since its start.
@@ -99,6 +105,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
             servers::examine_space(&mut report, topology, &layouts, takes_uploads);
             progress::examine(&mut report, cluster, cluster_view, &desired);
             machines::examine(&mut report, cluster_view, &desired, &survey);
+            racks::examine(&mut report, cluster_view, &served);
         }
         report.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
@@ -129,7 +136,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         s3,
         event_targets,
         mirrors,
+        unreachable_masters: masters::unreachable(&masters, vantage),
         masters,
+        protection: Some(Protection::of(cluster)),
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
         stop_turn: restart::turn_holder(cluster),

@@ -28,8 +28,8 @@ pub(super) fn examine(report: &mut Report, cluster: &Cluster) -> Vec<EventTarget
     let mut targets = read(cluster);
     report.extend(targets.iter().flat_map(findings));
     // What was last found stands until a gateway finds otherwise, but its figures count as unknown.
-    if let Some(stale) = s3_status::staleness(cluster) {
-        report.add(stale);
+    if !s3_status::is_current(cluster) {
+        report.extend(s3_status::staleness(cluster));
         targets.iter_mut().for_each(|target| "unknown".clone_into(&mut target.state));
     }
     targets

@@ -29,7 +29,6 @@ pub(crate) struct Contents {
     pub(crate) s3_needles: u64,
     /// Volumes that no server has reported to this master. The figures lack them.
     pub(crate) unreported: usize,
-    pub(crate) has_single_replicas: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,8 +59,6 @@ impl Contents {
         let mut sum = Self::default();
         cluster.read(|state, topology| {
             for config in state.configs() {
-                sum.has_single_replicas |=
-                    config.placement.copies() == 1 && config.coding.is_none();
                 let Some(report) = topology.last_report_of(config) else {
                     sum.unreported += usize::from(!state.unmade.contains(&config.id));
                     continue;

@@ -1,11 +1,10 @@
 //! Findings about the masters, and how many more of them can fail.
 
+use dulse_protocol::status::is_silent;
 use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
 use super::{Report, assessment::Vantage};
 
-/// A master that has not responded to the leader for this long is unreachable.
-const SILENCE_MS: u64 = 3_000;
 /// Log entries that a master may lack at any moment.
 const MAX_BEHIND: u64 = 1_000;
 
@@ -16,14 +15,6 @@ pub(super) fn examine(
     with_full_disks: &[String],
     vantage: &Vantage<'_>,
 ) -> usize {
-    let is_reachable = |master: &MasterReport| match vantage {
-        _ if master.is_this_one => Some(true),
-        Vantage::Leader { .. } => Some(master.heard_ms.is_some_and(|ms| ms <= SILENCE_MS)),
-        Vantage::Follower { reachable } | Vantage::Leaderless { reachable, .. } => reachable
-            .iter()
-            .find(|(address, _)| *address == master.address)
-            .map(|(_, responds)| *responds),
-    };
     if let Vantage::Leaderless { why, .. } = vantage {
         report.find(FindingCode::NoLeader, *why);
         let sentence = "without a leader, this master shows only what it sees itself: it does not know the latest \
@@ -33,13 +24,31 @@ pub(super) fn examine(
     // A full disk has its own finding, and a restart would not help.
     let is_full = |master: &MasterReport| with_full_disks.contains(&master.address);
     for master in masters.iter().filter(|master| !master.is_this_one && !is_full(master)) {
-        examine_one(report, master, is_reachable(master), vantage);
+        examine_one(report, master, is_reachable(master, vantage), vantage);
     }
     let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);
-    let reachable = voters().filter(|master| is_reachable(master) == Some(true)).count();
+    let reachable = voters().filter(|master| is_reachable(master, vantage) == Some(true)).count();
     match vantage {
         Vantage::Leaderless { .. } => 0,
         _ => reachable.saturating_sub(voters().count() / 2 + 1),
+    }
+}
+
+/// The addresses of the masters that are known not to respond.
+pub(super) fn unreachable(masters: &[MasterReport], vantage: &Vantage<'_>) -> Vec<String> {
+    let silent = masters.iter().filter(|master| is_reachable(master, vantage) == Some(false));
+    silent.map(|master| master.address.clone()).collect()
+}
+
+/// `None` if it was not probed.
+fn is_reachable(master: &MasterReport, vantage: &Vantage<'_>) -> Option<bool> {
+    match vantage {
+        _ if master.is_this_one => Some(true),
+        Vantage::Leader { .. } => Some(!is_silent(master)),
+        Vantage::Follower { reachable } | Vantage::Leaderless { reachable, .. } => reachable
+            .iter()
+            .find(|(address, _)| *address == master.address)
+            .map(|(_, responds)| *responds),
     }
 }
 

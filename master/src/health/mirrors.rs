@@ -20,17 +20,22 @@ const KEY: &str = "#mirrors";
 const MAX_MIRRORS: usize = 16;
 
 #[derive(Default, Serialize, Deserialize)]
-struct Mirror {
+pub(super) struct Mirror {
     /// When its last complete round began, or else its first one, by the leader's clock.
-    since_ms: u64,
+    pub(super) since_ms: u64,
     has_completed: bool,
-    max_age_secs: u64,
+    pub(super) max_age_secs: u64,
     error: Option<String>,
 }
 
 fn load(cluster: &Cluster) -> BTreeMap<String, Mirror> {
     let row = cluster.log.catalog_row(KEY);
     row.and_then(|row| serde_json::from_str(&row.value).ok()).unwrap_or_default()
+}
+
+/// The mirrors that have completed a round. Do not call it inside [`Cluster::read`].
+pub(super) fn completed(cluster: &Cluster) -> impl Iterator<Item = Mirror> {
+    load(cluster).into_values().filter(|mirror| mirror.has_completed)
 }
 
 /// Stores a report, on the leader.

@@ -5,13 +5,17 @@
 //! names a cause and a remedy.
 //!
 //! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`, `tolerance`,
-//!   `processes`, `replicas`: the checks.
+//!   `processes`, `replicas`, `racks`, `backups`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
+//! - `safety`: the result in a few sentences.
+//! - `absences`: the replicas that no running server has.
 //! - `forecast`: when the cluster will be full. It does not affect the verdict.
 
+pub(crate) mod absences;
 mod assessment;
 mod assessor;
+pub(crate) mod backups;
 pub(crate) mod disks;
 mod event_targets;
 pub(crate) mod forecast;
@@ -21,9 +25,11 @@ pub(crate) mod mirrors;
 pub(crate) mod processes;
 mod progress;
 mod replicas;
+mod racks;
 mod report;
 pub(crate) mod restart;
 mod s3_status;
+mod safety;
 mod servers;
 #[cfg(test)]
 mod tests;

@@ -38,6 +38,11 @@ impl Redundancy {
 }
 
 impl Health {
+    /// The number of findings with this code.
+    pub(crate) fn count(&self, code: FindingCode) -> usize {
+        self.findings.iter().filter(|finding| finding.is(code)).count()
+    }
+
     pub(super) fn of(mut findings: Vec<Finding>, redundancy: Redundancy) -> Self {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
         let verdict = findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);

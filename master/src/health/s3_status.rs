@@ -15,14 +15,25 @@ const MAX_FINDINGS: usize = 32;
 /// A fault that was not renewed for this long is that of a gateway that has stopped.
 const FAULT_LIFETIME_MS: u64 = 30_000;
 
-/// A gateway measures the status every 15 seconds, and takes over from a dead one within a minute.
+/// A gateway measures the status every 15 seconds, which can take long in a large catalog.
 const STALE_AFTER: Duration = Duration::from_secs(120);
+/// Running gateways have reported to a new master by then.
+const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(10);
 
-/// That the published status is too old to be shown as the present one.
+/// Whether the published status can be shown as the present one. A gateway that stopped may have queued more
+/// work after its last measurement.
+pub(super) fn is_current(cluster: &Cluster) -> bool {
+    let now = cluster.clock.boot();
+    cluster.gateways.is_measuring(now)
+        && cluster.gateways.status_age(now).is_some_and(|age| age < STALE_AFTER)
+}
+
+/// The notice for a status that is not current.
 pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
     let now = cluster.clock.boot();
-    let age = cluster.gateways.status_age(now).unwrap_or_else(|| now.since(cluster.started));
-    (age >= STALE_AFTER && cluster.log.catalog_row(S3Status::KEY).is_some()).then(|| {
+    let uptime = Some(now.since(cluster.started)).filter(|uptime| *uptime >= FIRST_REPORT_WITHIN);
+    let age = cluster.gateways.status_age(now).or(uptime)?;
+    cluster.log.catalog_row(S3Status::KEY).is_some().then(|| {
         let sentence = format!(
             "no S3 gateway has measured garbage collection, events and replication for at least {}, so \
              their state is unknown: start a gateway of this version, or see its log",

@@ -1,6 +1,6 @@
 //! Whether uploads work, by the functions that assign fids: a volume is picked, or else one can be created.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use dulse_shared::{
     id::VolumeId,
@@ -12,7 +12,7 @@ use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_complete},
     convergence::{ServedLayout, plan_space, served_layouts},
-    placement::{LocationFilter, can_place, capacities},
+    placement::{LocationFilter, can_place, capacities, place_volumes},
     plan::new_volumes::{Growth, GrowthError},
     topology::{VolumeServer, host_of},
     volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
@@ -90,19 +90,36 @@ pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
             let mut members = state.volume(id).into_iter().flat_map(|it| topology.reports_of(it));
             members.any(|(server, _)| is_lost(server, machine))
         };
-        let outlasts = |key: &LayoutKey, machine: &str| {
-            let mut ids = layouts.layouts.get(key).into_iter().flat_map(|it| it.writable.volumes());
-            ids.any(|volume| !is_on(volume.id, machine)) || {
-                let mut others = capacities(topology, state, &key.disk).unwrap_or_default();
-                others.retain(|capacity| {
-                    topology.server(capacity.server).is_some_and(|it| !is_lost(it, machine))
-                });
-                can_place(key.placement, &others)
-            }
+        let mut needed = HashMap::new();
+        let outlasts = |key: &LayoutKey| {
+            let needed = needed.entry((key.placement, key.disk.clone())).or_insert_with(|| {
+                machines_for_growth(ClusterView { state, topology }, key)
+                    .unwrap_or_else(|| machines.clone())
+            });
+            let volumes =
+                || layouts.layouts.get(key).into_iter().flat_map(|it| it.writable.volumes());
+            needed.iter().all(|machine| volumes().any(|volume| !is_on(volume.id, machine)))
         };
-        !machines.is_empty()
-            && keys.iter().all(|key| machines.iter().all(|machine| outlasts(key, machine)))
+        !machines.is_empty() && keys.into_iter().all(outlasts)
     })
+}
+
+/// The machines without which no volume of this layout could be created. `None` if none can be anyway.
+fn machines_for_growth<'a>(
+    ClusterView { state, topology }: ClusterView<'a>,
+    key: &LayoutKey,
+) -> Option<HashSet<&'a str>> {
+    let mut all = capacities(topology, state, &key.disk).ok()?;
+    all.retain(|it| topology.server(it.server).is_some_and(|server| server.unreachable.is_none()));
+    // Such a machine is part of every placement, so those of any one are the only candidates.
+    let anywhere = LocationFilter::default();
+    let placed = place_volumes(key.placement, &anywhere, all.clone(), 1, &mut rand::rng()).ok()?;
+    let servers = placed.iter().flatten().filter_map(|(server, _)| topology.server(*server));
+    let is_needed = |machine: &&str| {
+        let others: Vec<_> = all.iter().filter(|it| it.host() != *machine).cloned().collect();
+        !can_place(key.placement, &others)
+    };
+    Some(servers.map(|server| host_of(&server.url)).filter(is_needed).collect())
 }
 
 /// Whether an assignment finds a volume now, or as soon as the servers have created it.

@@ -4,6 +4,7 @@
 //! next heartbeat. In between it is a lost volume like any other, so an interrupted restore is repeated.
 
 use axum::{Json, Router, extract::State, routing::post};
+use dulse_protocol::status::BackupReport;
 use dulse_shared::wire::{
     ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget,
     RestoreVolume, RestoredSetting, mirror::MirrorReport,
@@ -18,12 +19,13 @@ use super::{
 use crate::{
     cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange},
-    health::mirrors,
+    health::{backups, mirrors},
     plan::restore::{RestorePlan, plan_restore, refuse_unused_replicas},
 };
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
+        .route(BackupReport::ROUTE, post(report_backup))
         .route(route::INTENT, post(intent))
         .route(route::INVENTORY, post(inventory))
         .route(route::MIRROR, post(report_mirror))
@@ -84,6 +86,13 @@ async fn restore_settings(
     let _alone = cluster.decisions.lock().await;
     cluster.change_default(DesiredChange::RestoreSettings { settings }).await?;
     Ok(Json(()))
+}
+
+async fn report_backup(
+    State(http): State<HttpState>,
+    body: JsonBody<BackupReport>,
+) -> JsonReply<()> {
+    backups::record(&http.cluster, parsed(body, "backup report")?).await.map(Json)
 }
 
 async fn report_mirror(

@@ -22,6 +22,8 @@ struct CollectionView {
     name: String,
     volumes: usize,
     coded_volumes: usize,
+    /// Those that no server has reported to this master. The figures lack them.
+    unreported_volumes: usize,
     /// Each that one of its volumes has.
     replication: BTreeSet<String>,
     live_needles: u64,
@@ -71,6 +73,7 @@ fn list(state: &HttpState) -> CollectionList {
         let sum = by_name.entry(volume.collection).or_insert_with_key(empty);
         sum.volumes += 1;
         sum.coded_volumes += usize::from(volume.erasure_coding.is_some());
+        sum.unreported_volumes += usize::from(!volume.is_known);
         sum.replication.insert(volume.replication);
         sum.live_needles += volume.live_needles;
         sum.live_bytes += volume.live_bytes;

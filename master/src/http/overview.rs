@@ -1,19 +1,19 @@
-//! The answers at the top of the cluster page: whether the data is safe, how much is stored, and when
-//! the cluster will be full. What was not observed is called unknown.
+//! How much is stored and when the cluster will be full, for the cluster page and `dulse status`. What was
+//! not observed is called unknown.
 
+use dulse_protocol::status::Space;
 use dulse_shared::{
     net::pages::{Frame, in_words},
-    plural::counted,
     wire::{FindingCode, S3Totals},
 };
 
-use super::{state::HttpState, view::StatusView};
+use super::state::HttpState;
 use crate::{
-    finding::Verdict,
     health::{
-        Tolerance,
+        Assessment,
         forecast::{Contents, Forecast, MIN_OBSERVED_SECS},
     },
+    volume_layout::Usable,
 };
 
 const DAY_SECS: u64 = 86_400;
@@ -23,17 +23,16 @@ const YEAR_SECS: u64 = 365 * DAY_SECS;
 const WARNING_SECS: u64 = 14 * DAY_SECS;
 
 pub(super) struct Overview {
-    pub(super) verdict: Answer,
-    pub(super) tolerance: Statement,
     /// `None` while this master belongs to no cluster.
     pub(super) contents: Option<Contents>,
     pub(super) has_s3: bool,
     /// `None` unless a gateway has counted recently.
     pub(super) s3: Option<S3Totals>,
+    pub(super) is_s3_stale: bool,
     /// New data that fits at the default replication.
     pub(super) left_bytes: u64,
-    /// Whether `--max-volumes` allows less than the disks do.
-    pub(super) is_limited_by_slots: bool,
+    /// The same without the limit of `--max-volumes`.
+    pub(super) usable_bytes: u64,
     pub(super) full: Answer,
     pub(super) masters_up: usize,
     pub(super) gateways_up: usize,
@@ -48,11 +47,6 @@ pub(super) struct Answer {
     pub(super) detail: String,
 }
 
-pub(super) struct Statement {
-    pub(super) text: String,
-    pub(super) shade: &'static str,
-}
-
 /// A part of a finding's message.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Span {
@@ -61,33 +55,52 @@ pub(super) struct Span {
 }
 
 impl Overview {
-    pub(super) fn of(state: &HttpState, view: &StatusView) -> Self {
-        let information = &view.information;
-        let contents = information.cluster.map(|_| Contents::of(&state.cluster));
-        let slots = view.capacity.left.free_slots / state.default_replication().copies() as u64;
-        let in_slots = slots
-            .saturating_mul(view.volume_size_limit_bytes)
-            .saturating_add(view.capacity.left.writable_bytes);
-        let left_bytes = view.capacity.usable_bytes.min(in_slots);
-        let gateways_up = information.gateways.iter().filter(|gateway| gateway.is_alive).count();
+    pub(super) fn of(state: &HttpState, assessment: &Assessment) -> Self {
+        let (cluster, placement) = (&state.cluster, state.default_replication());
+        let contents = cluster.cluster_id().ok().map(|_| Contents::of(cluster));
+        let layouts = cluster.layouts();
+        let usable = cluster.read(|replicated, topology| {
+            Usable::of(replicated, topology, placement, &layouts.default_disk)
+        });
+        let in_slots = usable
+            .volumes
+            .saturating_mul(layouts.volume_size_limit_bytes)
+            .saturating_add(layouts.capacity.writable_bytes);
+        let left_bytes = usable.bytes.min(in_slots);
+        let gateways = cluster.gateways.views(cluster.clock.boot());
+        let gateways_up = gateways.iter().filter(|gateway| gateway.is_alive).count();
+        let is_s3_stale = assessment.notices.iter().any(|it| it.is(FindingCode::S3StatusStale));
+        let masters_gone = assessment.health.count(FindingCode::MasterGone);
         Self {
-            verdict: verdict(view),
-            tolerance: tolerance(view, contents),
             contents,
             has_s3: gateways_up > 0
-                || information.s3.is_some()
+                || assessment.s3.is_some()
                 || contents.is_some_and(|contents| contents.s3_needles > 0),
-            s3: state.cluster.gateways.totals().filter(|_| !information.is_s3_stale()),
+            s3: cluster.gateways.totals().filter(|_| !is_s3_stale),
+            is_s3_stale,
             left_bytes,
-            is_limited_by_slots: left_bytes < view.capacity.usable_bytes,
-            full: without_space(view, left_bytes)
+            usable_bytes: usable.bytes,
+            full: without_space(state, assessment, left_bytes)
                 .unwrap_or_else(|| when_full(state.forecaster.forecast(left_bytes))),
-            masters_up: information
-                .masters
-                .len()
-                .saturating_sub(findings(view, FindingCode::MasterGone)),
+            masters_up: assessment.masters.len().saturating_sub(masters_gone),
             gateways_up,
         }
+    }
+
+    /// The live data of one replica, in words.
+    pub(super) fn stored(&self) -> String {
+        let Some(Contents { live_bytes, unreported, .. }) = self.contents else {
+            return "unknown".to_owned();
+        };
+        let size = Frame::default().bytes(&live_bytes);
+        if unreported > 0 { format!("at least {size}") } else { size }
+    }
+
+    pub(super) fn space(&self) -> Space {
+        let (stored, left) = (self.stored(), Frame::default().bytes(&self.left_bytes));
+        let full = &self.full.headline;
+        let summary = format!("Stored: {stored}. Left for new data: {left}. Full: {full}.");
+        Space { left_bytes: self.left_bytes, summary }
     }
 
     /// The stored data's share of all that fits.
@@ -103,78 +116,16 @@ impl Answer {
     }
 }
 
-fn findings(view: &StatusView, code: FindingCode) -> usize {
-    view.health.findings.iter().filter(|finding| finding.is(code)).count()
-}
-
-fn verdict(view: &StatusView) -> Answer {
-    let (health, full) = (&view.health, findings(view, FindingCode::Full));
-    // "Unavailable" would suggest that stored data is.
-    if full > 0 && full + findings(view, FindingCode::LowSpace) == health.findings.len() {
-        return Answer::new("readable, but full", "warn", "Reads and deletes work.");
-    }
-    let detail = match health.verdict {
-        // The rest of its summary is about tolerance, which has its own sentence.
-        Verdict::Healthy => "Uploads, reads and deletes work.",
-        Verdict::AtRisk | Verdict::Unavailable => &health.summary,
-    };
-    Answer::new(health.verdict.words(), health.verdict.shade(), detail)
-}
-
-fn tolerance(view: &StatusView, contents: Option<Contents>) -> Statement {
-    let Tolerance { servers, disks, machines, .. } = view.information.tolerance;
-    let statement = |text: &str, shade| Statement { text: text.to_owned(), shade };
-    let (Some(servers), Some(disks), Some(machines)) = (servers, disks, machines) else {
-        let is_empty = contents.is_some_and(|it| it.live_bytes == 0 && it.unreported == 0);
-        return match is_empty && findings(view, FindingCode::NoLeader) == 0 {
-            true => statement("Nothing is stored yet.", ""),
-            false => statement("It is unknown how many failures the data would survive.", "warn"),
-        };
-    };
-    if view.capacity.unavailable > 0 {
-        statement("Some data has no usable replica.", "bad")
-    } else if servers > 0 {
-        let mut statement = survivable(servers, disks, machines);
-        if view.information.tolerance.of.masters == 1 {
-            statement.text += " Losing the only master needs a recovery.";
-        }
-        statement
-    } else if view.capacity.under_replicated == 0
-        && contents.is_some_and(|contents| contents.has_single_replicas)
-    {
-        statement("Some data has a single replica, so one failed disk can lose it.", "warn")
-    } else {
-        statement("One more failure can lose data.", "warn")
-    }
-}
-
-/// Names the largest unit that may fail, and the next one if that may not.
-fn survivable(servers: usize, disks: usize, machines: usize) -> Statement {
-    let any = |count: usize, noun: &str| match count {
-        1 => format!("any one {noun}"),
-        _ => format!("any {}", counted(count, noun)),
-    };
-    let (loss, shade) = match (machines, disks) {
-        (0, 0) => (format!("{}, but not a shared disk", any(servers, "server")), "warn"),
-        (0, _) => (format!("{}, but not a whole machine", any(disks, "disk")), ""),
-        _ if disks > machines => {
-            (format!("{} or {}", any(machines, "machine"), any(disks, "disk")), "")
-        }
-        _ => (any(machines, "machine"), ""),
-    };
-    Statement { text: format!("All data survives losing {loss}."), shade }
-}
-
 /// The answer if there is nothing to forecast.
-fn without_space(view: &StatusView, left_bytes: u64) -> Option<Answer> {
-    if view.capacity.servers == 0 {
+fn without_space(state: &HttpState, assessment: &Assessment, left_bytes: u64) -> Option<Answer> {
+    if state.cluster.read(|_, topology| topology.alive().next().is_none()) {
         Some(Answer::new("unknown", "", "No volume server is up."))
-    } else if findings(view, FindingCode::Full) > 0 {
+    } else if assessment.health.count(FindingCode::Full) > 0 {
         let which = if left_bytes == 0 { "Uploads" } else { "Some uploads" };
         Some(Answer::new("now", "bad", format!("{which} are refused. Delete files or add space.")))
     } else if left_bytes == 0 {
         let detail =
-            format!("Too few servers have space for replication {}.", view.default_replication);
+            format!("Too few servers have space for replication {}.", state.default_replication());
         Some(Answer::new("now", "bad", detail))
     } else {
         None
@@ -247,19 +198,6 @@ fn with_space(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tolerance_names_the_largest_unit_that_may_fail() {
-        for (servers, disks, machines, loss) in [
-            (1, 0, 0, "any one server, but not a shared disk"),
-            (2, 2, 0, "any 2 disks, but not a whole machine"),
-            (2, 2, 1, "any one machine or any 2 disks"),
-            (2, 2, 2, "any 2 machines"),
-        ] {
-            let expected = format!("All data survives losing {loss}.");
-            assert_eq!(survivable(servers, disks, machines).text, expected);
-        }
-    }
 
     #[test]
     fn a_forecast_says_what_it_rests_on() {

@@ -9,6 +9,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Uri, header, uri::Authority},
     response::Response,
 };
+use dulse_protocol::status::{Level, Statement};
 use dulse_shared::{
     history::Sample,
     net::{
@@ -22,7 +23,7 @@ use dulse_shared::{
 
 use super::{
     deprecated::fields::with_layouts,
-    overview::{Overview, Span, spans},
+    overview::{Span, spans},
     params::Params,
     render::Reply,
     routes::no_route,
@@ -38,7 +39,6 @@ struct ClusterPage<'a> {
     frame: Frame,
     /// Without its servers, which are in `rows`.
     view: StatusView,
-    overview: Overview,
     rows: Vec<ServerRow>,
     has_locations: bool,
     now: Sample,
@@ -103,6 +103,20 @@ impl ClusterPage<'_> {
         }
     }
 
+    fn is_unreachable(&self, master: &str) -> bool {
+        self.view.information.unreachable_masters.iter().any(|address| address == master)
+    }
+
+    /// The CSS class of its colour.
+    fn shade(&self, statement: &Statement) -> &'static str {
+        match statement.level {
+            Level::Good => "good",
+            Level::Info => "",
+            Level::Warning => "warn",
+            Level::Critical => "bad",
+        }
+    }
+
     fn version_of(&self, master: &str) -> &str {
         let process = self.view.information.versions.iter().find(|it| it.address == master);
         process.and_then(|process| process.info.version.as_deref()).unwrap_or("unknown")
@@ -154,7 +168,6 @@ pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) 
     let rows = take_rows(&state, &mut view.information, &headers);
     let cluster_page = ClusterPage {
         frame: frame("Cluster"),
-        overview: Overview::of(&state, &view),
         view,
         has_locations: has_locations(&rows),
         rows,

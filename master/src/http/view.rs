@@ -2,24 +2,25 @@
 
 use std::collections::BTreeMap;
 
+use dulse_protocol::status::{Safety, Space};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, FindingCode,
-        MasterReport, S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
+        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
+        S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
     },
 };
 use serde::Serialize;
 
-use super::{disk_usage::DiskUsage, state::HttpState, status};
+use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
 use crate::{
     cluster::boards::{GatewayView, NumberedEvent, Scope},
     cluster_state::ClusterState,
     finding::{Finding, Verdict},
     health::{
-        Assessment, Health, Tolerance, disks, finding_code,
+        Assessment, Health, Tolerance, absences, disks, finding_code,
         processes::{self, Process},
     },
     placement::{has_left, is_forgotten},
@@ -73,7 +74,14 @@ pub(super) struct Information {
     is_leader: bool,
     term: u64,
     pub(super) masters: Vec<MasterReport>,
+    pub(super) unreachable_masters: Vec<String>,
     pub(super) servers: Vec<ServerView>,
+    /// The addresses of those that have not reported to this master.
+    unreported_servers: Vec<String>,
+    pub(super) safety: Safety,
+    space: Space,
+    #[serde(skip)]
+    pub(super) overview: Overview,
     pub(super) feature_level: FeatureLevel,
     pub(super) notices: Vec<Finding>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,6 +140,9 @@ pub(super) struct ServerView {
     /// It is dead, and another server has or had its address.
     #[serde(skip)]
     pub(super) shares_address: bool,
+    /// Otherwise this master knows only its address, and what the cluster state places on it.
+    #[serde(skip)]
+    pub(super) has_reported: bool,
     pub(super) heard_secs_ago: f64,
     pub(super) volumes: usize,
     pub(super) max_volumes: u64,
@@ -187,11 +198,11 @@ pub(super) async fn status_view(state: &HttpState, events: Scope) -> StatusView 
     state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
         health: assessment.health.clone(),
+        capacity: sums(&information.overview, replicated, topology, &layouts, &assessment),
         information,
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
         default_replication: state.default_replication().to_string(),
-        capacity: sums(state, replicated, topology, &layouts, &assessment),
         volumes: Vec::new(),
         refused: refused(replicated, topology),
         contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
@@ -222,22 +233,25 @@ pub(super) async fn health_view(state: &HttpState) -> HealthView {
 }
 
 impl Information {
-    pub(super) fn is_s3_stale(&self) -> bool {
-        self.notices.iter().any(|notice| notice.is(FindingCode::S3StatusStale))
-    }
-
     fn of(state: &HttpState, assessment: &Assessment) -> Self {
         let Leadership { leader, is_leader, term } = state.cluster.log.leadership();
         let (cluster, servers) = state.cluster.read(|replicated, topology| {
             (replicated.cluster, server_views(replicated, topology, &state.cluster.clock))
         });
+        let overview = Overview::of(state, assessment);
+        let unreported = servers.iter().filter(|server| !server.has_reported);
         Self {
             cluster,
             leader: leader.map(|leader| leader.public()).unwrap_or_default(),
             is_leader,
             term,
             masters: assessment.masters.clone(),
+            unreachable_masters: assessment.unreachable_masters.clone(),
+            unreported_servers: unreported.map(|server| server.url.clone()).collect(),
             servers,
+            safety: assessment.safety(),
+            space: overview.space(),
+            overview,
             feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
@@ -253,7 +267,7 @@ impl Information {
 }
 
 fn sums(
-    state: &HttpState,
+    overview: &Overview,
     replicated: &ClusterState,
     topology: &Topology,
     layouts: &Layouts,
@@ -266,7 +280,7 @@ fn sums(
         servers: topology.alive().count(),
         volumes: layouts.volumes.len(),
         left: layouts.capacity,
-        usable_bytes: Capacity::usable_bytes(replicated, topology, state.default_replication()),
+        usable_bytes: overview.usable_bytes,
         live_needles: sum(|report| report.live_needles),
         live_bytes: sum(|report| report.live_bytes),
         garbage_bytes: sum(|report| report.garbage_bytes),
@@ -295,6 +309,7 @@ fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> Strin
 
 fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
     let (now, now_secs) = (clock.boot(), clock.wall_secs());
+    let unreported = absences::volumes_of_unreported(replicated, topology);
     let view = |server: &VolumeServer| ServerView {
         id: server.id.to_string(),
         url: server.url.clone(),
@@ -317,8 +332,9 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         shares_address: !server.is_alive
             && topology.servers().any(|other| other.id != server.id && other.url == server.url),
         plan: plan_for(replicated, server.id, now_secs),
+        has_reported: topology.has_reported(server.id),
         heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
-        volumes: server.volumes.len(),
+        volumes: unreported.get(&server.id).copied().unwrap_or(server.volumes.len()),
         max_volumes: server.max_volumes(),
         free_slots: server.empty_slots(None),
         volumes_behind: volumes_behind(server, replicated),

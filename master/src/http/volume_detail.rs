@@ -16,7 +16,10 @@ use super::{
     ui::frame,
     view::{VolumeView, volume_view},
 };
-use crate::{admin::addresses::no_such_volume, coding::coding_status, topology::Topology};
+use crate::{
+    admin::addresses::no_such_volume, coding::coding_status, health::absences::absent_servers,
+    topology::Topology,
+};
 
 #[derive(Serialize)]
 pub(super) struct VolumeDetail {
@@ -24,6 +27,8 @@ pub(super) struct VolumeDetail {
     pub(super) volume: VolumeView,
     pub(super) replicas: Vec<ReplicaView>,
     pub(super) shards: Vec<ShardStatus>,
+    /// The servers whose replica or shard cannot be read, including former members.
+    absent_servers: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -67,10 +72,12 @@ pub(super) fn detail_of(state: &HttpState, id: VolumeId) -> Result<VolumeDetail,
     let layouts = state.cluster.layouts();
     state.cluster.read(|replicated, topology| {
         let config = replicated.volume(id).ok_or_else(|| no_such_volume(id))?;
+        let absent = absent_servers(replicated, topology, config);
         Ok(VolumeDetail {
             volume: volume_view(config, topology, &layouts),
             replicas: replicas(config, topology),
             shards: coded.map(|coded| coded.shards).unwrap_or_default(),
+            absent_servers: absent.into_iter().map(|id| topology.name_of(id)).collect(),
         })
     })
 }

@@ -6,6 +6,7 @@
 
 mod capacity;
 mod choice;
+mod eligibility;
 mod error;
 mod location;
 mod pending;
@@ -17,6 +18,7 @@ pub(crate) use capacity::{
 };
 pub use choice::check_copies;
 pub(crate) use choice::{allows, can_place, choose_server, place_replica, place_volumes};
+pub(crate) use eligibility::eligible_servers;
 pub(crate) use error::PlacementError;
 pub(crate) use location::LocationFilter;
 pub(crate) use pending::is_to_be_created;

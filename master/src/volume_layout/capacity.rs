@@ -5,13 +5,13 @@
 
 use std::{collections::HashMap, hash::Hash};
 
-use dulse_shared::{capacity::Work, id::ReplicaPlacement};
+use dulse_shared::{capacity::Work, id::ReplicaPlacement, wire::DiskType};
 use serde::Serialize;
 
 use super::{LayoutKey, VolumeLayout};
 use crate::{
     cluster_state::ClusterState,
-    placement::takes_volumes,
+    placement::{eligible_servers, takes_volumes},
     topology::{Topology, VolumeServer, host_of, usable_bytes},
 };
 
@@ -40,7 +40,7 @@ impl Capacity {
         for server in topology.alive().filter(|server| server.takes_writes()) {
             capacity.free_slots = capacity.free_slots.saturating_add(server.empty_slots(None));
         }
-        let free = free_bytes(topology.alive().filter(|server| server.takes_writes()));
+        let free = free_bytes(topology.alive().filter(|server| server.takes_writes()), None);
         capacity.free_disk_bytes =
             free.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
         for layout in layouts.values() {
@@ -50,33 +50,70 @@ impl Capacity {
         }
         capacity
     }
+}
 
-    /// How much new data fits when every byte is replicated by `placement`.
-    pub(crate) fn usable_bytes(
+/// What can still be stored when every byte is replicated, on the servers that the placement can use.
+#[derive(Clone, Copy)]
+pub(crate) struct Usable {
+    pub(crate) bytes: u64,
+    /// The new volumes that have slots for all their replicas.
+    pub(crate) volumes: u64,
+}
+
+impl Usable {
+    pub(crate) fn of(
         state: &ClusterState,
         topology: &Topology,
         placement: ReplicaPlacement,
-    ) -> u64 {
-        let per_rack = u64::from(placement.same_rack()) + 1;
-        let per_center = per_rack + u64::from(placement.other_racks());
-        let replicas = per_center + u64::from(placement.other_data_centers());
-        let free = free_bytes(topology.alive().filter(|server| takes_volumes(state, server)));
-        let machines = free_by(&free, |server| host_of(&server.url));
-        // Replicas share a machine only where there are too few.
-        let separate = match machines.len() as u64 >= replicas {
-            true => machines,
-            false => free_by(&free, |server| server.id),
-        };
-        let racks = free_by(&free, |server| (&server.data_center, &server.rack));
-        let centers = free_by(&free, |server| &server.data_center);
-        usable(separate, 1, replicas)
-            .min(usable(racks, per_rack, replicas))
-            .min(usable(centers, per_center, replicas))
+        disk: &DiskType,
+    ) -> Self {
+        let suited =
+            topology.alive().filter(|it| takes_volumes(state, it) && topology.has_disk(it, disk));
+        let servers = eligible_servers(placement, suited);
+        let slots = servers.iter().map(|server| (*server, server.empty_slots(Some(disk))));
+        Self {
+            volumes: replicated(slots.collect(), placement),
+            bytes: replicated(free_bytes(servers.into_iter(), Some(disk)), placement),
+        }
     }
 }
 
-/// What each server has for new data. Directories on one file system have equal shares of it.
-fn free_bytes<'a>(servers: impl Iterator<Item = &'a VolumeServer>) -> Vec<(&'a VolumeServer, u64)> {
+/// How many bytes or volumes fit. A placement that stays within a rack or a data center fills each separately.
+fn replicated(free: Vec<(&VolumeServer, u64)>, placement: ReplicaPlacement) -> u64 {
+    let spans_centers = placement.other_data_centers() > 0;
+    let spans_racks = spans_centers || placement.other_racks() > 0;
+    let mut groups = HashMap::<_, Vec<_>>::new();
+    for (server, amount) in free {
+        let center = (!spans_centers).then_some(&server.data_center);
+        let rack = (!spans_racks).then_some(&server.rack);
+        groups.entry((center, rack)).or_default().push((server, amount));
+    }
+    groups.values().map(|free| replicated_within(free, placement)).fold(0, u64::saturating_add)
+}
+
+fn replicated_within(free: &[(&VolumeServer, u64)], placement: ReplicaPlacement) -> u64 {
+    let per_rack = u64::from(placement.same_rack()) + 1;
+    let per_center = per_rack + u64::from(placement.other_racks());
+    let replicas = per_center + u64::from(placement.other_data_centers());
+    let machines = free_by(free, |server| host_of(&server.url));
+    // Replicas share a machine only where there are too few.
+    let separate = match machines.len() as u64 >= replicas {
+        true => machines,
+        false => free_by(free, |server| server.id),
+    };
+    let racks = free_by(free, |server| (&server.data_center, &server.rack));
+    let centers = free_by(free, |server| &server.data_center);
+    usable(separate, 1, replicas)
+        .min(usable(racks, per_rack, replicas))
+        .min(usable(centers, per_center, replicas))
+}
+
+/// What each server has for new data, on disks of one type or of all. Directories on one file system have
+/// equal shares of it.
+fn free_bytes<'a>(
+    servers: impl Iterator<Item = &'a VolumeServer>,
+    disk: Option<&DiskType>,
+) -> Vec<(&'a VolumeServer, u64)> {
     let servers: Vec<&VolumeServer> = servers.collect();
     let mut sharers = HashMap::<(&str, u64), u64>::new();
     for server in &servers {
@@ -85,7 +122,9 @@ fn free_bytes<'a>(servers: impl Iterator<Item = &'a VolumeServer>) -> Vec<(&'a V
         }
     }
     let free = |server: &'a VolumeServer| {
-        let shares = server.dirs.iter().enumerate().map(|(index, dir)| {
+        let dirs = server.dirs.iter().enumerate();
+        let dirs = dirs.filter(|(_, dir)| disk.is_none_or(|disk| dir.disk == *disk));
+        let shares = dirs.map(|(index, dir)| {
             let count = server
                 .file_systems
                 .get(index)

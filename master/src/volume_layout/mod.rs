@@ -14,7 +14,7 @@ mod tests;
 mod writable;
 
 pub(crate) use build::NEARLY_FULL_PERCENT;
-pub(crate) use capacity::Capacity;
+pub(crate) use capacity::{Capacity, Usable};
 pub(crate) use expected::ExpectedBytes;
 pub(crate) use layouts::{
     LayoutKey, Layouts, PlacedVolume, Repairs, ServerLocation, VolumeLayout, VolumeStatus,

@@ -7,3 +7,4 @@ pub mod heartbeat;
 pub mod legacy_heartbeat;
 pub mod marks;
 pub mod replicas;
+pub mod status;

@@ -123,6 +123,8 @@ finding_codes! {
          accept-copy HOST:PORT`";
     ServerOtherCluster = "SERVER_OTHER_CLUSTER", AtRisk,
         "Correct its `--master`, or stop it";
+    ServerUnused = "SERVER_UNUSED", Notice,
+        "Correct its `--rack` or `--data-center`, add servers beside it, or change the replication";
     Full = "FULL", Unavailable,
         "Add a server, delete files, or raise `--max-volumes`";
     TooFewServers = "TOO_FEW_SERVERS", Unavailable,
@@ -163,6 +165,8 @@ finding_codes! {
         "Wait";
     ReplicasShareMachine = "REPLICAS_SHARE_MACHINE", AtRisk,
         "Wait while replicas are moved, or run the commands in the message";
+    ReplicasMisplaced = "REPLICAS_MISPLACED", AtRisk,
+        "Correct the servers' `--rack` or `--data-center`, or run the commands in the message";
     ReplicationPending = "REPLICATION_PENDING", AtRisk,
         "Wait while they are copied. If their replicas do not fit, add a server";
     ReplicationBelowDefault = "REPLICATION_BELOW_DEFAULT", Notice,

@@ -7,10 +7,11 @@ use dulse_client::{
     backup::{BackupWriter, inventory},
     command::{Outcome, report_backup},
 };
+use dulse_shared::clock::Clock;
 
 use crate::{
     admin::failed,
-    backup::{LossArgs, OUTDATED, Rounds, remind_of_master_key, verify_volume},
+    backup::{LossArgs, OUTDATED, Rounds, remind_of_master_key, show_in_status, verify_volume},
     flags::S3AdminArgs,
     process::{Exit, restrict_file_permissions},
 };
@@ -41,6 +42,7 @@ impl BackupArgs {
         if inventory(&client).await.map_err(failed)?.is_none() {
             return self.volumes_only(writer).await;
         }
+        let begun = Clock::System.boot();
         let mut rounds = Rounds::new(catalog, &self.losses, true);
         rounds.begin(&mut writer).await?;
         let published = rounds.finish(writer).await?;
@@ -49,7 +51,11 @@ impl BackupArgs {
         if published.is_outdated {
             eprintln!("{OUTDATED}");
         }
-        Ok(if published.shortfall().is_none() { Outcome::Done } else { Outcome::Partial })
+        if published.shortfall().is_some() {
+            return Ok(Outcome::Partial);
+        }
+        show_in_status(&client, Clock::System.since(begun)).await;
+        Ok(Outcome::Done)
     }
 
     async fn volumes_only(&self, mut writer: BackupWriter) -> Result<Outcome, Exit> {

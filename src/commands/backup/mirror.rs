@@ -30,7 +30,7 @@ use tokio::time::sleep;
 
 use crate::{
     admin::failed,
-    backup::{LossArgs, Published, Rounds, remind_of_master_key},
+    backup::{LossArgs, Published, Rounds, remind_of_master_key, show_in_status},
     flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval},
     process::{Exit, restrict_file_permissions},
 };
@@ -135,6 +135,11 @@ impl MirrorArgs {
         Err(Exit::Usage(message.to_owned()))
     }
 
+    /// Otherwise its round counts as a backup.
+    fn is_listed(&self) -> bool {
+        !self.once || self.name.is_some()
+    }
+
     fn default_name(&self) -> Result<String, Exit> {
         let host = platform::host_name().unwrap_or_default();
         let dir: PathBuf = path::absolute(&self.dir).map_err(failed)?.components().collect();
@@ -150,7 +155,10 @@ impl Mirror<'_> {
         let result = self.copy().await;
         match &result {
             Ok(took) => {
-                self.report(MirrorEvent::Completed { round_ms: took.as_millis() as u64 }).await
+                self.report(MirrorEvent::Completed { round_ms: took.as_millis() as u64 }).await;
+                if !self.args.is_listed() {
+                    show_in_status(&self.client, *took).await;
+                }
             }
             Err(Failure::Passing(error) | Failure::Final(Exit::Failed(error))) => {
                 self.report(MirrorEvent::Failed { error: error.clone() }).await;
@@ -164,7 +172,7 @@ impl Mirror<'_> {
     async fn copy(&mut self) -> Result<Duration, Failure> {
         let mut writer = self.open().await?;
         let begun = Clock::System.boot();
-        if !self.args.once || self.args.name.is_some() {
+        if self.args.is_listed() {
             self.report(MirrorEvent::Started { max_age_secs: self.args.max_age.as_secs() }).await;
         }
         self.rounds.begin(&mut writer).await?;

@@ -220,11 +220,10 @@ impl Volume {
         self.arrived_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Requests a repair from another replica, if there is one, of the known corrupt needles and of
-    /// `suspect`.
+    /// Has `suspect` verified from the disk, and the corrupt needles repaired from another replica if there
+    /// is one.
     pub fn ask_to_mend(&self, suspect: Option<NeedleKey>) {
-        let is_due = suspect.is_some() || self.scrubbed.has_bad_needles();
-        if is_due && self.config().placement.copies() > 1 {
+        if suspect.is_some() || self.scrubbed.has_bad_needles() {
             self.shared.outbox.mend(self.id(), suspect);
         }
     }

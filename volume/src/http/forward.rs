@@ -309,14 +309,13 @@ async fn find(
     Err(LookupError::NoMaster(id))
 }
 
-/// Serves a needle that is corrupt here from another replica, and requests its repair.
+/// Serves a needle that is corrupt here from another replica.
 pub(super) async fn read_around_corruption(
     state: &PublicPort,
     request: &Parts,
 ) -> Option<Response> {
     let (fid, store) = (fid_of(request)?, &state.settings.store);
     let volume = store.volume(fid.volume)?;
-    volume.ask_to_mend(Some(fid.key));
     if forward_count(request) > 0 {
         return None;
     }

@@ -206,15 +206,9 @@ impl LargeNeedle {
             return Ok(());
         }
         let expected = self.checksum();
-        Err(self.corrupt(format!(
+        Err(self.context().corrupt(&format!(
             "data checksum mismatch: expected {expected:08x}, computed {crc:08x}"
         )))
-    }
-
-    /// Requests a repair from another replica.
-    fn corrupt(&self, reason: String) -> ReadError {
-        self.volume.ask_to_mend(Some(self.key));
-        ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason }
     }
 }
 
@@ -276,9 +270,10 @@ impl Walk {
         *blocks = Box::pin(self.needle.compute_blocks(Some(blocks))).await?;
         match blocks.verify(start, chunk) {
             true => Ok(()),
-            false => {
-                Err(self.needle.corrupt(format!("checksum mismatch in bytes {start} to {end}")))
-            }
+            false => Err(self
+                .needle
+                .context()
+                .corrupt(&format!("checksum mismatch in bytes {start} to {end}"))),
         }
     }
 

@@ -18,10 +18,7 @@ use crate::{
         volume::{Located, Volume},
     },
     erasure::LOST,
-    format::{
-        BlockChecksums, DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail,
-        record_len,
-    },
+    format::{BlockChecksums, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, record_len},
     replica::Reads,
 };
 
@@ -248,7 +245,7 @@ fn is_expired(volume: &Volume, meta: &NeedleMeta, ts: Ts) -> bool {
     meta.expires_at_secs(ts).is_some_and(|expires_at| now_secs >= expires_at)
 }
 
-/// The needle being read, for error messages.
+/// The needle being read. Every read creates its errors here, which has the needle verified and reported.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) volume: &'a Arc<Volume>,
@@ -262,7 +259,7 @@ impl Context<'_> {
             return Ok(());
         }
         let reason = format!("the index points to a different record (needle {key}, {size} bytes)");
-        Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
+        Err(self.corrupt(&reason))
     }
 
     /// Refuses a needle that a scrub found corrupt. The page cache may still hold intact bytes, but
@@ -270,30 +267,24 @@ impl Context<'_> {
     fn refuse_known_bad(&self, located: &Located) -> Result<(), ReadError> {
         match self.volume.scrubbed().reason_to_refuse(located.place()) {
             None => Ok(()),
-            Some(reason) => {
-                Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
-            }
+            Some(reason) => Err(self.corrupt(&reason)),
         }
     }
 
-    fn corrupt(&self, error: &DecodeError) -> ReadError {
-        let (volume, key) = (self.volume.id(), self.key);
-        ReadError::Corrupt { volume, key, reason: error.to_string() }
+    pub(super) fn corrupt(&self, reason: &impl ToString) -> ReadError {
+        self.volume.ask_to_mend(Some(self.key));
+        ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason: reason.to_string() }
     }
 
     pub(crate) fn io(&self, source: io::Error) -> ReadError {
         // An index row that points past the end means corruption, and not a failing disk.
         if source.kind() == io::ErrorKind::UnexpectedEof {
-            let reason = "the record extends past the end of the volume file".to_owned();
-            return ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason };
+            return self.corrupt(&"the record extends past the end of the volume file");
         }
         if source.kind() == LOST {
-            return ReadError::Corrupt {
-                volume: self.volume.id(),
-                key: self.key,
-                reason: source.to_string(),
-            };
+            return self.corrupt(&source);
         }
+        self.volume.ask_to_mend(Some(self.key));
         ReadError::Io { volume: self.volume.id(), key: self.key, source }
     }
 }

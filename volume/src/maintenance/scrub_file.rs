@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     disk::{Disk, durable_replace, read_small_file},
-    engine::scrub::ScrubFindings,
+    engine::scrub::{ScrubBook, ScrubFindings},
 };
 
 const FILE: &str = "scrub.json";
@@ -73,6 +73,27 @@ impl ScrubFile {
         record.completed_at_secs = completed_at_secs;
         record.more_findings = findings.len().saturating_sub(kept.len() as u64);
         record.findings = kept;
+    }
+
+    /// Adds the bad needles that reads have found since the last scrub. Returns whether there are any.
+    pub(super) fn add_bad_needles(
+        &mut self,
+        volume: VolumeId,
+        book: &ScrubBook,
+        now_secs: u64,
+    ) -> bool {
+        let unseen = || ScrubRecord { seen_at_secs: now_secs, ..ScrubRecord::default() };
+        let findings = &mut self.volumes.entry(volume).or_insert_with(unseen).findings;
+        let mut bad = book.bad_needles(MAX_KEPT);
+        let has = |list: &[ScrubFinding], key| list.iter().any(|finding| finding.key == key);
+        if bad.iter().all(|finding| has(findings, finding.key)) {
+            return false;
+        }
+        findings.retain(|finding| !has(&bad, finding.key));
+        bad.append(findings);
+        bad.truncate(MAX_KEPT);
+        *findings = bad;
+        true
     }
 
     /// Updates the set of volumes, which must be sorted by id. Returns whether it changed.

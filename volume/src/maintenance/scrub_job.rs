@@ -48,6 +48,17 @@ impl Worker {
         self.metrics.note_oldest(self.dir.path(), oldest_secs);
     }
 
+    /// Saves the corruption that reads have found, so that a restart does not hide it.
+    pub(super) fn save_bad_needles(&self) {
+        let (mut is_news, now_secs) = (false, self.clock.wall_secs());
+        for volume in self.volumes().iter().filter(|volume| volume.scrubbed().has_bad_needles()) {
+            is_news |= self.file.lock().add_bad_needles(volume.id(), volume.scrubbed(), now_secs);
+        }
+        if is_news {
+            self.save();
+        }
+    }
+
     /// The automatic scrub that is due, if any.
     pub(super) fn due_scrub(&self) -> Option<Job> {
         let candidate = |volume: Arc<Volume>| Candidate {

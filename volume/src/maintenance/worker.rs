@@ -132,6 +132,7 @@ impl Worker {
             } else {
                 self.sleep();
             }
+            self.save_bad_needles();
         }
     }
 

@@ -73,7 +73,10 @@ pub(super) async fn repair_needles(
     if suspect.is_some() {
         replicator.store.shared().outbox.release_suspect();
     }
-    if !replicator.repairing.begin(id) {
+    // A single replica has no source for a repair, but its heartbeats now report the corruption.
+    let has_others =
+        replicator.store.volume(id).is_some_and(|it| it.config().placement.copies() > 1);
+    if !has_others || !replicator.repairing.begin(id) {
         return;
     }
     let mut pause = FIRST_PAUSE;

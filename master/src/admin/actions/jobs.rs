@@ -1,6 +1,9 @@
 //! Scrubs and vacuums, which the volume servers run. A job that was skipped or interrupted fails the action.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use dulse_shared::{
     id::VolumeId,
@@ -17,7 +20,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::request::{Outcome, ServerJobs, State, Ticket};
 use crate::{
-    admin::addresses::no_such_volume, cluster::Cluster, finding::named, placement::is_forgotten,
+    admin::addresses::no_such_volume, cluster::Cluster, finding::named,
+    health::absences::absent_servers,
 };
 
 /// Reports come from a server's memory.
@@ -90,7 +94,11 @@ fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Probl
             return Err(no_such_volume(id));
         }
         let (mut targets, mut holders) = (Targets::default(), BTreeSet::new());
+        let mut absent = BTreeMap::<_, Vec<VolumeId>>::new();
         for config in state.configs().filter(|config| volume.is_none_or(|id| id == config.id)) {
+            for server in absent_servers(state, topology, config) {
+                absent.entry(server).or_default().push(config.id);
+            }
             holders.extend(config.holders().map(|holder| holder.server));
             targets.replicas.extend(topology.reports_of(config).map(|(_, report)| report.clone()));
         }
@@ -102,11 +110,14 @@ fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Probl
                     completed: [].into(),
                 };
                 targets.servers.push((jobs, server.cluster_url.clone()));
-            } else if !is_forgotten(state, topology, id) {
-                targets
-                    .skipped
-                    .push(format!("{} is skipped: it is unreachable", topology.name_of(id)));
             }
+        }
+        for (id, volumes) in absent {
+            let name = topology.name_of(id);
+            targets.skipped.push(match topology.server(id).is_some_and(|server| server.is_alive) {
+                true => format!("{name} does not serve its replica of {}", named(volumes)),
+                false => format!("{name} is skipped: it is unreachable"),
+            });
         }
         Ok(targets)
     })

@@ -45,15 +45,22 @@ struct PendingCheck {
     verdict: oneshot::Sender<bool>,
 }
 
+/// A gateway's measurement of the status of S3's background work.
+#[derive(Clone, Copy)]
+struct Measurement {
+    run: u64,
+    reported_at: BootTime,
+    /// When it was reported.
+    age: Duration,
+    totals: Option<S3Totals>,
+}
+
 #[derive(Default)]
 pub(crate) struct GatewayBoard {
     /// The last report of each run, and when it arrived.
     reports: Mutex<BTreeMap<u64, (GatewayReport, BootTime)>>,
     traffic: Mutex<Traffic>,
-    /// When the latest measurement of the status was reported, and its age then.
-    status_measured_at: Mutex<Option<(BootTime, Duration)>>,
-    /// What was counted with that measurement.
-    totals: Mutex<Option<S3Totals>>,
+    latest: Mutex<Option<Measurement>>,
     checks: Mutex<BTreeMap<u64, PendingCheck>>,
 }
 
@@ -64,8 +71,8 @@ impl GatewayBoard {
         if let Some(age) = report.status_age_secs.map(Duration::from_secs)
             && self.status_age(now).is_none_or(|known| age < known)
         {
-            *self.status_measured_at.lock() = Some((now, age));
-            *self.totals.lock() = report.totals;
+            let GatewayReport { run, totals, .. } = report;
+            *self.latest.lock() = Some(Measurement { run, reported_at: now, age, totals });
         }
         let mut reports = self.reports.lock();
         // Traffic from before this master first saw the gateway is not new.
@@ -135,13 +142,18 @@ impl GatewayBoard {
 
     /// How long ago any gateway measured the status of S3's background work.
     pub(crate) fn status_age(&self, now: BootTime) -> Option<Duration> {
-        let measured_at = *self.status_measured_at.lock();
-        measured_at.map(|(heard, age)| now.since(heard).saturating_add(age))
+        self.latest.lock().map(|latest| now.since(latest.reported_at).saturating_add(latest.age))
+    }
+
+    /// Whether the gateway that made that measurement still runs.
+    pub(crate) fn is_measuring(&self, now: BootTime) -> bool {
+        let latest = *self.latest.lock();
+        latest.is_some_and(|latest| self.live_runs(now).contains(&latest.run))
     }
 
     /// The buckets and objects as of that measurement.
     pub(crate) fn totals(&self) -> Option<S3Totals> {
-        *self.totals.lock()
+        self.latest.lock().and_then(|latest| latest.totals)
     }
 
     /// The S3 requests of all gateways since this master started.

@@ -101,6 +101,17 @@ impl ScrubBook {
         self.state.lock().bad.values().map(|(key, _)| *key).collect()
     }
 
+    /// The first `limit` needles that are known to be bad.
+    pub(crate) fn bad_needles(&self, limit: usize) -> Vec<ScrubFinding> {
+        let finding = |(place, (key, badness)): (&Place, &(NeedleKey, Badness))| ScrubFinding {
+            offset: place.offset,
+            key: Some(*key),
+            fid: None,
+            reason: badness.to_string(),
+        };
+        self.state.lock().bad.iter().take(limit).map(finding).collect()
+    }
+
     pub fn summary(&self) -> ScrubSummary {
         self.state.lock().last.clone()
     }

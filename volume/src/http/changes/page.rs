@@ -118,7 +118,6 @@ async fn list(
         let Some(located) = volume.locate(key) else { continue };
         changes.push(describe(volume, key, &located).await.map_err(|error| match error {
             ReadError::Corrupt { .. } => {
-                volume.ask_to_mend(Some(key));
                 let message =
                     format!("{error}; unless a replica repairs it, delete the fid that `dulse volume scrub` names");
                 FeedError::Failed(Problem::new(Code::Corrupt, message))
