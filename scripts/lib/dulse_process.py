@@ -96,6 +96,7 @@ class Dulse(Endpoint):
     def launch(self) -> None:
         ports = {
             "server": {"master-port": self.master_port, "volume-port": self.volume_port, "s3-port": self.s3_port},
+            "master": {"port": self.master_port},
             "volume": {"port": self.volume_port},
             "s3": {"s3-port": self.s3_port},
         }

@@ -253,6 +253,7 @@ GROUPS = {
         "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False, only_measures=True),
         "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED, only_measures=True),
         **standalone("failover", "Measures the failover after the leader is killed, paused or stopped", SPEED),
+        "hung-disks": Check("checks/hung_disks.py", SPEED, f"{LOOP_DEVICES} ip fsfreeze curl strace"),
         "mirror-transfer": Check("checks/mirror/mirror_transfer.py", Small("--stored-mb 80 --written-mb 5"), NETWORKS),
         **standalone("partitions", "Measures the failover after the leader is partitioned", SPEED, NETWORKS),
         **standalone("repair-rate", "Measures the rate of repair, and read latency meanwhile", SPEED),

@@ -55,6 +55,7 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let http = PeerClient::for_public_ports(authorities);
         let metrics = Metrics::default();
         let listener = S3Listener::open(&at, &settings, &metrics, tasks).await?;
+        let requests = listener.requests.clone();
         let cluster = wait_for_cluster(client, http, args.master.clone(), tasks).await;
         let masters = args.master.iter().filter_map(|master| master_address(master).ok());
         let masters = masters.map(|master| master.cluster()).collect();
@@ -63,14 +64,20 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let mut ready = ReadyText::default();
         ready.s3(ports, |address| url(&at, address));
         ready.print();
-        Ok(StandaloneGateway)
+        Ok(StandaloneGateway { requests })
     })
 }
 
 /// It consists of tasks only, and has no files to close.
-struct StandaloneGateway;
+struct StandaloneGateway {
+    requests: Tasks,
+}
 
 impl Running for StandaloneGateway {
+    fn s3_requests(&self) -> Option<&Tasks> {
+        Some(&self.requests)
+    }
+
     async fn close(self) {}
 }
 
@@ -101,7 +108,7 @@ async fn serve(
     start(&gateway, settings.buckets, tasks).await?;
     let mut config = settings.config;
     config.is_tls = at.tls.is_some();
-    config.tasks = tasks.clone();
+    config.tasks = listener.requests.clone();
     config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
     config.serves_metrics = !is_server;

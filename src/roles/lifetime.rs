@@ -6,7 +6,10 @@
 
 use std::{io::IsTerminal, time::Duration};
 
-use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
+use dulse_shared::{
+    clock::Clock,
+    net::{public_tls::PublicTls, tasks::Tasks},
+};
 use tokio::signal::unix::{Signal, SignalKind};
 
 use crate::process::{
@@ -16,8 +19,8 @@ use crate::process::{
 
 /// Requests in progress when the process stops have this long to finish.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// The same after a failed start.
-const START_DRAIN_LIMIT: Duration = Duration::from_secs(2);
+/// The same after a failed start, or when S3 requests have used up that time.
+const SHORT_DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// A thread that is still blocked this long after everything was closed is abandoned.
 const BLOCKED_THREAD_LIMIT: Duration = Duration::from_millis(500);
 /// How often the certificate is read again without a signal.
@@ -25,6 +28,11 @@ const CERTIFICATE_POLL: Duration = Duration::from_secs(60);
 
 /// The roles that a process has started.
 pub(super) trait Running {
+    /// The requests on the S3 port. They end first, because they need the other roles until then.
+    fn s3_requests(&self) -> Option<&Tasks> {
+        None
+    }
+
     /// Called before the ports close, so that another master leads by then.
     async fn hand_over_leadership(&self) {}
 
@@ -69,7 +77,7 @@ async fn run_until_stopped<R: Running>(
             Err(exit) => {
                 // Another role may already be serving.
                 tasks.stop();
-                tasks.drain(START_DRAIN_LIMIT).await;
+                tasks.drain(SHORT_DRAIN_LIMIT).await;
                 return Err(exit);
             }
         },
@@ -81,12 +89,7 @@ async fn run_until_stopped<R: Running>(
         () = tasks.stopped() => {}
     }
     tokio::select! {
-        () = running.hand_over_leadership() => {}
-        code = signals.next() => std::process::exit(128 + code),
-    }
-    tasks.stop();
-    tokio::select! {
-        () = drain_and_close(running, tasks) => outcome(tasks),
+        () = stop(running, tasks) => outcome(tasks),
         code = signals.next() => std::process::exit(128 + code),
     }
 }
@@ -126,8 +129,16 @@ async fn follow_certificate_files(tls: PublicTls, tasks: Tasks) {
     }
 }
 
-async fn drain_and_close(running: impl Running, tasks: &Tasks) {
-    if !tasks.drain(DRAIN_LIMIT).await {
+async fn stop(running: impl Running, tasks: &Tasks) {
+    let (began, mut is_drained) = (Clock::System.boot(), true);
+    if let Some(requests) = running.s3_requests() {
+        requests.stop();
+        is_drained = requests.drain(DRAIN_LIMIT).await;
+    }
+    let limit = DRAIN_LIMIT.saturating_sub(Clock::System.since(began)).max(SHORT_DRAIN_LIMIT);
+    running.hand_over_leadership().await;
+    tasks.stop();
+    if !(tasks.drain(limit).await && is_drained) {
         tracing::warn!("aborting requests still in progress after {DRAIN_LIMIT:?}");
     }
     running.close().await;

@@ -45,6 +45,8 @@ pub(super) struct GatewayPorts {
 #[derive(Clone)]
 pub(super) struct S3Listener {
     pub(super) ports: GatewayPorts,
+    /// Its connections, and the work that their requests have begun.
+    pub(super) requests: Tasks,
     gateway: Arc<OnceLock<S3Port>>,
 }
 
@@ -72,8 +74,13 @@ impl S3Listener {
                 tasks,
             );
         }
-        let listener = Self { ports, gateway: Arc::default() };
-        port.serve(listener.clone(), RequestMetrics::register(metrics, "s3"), Clock::System, tasks);
+        let listener = Self { ports, requests: tasks.independent(), gateway: Arc::default() };
+        port.serve(
+            listener.clone(),
+            RequestMetrics::register(metrics, "s3"),
+            Clock::System,
+            &listener.requests,
+        );
         Ok(listener)
     }
 

@@ -1,6 +1,7 @@
 //! How soon a master notices that a volume server is not there any more, and what requests make of it.
 
-mod uploads;
+mod stops;
+pub(crate) mod uploads;
 
 use std::time::Duration;
 

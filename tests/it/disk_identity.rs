@@ -2,6 +2,7 @@
 
 mod hanging;
 mod mount;
+mod stalls;
 
 use std::{fs, path::Path, process::Command};
 

@@ -1,5 +1,7 @@
 //! One server grows into three with `--peers`, and no other command.
 
+pub(crate) mod newcomers;
+
 use std::time::Duration;
 
 use crate::{

@@ -36,13 +36,13 @@ fn begin_upload(url: &str, sent: &[u8]) -> TcpStream {
     stream
 }
 
-/// Files that the server has open and that have no name any more.
+/// Spools that the server has open and that have no name any more.
 fn unnamed_files(server: &Server) -> usize {
     let dir = server.dir().canonicalize().unwrap();
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap();
     let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
     let is_spool = |target: &std::path::PathBuf| {
-        target.starts_with(&dir) && target.to_string_lossy().ends_with("(deleted)")
+        target.starts_with(&dir) && target.to_string_lossy().ends_with(".spool (deleted)")
     };
     targets.filter(is_spool).count()
 }

@@ -15,6 +15,7 @@ use std::{
 };
 
 use crate::{
+    growth::newcomers::assert_soon_used,
     harness::{Server, ServerBuilder, dulse, free_port, run},
     process::program,
 };
@@ -207,6 +208,16 @@ fn the_first_screen_shows_the_fid_api_before_s3() {
 #[test]
 fn the_first_screen_works_without_an_installation() {
     assert_eq!(Reader::follow(&first_screen(), Checkout::new()).servers.len(), 2);
+}
+
+#[test]
+fn the_second_volume_server_gets_a_file_within_ten_uploads() {
+    let screen = first_screen();
+    // An S3 object must not count.
+    let (fid_api, _) = screen.split_once("\n**S3**").unwrap();
+    let reader = Reader::follow(fid_api, Checkout::new());
+    let upload = shell_blocks(fid_api).into_iter().find(|block| block.contains("/submit")).unwrap();
+    assert_soon_used(&reader.servers[1], |_| reader.run_script(&upload));
 }
 
 #[test]

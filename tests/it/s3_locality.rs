@@ -10,6 +10,7 @@ use crate::{
     http::get,
     masters::{Addresses, ready, submit},
     needles::body,
+    process::Process,
     s3_client::Caller,
 };
 
@@ -26,6 +27,26 @@ pub fn three_gateways(flags: &[&str]) -> (Vec<Server>, Vec<Caller>) {
     (servers, callers)
 }
 
+/// A gateway with a key of its own, and its client.
+pub fn standalone_gateway(master: &Server) -> (Process, Caller) {
+    let port = free_port();
+    let args = [
+        "s3".to_owned(),
+        format!("--master={}", master.master_address()),
+        format!("--s3-port={port}"),
+    ];
+    let (access_key, secret_key) = ("tester".to_owned(), "a-secret-of-the-test".to_owned());
+    let variables = vec![
+        ("DULSE_S3_ACCESS_KEY".to_owned(), access_key.clone()),
+        ("DULSE_S3_SECRET_KEY".to_owned(), secret_key.clone()),
+    ];
+    let mut gateway = process(tempfile::tempdir().unwrap(), args.into(), variables);
+    gateway.spawn();
+    gateway.await_ready();
+    let caller = Caller { host: format!("127.0.0.1:{port}"), access_key, secret_key };
+    (gateway, caller)
+}
+
 fn volumes(server: &Server) -> Vec<serde_json::Value> {
     let status = get(&format!("{}/status", server.volume_url())).json();
     status["Volumes"].as_array().cloned().unwrap_or_default()
@@ -38,7 +59,7 @@ fn file_counts(server: &Server) -> BTreeMap<u64, u64> {
 }
 
 /// The needles in a server's volumes.
-fn needles(server: &Server) -> u64 {
+pub fn needles(server: &Server) -> u64 {
     file_counts(server).values().sum()
 }
 

@@ -160,6 +160,7 @@ impl VolumeServer {
         let run = Incarnation(clock.wall_ns());
         let (store, jobs) = open_store(&config, run, &clock, &metrics).await?;
         gauges::register(&metrics, store.clone());
+        store.watch_disks(tasks);
         let peers = PeerClient::new(at.identity.as_ref());
         let replicator = Replicator::new(store.clone(), peers, tasks.clone(), config.repair_rate);
         tasks.spawn("links", replicator.clone().run(jobs));
@@ -330,6 +331,11 @@ impl VolumeServer {
     pub fn is_rejected(&self) -> bool {
         self.masters.require_accepted().is_err()
             || self.masters.is_unreachable.load(Ordering::Relaxed)
+    }
+
+    /// Whether a data directory is out of service until its disk responds again.
+    pub fn has_hung_disk(&self) -> bool {
+        self.store.data_dirs().iter().any(|dir| dir.hangs())
     }
 
     /// Commits the queued writes and closes every volume. Call it after the tasks have drained.

@@ -12,6 +12,7 @@ mod parallel;
 mod presence;
 mod replicas;
 mod restore;
+mod stalls;
 mod stored_lineage;
 mod stubs;
 mod unserved;
@@ -389,7 +390,7 @@ impl Store {
                 VolumeState::Repairing { .. } => dir.space().admits(Work::Repair, 0),
                 _ => !dir.is_low(),
             };
-            *dir.disk() == config.disk && dir.failure().is_none() && fits
+            *dir.disk() == config.disk && dir.is_in_service() && fits
         });
         // Directories may have different reserves.
         let usable_bytes = |dir: &DataDir| {
@@ -462,6 +463,9 @@ fn without_duplicates<'a>(
 /// How many volumes a directory may hold: the configured number, or else as many as have some free
 /// space. One more slot stays open inside the reserve, for a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
+    if dir.hangs() {
+        return in_use;
+    }
     dir.max_volumes().unwrap_or_else(|| {
         let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
         let new_volumes = Work::Placement.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;

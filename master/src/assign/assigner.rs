@@ -1,8 +1,8 @@
 //! Assigns fids: a needle key from the granted range, a random cookie, and a writable volume.
 //!
 //! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
-//! only when the key range is exhausted, when the layout has no writable volume and must grow, or for
-//! a volume's first fid.
+//! only when the key range is exhausted, when the layout has no writable volume and must grow, for
+//! a volume's first fid, or for a new server's first volume.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -15,7 +15,10 @@ use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 
-use super::fair_share::FairShares;
+use super::{
+    fair_share::FairShares,
+    newcomers::{self, Newcomers},
+};
 use crate::{
     cluster::{
         Cluster,
@@ -65,7 +68,7 @@ pub(crate) struct AssignRequest {
 }
 
 impl AssignRequest {
-    fn demand(&self, volumes: Option<usize>) -> Demand {
+    pub(super) fn demand(&self, volumes: Option<usize>) -> Demand {
         Demand { volumes, follows_default: self.follows_default }
     }
 }
@@ -85,8 +88,9 @@ pub(crate) struct Assigner {
     pub(crate) keys: KeyRange,
     /// The bytes that were recently assigned to each volume.
     expected: ExpectedBytes,
-    /// Counts the assignments that name a local server. The others are random.
+    /// Counts the assignments that name a local server, and S3's batches. The others are random.
     shares: parking_lot::Mutex<FairShares>,
+    newcomers: Newcomers,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
     recording: Mutex<()>,
 }
@@ -100,6 +104,7 @@ impl Assigner {
             keys,
             expected: ExpectedBytes::default(),
             shares: parking_lot::Mutex::default(),
+            newcomers: Newcomers::default(),
             recording: Mutex::default(),
         }
     }
@@ -131,16 +136,22 @@ impl Assigner {
         if self.cluster.layouts().layouts.contains_key(&request.key) {
             self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
         }
-        let (volume, place) =
-            match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
-                Some(picked) => picked,
-                None => {
-                    let anywhere = self.wait_for_writable(request, avoid).await;
-                    let anywhere =
-                        anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
-                    self.pick_near(&self.with_current_default(request), avoid).unwrap_or(anywhere)
-                }
-            };
+        let newcomers = self.newcomers.find(&self.cluster, request);
+        if !newcomers.is_empty() {
+            Box::pin(newcomers::create_volumes(&self.provisioner, request, &newcomers)).await;
+        }
+        let picked = self
+            .pick_near(request, &newcomers, avoid)
+            .or_else(|| newcomers.iter().find_map(|at| self.pick_at(request, at, avoid, &[])))
+            .or_else(|| self.pick(request, avoid));
+        let (volume, place) = match picked {
+            Some(picked) => picked,
+            None => {
+                let anywhere = self.wait_for_writable(request, avoid).await;
+                let anywhere = anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
+                self.pick_near(&self.with_current_default(request), &[], avoid).unwrap_or(anywhere)
+            }
+        };
         self.record_creation(volume).await?;
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
             Problem::new(
@@ -174,13 +185,19 @@ impl Assigner {
     }
 
     /// For a request that names a local server: picks a volume whose primary is that server, as far as the disks
-    /// then fill evenly.
+    /// then fill evenly. `newcomers` come first. S3's batches are evened out without a local server too, because
+    /// they are too few and too large for chance.
     fn pick_near(
         &self,
         request: &AssignRequest,
+        newcomers: &[LocationFilter],
         avoid: &[VolumeId],
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
-        let local = self.local_filter(request, request.local_server.as_ref()?);
+        let local = match &request.local_server {
+            Some(url) => self.local_filter(request, url),
+            None if request.key.collection.is_s3() && request.count > 1 => None,
+            None => return None,
+        };
         let servers: Vec<_> = self.cluster.read(|state, topology| {
             let usable = topology.alive().filter(|server| takes_volumes(state, server));
             usable.map(|server| (server.id, server.free_bytes(&request.key.disk))).collect()
@@ -191,7 +208,7 @@ impl Assigner {
         // Every volume may have a replica on some server that is ahead.
         let picked = fewer_and_fewer(ahead.len()).find_map(|count| {
             let spared = [&stopping[..], &ahead[..count]].concat();
-            let mut locations = local.iter().chain([&request.location]);
+            let mut locations = newcomers.iter().chain(&local).chain([&request.location]);
             locations.find_map(|location| self.pick_at(request, location, avoid, &spared))
         })?;
         let layouts = self.cluster.layouts();

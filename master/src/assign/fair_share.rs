@@ -51,6 +51,10 @@ impl FairShares {
 
     /// Records that each of `holders` is about to store `bytes`.
     pub(super) fn charge(&mut self, servers: &FreeSpace, holders: &[ServerId], bytes: u64) {
+        if servers.iter().any(|(server, _)| !self.0.contains_key(server)) {
+            // The tolerance that the others have earned would keep a new server waiting.
+            self.0.values_mut().for_each(|account| account.fair_bytes = 0.0);
+        }
         let free_bytes: f64 = servers.iter().map(|(_, free)| *free as f64).sum();
         let copies = servers.iter().filter(|(server, _)| holders.contains(server)).count();
         let per_free_byte = bytes as f64 * copies as f64 / free_bytes.max(1.0);
@@ -107,5 +111,7 @@ mod tests {
         let mut shares = FairShares::default();
         (0..1_000).for_each(|_| shares.charge(&servers[..1], &[server(1)], BYTES));
         assert_eq!(shares.ahead(&servers, BYTES), []);
+        (0..2).for_each(|_| shares.charge(&servers, &[server(1)], BYTES));
+        assert_eq!(shares.ahead(&servers, BYTES), [server(1)], "nor does it have to wait");
     }
 }

@@ -4,6 +4,7 @@ mod assigner;
 mod combiner;
 mod fair_share;
 pub(crate) mod forward;
+mod newcomers;
 
 pub(crate) use assigner::{AssignRequest, Assigner, Assignment};
 pub(crate) use combiner::Combiner;

@@ -90,9 +90,14 @@ pub(crate) trait ClusterLog: Send + Sync {
         std::future::ready(Vec::new()).boxed()
     }
 
-    /// The masters that run, but refuse the leader's heartbeats until their disks have space.
+    /// The masters that run, but refuse the leader's heartbeats because their disks are full or stalled.
     fn masters_with_full_disks(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Names this master's disk, if that has stalled.
+    fn disk_stall(&self) -> Option<String> {
+        None
     }
 
     /// Adds or removes a master, or transfers leadership. Fails unless this master leads.
@@ -195,6 +200,10 @@ impl ClusterLog for Raft {
 
     fn masters_with_full_disks(&self) -> Vec<String> {
         Self::masters_with_full_disks(self)
+    }
+
+    fn disk_stall(&self) -> Option<String> {
+        Self::disk_stall(self)
     }
 
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {

@@ -160,22 +160,22 @@ impl Provisioner {
     }
 
     /// Grows the layout in the background, unless that failed recently and no slot has become free
-    /// since.
+    /// since. Returns the progress of a growth that this call has begun.
     pub(crate) fn grow_ahead(
         self: &Arc<Self>,
         key: &LayoutKey,
         location: &LocationFilter,
         demand: Demand,
-    ) {
+    ) -> Option<watch::Receiver<Progress>> {
         let now = self.cluster.clock.boot();
         let failed = self.work.lock().failed_ahead.get(&(key.clone(), location.clone())).copied();
         let is_due = failed.is_none_or(|(failed, free_slots)| {
             now.since(failed) >= GROW_AHEAD_PAUSE
                 || self.cluster.layouts().capacity.free_slots > free_slots
         });
-        if is_due {
-            self.join_or_begin_growth(self.work.lock(), (key.clone(), location.clone()), demand);
-        }
+        let (work, growth) = (self.work.lock(), (key.clone(), location.clone()));
+        (is_due && !work.growing.contains_key(&growth))
+            .then(|| self.join_or_begin_growth(work, growth, demand))
     }
 
     /// Commits exactly `count` volumes or none, and creates them. Returns the number of replicas.
@@ -357,7 +357,7 @@ impl Provisioner {
         let result = tokio::select! {
             result = self.ask_to_create(cluster, creation) => result,
             () = server_dies(&self.cluster, creation.member.server) => {
-                let source = CallError::Broken("the server was declared dead".to_owned());
+                let source = CallError::Broken("it is dead, or its disk hangs".to_owned());
                 Err(PeerError::Unreachable { url: creation.cluster_url.clone(), source })
             }
         };

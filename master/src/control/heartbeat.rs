@@ -136,7 +136,8 @@ fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> 
     let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, .. } = facts;
     let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs };
     topology.note_details(server, details);
-    topology.note_file_systems(server, facts.file_systems)
+    let change = topology.note_disks(server, facts.disks);
+    change.max(topology.note_file_systems(server, facts.file_systems))
 }
 
 fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
@@ -151,6 +152,7 @@ fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
             codes_by_default: knows_default.then_some(state.codes_by_default),
             run_token: enrollment::token_of(topology, server),
             unreachable: unreachable.map(|it| it.reason.clone()),
+            avoids_stalled_disks: topology.avoids_stalled_disks(server),
             ..Orders::default()
         }
     })

@@ -9,9 +9,9 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress, racks, replicas,
-    report::Redundancy, restart, s3_status, safety::Protection, servers, tolerance::Tolerance,
-    uploads, volumes,
+    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress, racks,
+    replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
+    tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},

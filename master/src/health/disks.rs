@@ -69,7 +69,8 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
 
 fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.volumes.values().filter_map(|report| {
-        let trouble = report.trouble.as_deref()?;
+        // A disk that hangs has one finding for all its volumes.
+        let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
         let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);

@@ -22,6 +22,7 @@ const NEW_LEADER_WAIT: Duration = Duration::from_secs(4);
 const REDUCED_REDUNDANCY: &[FindingCode] = &[
     FindingCode::CatalogDamaged,
     FindingCode::CatalogTransferFailed,
+    FindingCode::DiskStalled,
     FindingCode::LeaderUnreachable,
     FindingCode::MastersMissing,
     FindingCode::MasterBehind,

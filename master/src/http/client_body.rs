@@ -1,7 +1,7 @@
 //! The client's body in a relayed upload, with limits on its length and its pace.
 //!
-//! Every chunk is copied to a spool before it is passed on, so the body can start over at another volume while
-//! the client is still sending. Without a spool it is passed on all the same, but only once.
+//! Every chunk is copied before it is passed on, so the body can start over at another volume while
+//! the client is still sending. Without space for the copy it is passed on all the same, but only once.
 
 use std::{io, sync::Arc};
 
@@ -12,8 +12,9 @@ use dulse_shared::{
     wire::{Code, Problem},
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use tokio::sync::Semaphore;
 
-use super::spool::{Spool, SpoolDir};
+use super::{body_copy::BodyCopy, spool::SpoolDir};
 
 pub(super) struct ClientBody {
     incoming: Incoming,
@@ -23,10 +24,10 @@ pub(super) struct ClientBody {
     pace: Pace,
     received_bytes: u64,
     has_ended: bool,
-    /// All received chunks but `unspooled`.
-    spool: Option<Spool>,
-    /// The last chunk until it is in the spool, because a send can be cancelled at any time.
-    unspooled: Option<Bytes>,
+    /// All received chunks but `uncopied`.
+    copy: Option<BodyCopy>,
+    /// The last chunk until it is in the copy, because a send can be cancelled at any time.
+    uncopied: Option<Bytes>,
 }
 
 impl ClientBody {
@@ -38,8 +39,8 @@ impl ClientBody {
             pace: Pace::default(),
             received_bytes: 0,
             has_ended: false,
-            spool: None,
-            unspooled: None,
+            copy: None,
+            uncopied: None,
         }
     }
 
@@ -53,7 +54,7 @@ impl ClientBody {
 
     /// Drains the rest for a limited time, so that the client gets to read the response.
     pub(super) async fn discard(mut self) {
-        self.spool = None;
+        self.copy = None;
         if !self.has_ended {
             self.incoming.discard().await;
         }
@@ -69,27 +70,27 @@ impl ClientBody {
     }
 
     /// Call it before the first chunk is read.
-    pub(super) async fn begin_spool(&mut self, dir: &Arc<SpoolDir>) {
-        self.spool = dir.create(self.length.unwrap_or(0)).await.inspect_err(log_no_spool).ok();
+    pub(super) async fn begin_copy(&mut self, dir: &Arc<SpoolDir>, memory: Arc<Semaphore>) {
+        self.copy = Some(BodyCopy::new(dir, memory, self.length.unwrap_or(0)).await);
     }
 
     /// Prepares another call of [`Self::chunks`]. Returns whether that can start at the first byte.
     pub(super) async fn rewind(&mut self) -> bool {
-        self.spool_last_chunk().await;
-        self.spool.is_some() || self.received_bytes == 0
+        self.copy_last_chunk().await;
+        self.copy.is_some() || self.received_bytes == 0
     }
 
-    /// The spooled chunks, and then the client's further ones. The stream fails if the client is too slow,
+    /// The copied chunks, and then the client's further ones. The stream fails if the client is too slow,
     /// sends too much or disconnects.
     pub(super) fn chunks(&mut self) -> impl Stream<Item = Result<Bytes, Problem>> {
-        let spooled = stream::iter(self.spool.as_ref().map(Spool::read)).flatten();
+        let copied = stream::iter(self.copy.as_ref().map(BodyCopy::read)).flatten();
         let arriving = stream::try_unfold(self, async |body| {
             let Some(chunk) = body.receive().await? else { return Ok(None) };
-            body.unspooled = Some(chunk.clone());
-            body.spool_last_chunk().await;
+            body.uncopied = Some(chunk.clone());
+            body.copy_last_chunk().await;
             Ok(Some((chunk, body)))
         });
-        spooled.map_err(|error| unreadable_spool(&error)).chain(arriving)
+        copied.map_err(|error| unreadable_spool(&error)).chain(arriving)
     }
 
     async fn receive(&mut self) -> Result<Option<Bytes>, Problem> {
@@ -107,24 +108,18 @@ impl ClientBody {
         Ok(Some(chunk))
     }
 
-    async fn spool_last_chunk(&mut self) {
-        if let (Some(spool), Some(chunk)) = (&mut self.spool, &self.unspooled)
-            && let Err(error) = spool.append(chunk).await
+    async fn copy_last_chunk(&mut self) {
+        if let (Some(copy), Some(chunk)) = (&mut self.copy, &self.uncopied)
+            && !copy.append(chunk).await
         {
-            log_no_spool(&error);
-            self.spool = None;
+            self.copy = None;
         }
-        self.unspooled = None;
+        self.uncopied = None;
     }
 }
 
 fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
-}
-
-/// It is an error only if the upload then fails, and that response says so.
-fn log_no_spool(error: &io::Error) {
-    tracing::debug!("cannot spool an upload in the master's directory: {error}");
 }
 
 fn unreadable_spool(error: &io::Error) -> Problem {
@@ -137,7 +132,7 @@ fn unreadable_spool(error: &io::Error) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
+    use std::{path::Path, pin::pin};
 
     use axum::body::Body;
     use futures_util::FutureExt;
@@ -150,6 +145,12 @@ mod tests {
         ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(chunks)), 100)
     }
 
+    async fn copied_digits(dir: &Path, memory_bytes: usize) -> ClientBody {
+        let (mut body, dir) = (digits(), SpoolDir::new(dir.into(), Default::default()));
+        body.begin_copy(&dir, Semaphore::new(memory_bytes).into()).await;
+        body
+    }
+
     async fn whole(body: &mut ClientBody) -> Vec<u8> {
         body.chunks().try_collect::<Vec<_>>().await.unwrap().concat()
     }
@@ -157,9 +158,11 @@ mod tests {
     #[tokio::test]
     async fn a_body_starts_over_wherever_its_send_was_cancelled() {
         let scratch = tempfile::tempdir().unwrap();
-        for taken in 0..=5 {
-            let mut body = digits();
-            body.begin_spool(&SpoolDir::new(scratch.path().into())).await;
+        let places = [(scratch.path().to_owned(), 0), (scratch.path().join("missing"), 10_000)];
+        for (taken, (dir, memory_bytes)) in
+            (0..=5).flat_map(|n| places.iter().map(move |at| (n, at)))
+        {
+            let mut body = copied_digits(dir, *memory_bytes).await;
             {
                 let mut chunks = pin!(body.chunks());
                 assert_eq!(chunks.by_ref().take(taken).count().await, taken);
@@ -174,9 +177,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_spool_a_body_is_sent_once() {
-        let (scratch, mut body) = (tempfile::tempdir().unwrap(), digits());
-        body.begin_spool(&SpoolDir::new(scratch.path().join("missing"))).await;
+    async fn without_a_spool_or_enough_memory_a_body_is_sent_once() {
+        let scratch = tempfile::tempdir().unwrap();
+        let mut body = copied_digits(&scratch.path().join("missing"), 1_000).await;
         assert!(body.rewind().await, "nothing was read yet");
         assert_eq!(whole(&mut body).await, b"0123456789");
         assert!(!body.rewind().await);

@@ -13,13 +13,16 @@ pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))
 }
 
-/// The master can serve: a leader is known, the cluster is founded, nothing is stopping.
+/// The master can serve: a leader is known, the cluster is founded, its disk responds, nothing is stopping.
 pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Reply {
     if state.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the master is not ready: it is shutting down"));
     }
     if let Some(stray) = state.cluster.log.stray() {
         return Err(Problem::new(Code::NotReady, stray.sentence.clone()));
+    }
+    if let Some(stall) = state.cluster.log.disk_stall() {
+        return Err(Problem::new(Code::NotReady, stall));
     }
     let leadership = state.cluster.log.leadership();
     if leadership.leader.is_none() && !leadership.is_leader {

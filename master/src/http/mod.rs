@@ -7,6 +7,7 @@ mod actions;
 mod admin_auth;
 mod assign;
 mod backup;
+mod body_copy;
 mod client_body;
 mod client_location;
 mod cluster;

@@ -16,6 +16,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Request, header},
 };
 use bytes::Bytes;
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     id::Fid,
     memory::Pool,
@@ -50,8 +51,8 @@ pub(crate) struct Relay {
     pub(super) http: PeerClient,
     /// Buffered bodies prefer it.
     local: OnceLock<LocalServer>,
-    /// One permit for each byte that buffered bodies may take. Further bodies are streamed.
-    memory: Semaphore,
+    /// One permit for each byte that buffered bodies, and copies without a spool, may take. Further bodies are streamed.
+    memory: Arc<Semaphore>,
     pub(super) spools: Arc<SpoolDir>,
     stall_limit: Duration,
 }
@@ -90,13 +91,17 @@ impl Upload<'_> {
 
 impl Relay {
     /// `authorities` are the CAs of the volume servers' certificates.
-    pub(crate) fn new(authorities: Option<&Authorities>, spool_dir: PathBuf) -> Self {
+    pub(crate) fn new(
+        authorities: Option<&Authorities>,
+        spool_dir: PathBuf,
+        progress: DiskProgress,
+    ) -> Self {
         let memory_bytes = usize::try_from(Pool::Relay.bytes()).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             http: PeerClient::for_public_ports(authorities),
             local: OnceLock::new(),
-            memory: Semaphore::new(memory_bytes),
-            spools: SpoolDir::new(spool_dir),
+            memory: Arc::new(Semaphore::new(memory_bytes)),
+            spools: SpoolDir::new(spool_dir, progress),
             stall_limit: STALL_LIMIT,
         }
     }
@@ -125,7 +130,7 @@ impl Relay {
             let bytes = body.read_whole(permit.num_permits()).await?;
             return Ok(Upload::Buffered { bytes, _permit: permit });
         }
-        body.begin_spool(&self.spools).await;
+        body.begin_copy(&self.spools, self.memory.clone()).await;
         Ok(Upload::Streamed { body, length })
     }
 
@@ -293,7 +298,10 @@ mod tests {
         let url = listener.local_addr().unwrap().to_string();
         let routes = Router::new().route("/{fid}", post(take));
         Tasks::new().spawn_contained(async move { axum::serve(listener, routes).await.unwrap() });
-        let relay = Relay { stall_limit: LIMIT, ..Relay::new(None, std::env::temp_dir()) };
+        let relay = Relay {
+            stall_limit: LIMIT,
+            ..Relay::new(None, std::env::temp_dir(), DiskProgress::default())
+        };
         let place = ServerLocation {
             server: dulse_shared::id::ServerId::from(1),
             public_url: url.clone(),

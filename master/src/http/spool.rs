@@ -12,9 +12,11 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{capacity::default_reserve, platform, wire::DirReport};
 use futures_util::{Stream, stream};
 
@@ -26,10 +28,13 @@ const MARGIN_BYTES: u64 = 1 << 30;
 const CLAIM_STEP_BYTES: u64 = 4 << 20;
 /// The size of one read, which is that of a connection's buffer.
 const READ_BYTES: u64 = 128 << 10;
+/// How often a write that has not finished checks whether the disk has stalled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Where spools are created, and the space that they have claimed.
 pub(super) struct SpoolDir {
     path: PathBuf,
+    progress: DiskProgress,
     claimed_bytes: AtomicU64,
     /// The size of its file system.
     total_bytes: u64,
@@ -53,10 +58,16 @@ struct ClaimedFile {
 }
 
 impl SpoolDir {
-    pub(super) fn new(path: PathBuf) -> Arc<Self> {
+    pub(super) fn new(path: PathBuf, progress: DiskProgress) -> Arc<Self> {
         let total_bytes = platform::space_at(&path).map_or(0, |space| space.total_bytes);
         let reserve_bytes = default_reserve(total_bytes).into();
-        Arc::new(Self { path, claimed_bytes: AtomicU64::new(0), total_bytes, reserve_bytes })
+        Arc::new(Self {
+            path,
+            progress,
+            claimed_bytes: AtomicU64::new(0),
+            total_bytes,
+            reserve_bytes,
+        })
     }
 
     /// Takes a data directory on a file system of the same size for one on this. A mistake only keeps more free.
@@ -69,12 +80,30 @@ impl SpoolDir {
     /// An empty spool with a claim of `expected_bytes`.
     pub(super) async fn create(self: &Arc<Self>, expected_bytes: u64) -> io::Result<Spool> {
         let dir = self.clone();
-        let file = blocking(move || {
+        let file = self.write(move || {
             let file = tempfile::tempfile_in(&dir.path)?;
             let file = ClaimedFile { file, dir, claimed_bytes: AtomicU64::new(0) };
             file.claim_up_to(expected_bytes).map(|()| file)
         });
         Ok(Spool { file: Arc::new(file.await?), len_bytes: 0, checksum: 0 })
+    }
+
+    /// Runs a blocking write, but does not wait for a stalled disk.
+    async fn write<T: Send + 'static>(
+        &self,
+        write: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let progress = self.progress.clone();
+        let stalled = async {
+            while !self.progress.is_stalled() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = stalled => Err(io::Error::new(io::ErrorKind::TimedOut, "the disk has stalled")),
+            written = blocking(move || progress.write(write)) => written,
+        }
     }
 }
 
@@ -83,13 +112,15 @@ impl Spool {
     pub(super) async fn append(&mut self, bytes: &Bytes) -> io::Result<()> {
         let (file, data, offset) = (self.file.clone(), bytes.clone(), self.len_bytes);
         let end = offset + bytes.len() as u64;
-        blocking(move || {
-            if end > file.claimed_bytes.load(Ordering::Relaxed) {
-                file.claim_up_to(end.next_multiple_of(CLAIM_STEP_BYTES))?;
-            }
-            file.file.write_all_at(&data, offset)
-        })
-        .await?;
+        self.file
+            .dir
+            .write(move || {
+                if end > file.claimed_bytes.load(Ordering::Relaxed) {
+                    file.claim_up_to(end.next_multiple_of(CLAIM_STEP_BYTES))?;
+                }
+                file.file.write_all_at(&data, offset)
+            })
+            .await?;
         self.len_bytes = end;
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         Ok(())
@@ -169,7 +200,8 @@ mod tests {
     #[tokio::test]
     async fn a_spool_returns_its_bytes_or_an_error() {
         let scratch = tempfile::tempdir().unwrap();
-        let mut spool = SpoolDir::new(scratch.path().into()).create(0).await.unwrap();
+        let mut spool =
+            SpoolDir::new(scratch.path().into(), DiskProgress::default()).create(0).await.unwrap();
         let mut expected = Vec::new();
         for (byte, len) in [(1, 0), (2, 7), (3, 300_000)] {
             spool.append(&vec![byte; len].into()).await.unwrap();
@@ -183,7 +215,7 @@ mod tests {
     #[tokio::test]
     async fn spools_share_a_part_of_the_free_space_and_return_their_claims() {
         let scratch = tempfile::tempdir().unwrap();
-        let dir = SpoolDir::new(scratch.path().into());
+        let dir = SpoolDir::new(scratch.path().into(), DiskProgress::default());
         let space = platform::space_at(scratch.path()).unwrap();
         let reserve = default_reserve(space.total_bytes);
         let sixth = (space.free_bytes - reserve - MARGIN_BYTES) / 6;

@@ -130,14 +130,14 @@ async fn assign(
 
 fn died(server: &str) -> Problem {
     let message = format!(
-        "volume server {server} became unreachable during the upload: upload the file again to \
-         get a new fid"
+        "volume server {server} or its disk stopped responding during the upload: upload the \
+         file again to get a new fid"
     );
     Problem::new(Code::WriteUnknown, message)
 }
 
 fn not_spooled(Problem { code, message }: Problem) -> Problem {
-    let cause = "no other volume was tried, because the master's disk could not hold a copy";
+    let cause = "no other volume was tried, because the master had no space for a copy";
     Problem::new(code, format!("{message} ({cause})"))
 }
 

@@ -199,7 +199,7 @@ impl Rig {
             combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), &tasks),
             assigner,
             assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
-            relay: Relay::new(None, std::env::temp_dir()),
+            relay: Relay::new(None, std::env::temp_dir(), Default::default()),
             watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
             peers,
             max_needle_bytes: MAX_NEEDLE_BYTES,

@@ -4,10 +4,10 @@
 //! ten thousand small collections are a normal load. It grows when no volume is writable, and ahead
 //! of need when its volumes are nearly full, counting both reported and recently assigned bytes.
 //! Assigned fids may never be used, so those alone grow a layout only up to a limit. A busy layout
-//! gets volumes on every server: see [`idle_server`].
+//! gets volumes on every server: see [`idle_server`]. [`newcomers`] get theirs at once.
 
 use dulse_shared::{
-    id::{ReplicaPlacement, VolumeId},
+    id::{Collection, ReplicaPlacement, VolumeId},
     wire::DiskType,
 };
 
@@ -15,7 +15,7 @@ use crate::{
     cluster_state::ClusterState,
     placement::{LocationFilter, takes_volumes},
     topology::{Topology, VolumeServer},
-    volume_layout::{VolumeCounts, Writable},
+    volume_layout::{LayoutKey, VolumeCounts, Writable},
 };
 
 /// Once some volumes are nearly full, a layout keeps at least this many that are not.
@@ -82,14 +82,42 @@ pub(crate) fn idle_server<'a>(
     disk: &DiskType,
     location: &LocationFilter,
 ) -> Option<&'a VolumeServer> {
+    let idle = idle_servers(state, topology, writable, disk, location);
+    idle.max_by_key(|server| server.free_bytes(disk))
+}
+
+/// The idle servers that get a volume even if the layout is not busy: those that are empty, and for the default
+/// collection and S3's, those without a volume of it. Other collections may be many, and stay small.
+pub(crate) fn newcomers<'a>(
+    state: &ClusterState,
+    topology: &'a Topology,
+    writable: &Writable,
+    key: &LayoutKey,
+    location: &LocationFilter,
+) -> impl Iterator<Item = &'a VolumeServer> {
+    let is_built_in = key.collection == Collection::default() || key.collection.is_s3();
+    let counts = move |collection: &Collection| !is_built_in || *collection == key.collection;
+    idle_servers(state, topology, writable, &key.disk, location).filter(move |server| {
+        let mut planned = state.unmade.iter().filter_map(|id| state.volume(*id));
+        !server.volumes.values().any(|report| counts(&report.collection))
+            && !planned.any(|config| config.has_member(server.id) && counts(&config.collection))
+    })
+}
+
+fn idle_servers<'a>(
+    state: &ClusterState,
+    topology: &'a Topology,
+    writable: &Writable,
+    disk: &DiskType,
+    location: &LocationFilter,
+) -> impl Iterator<Item = &'a VolumeServer> {
     let used = writable.servers();
-    let idle = topology.alive().filter(|server| {
+    topology.alive().filter(move |server| {
         takes_volumes(state, server)
             && server.empty_slots(Some(disk)) > 0
             && location.matches(&server.data_center, &server.rack, &server.url)
             && !used.contains(&server.id)
-    });
-    idle.max_by_key(|server| server.free_bytes(disk))
+    })
 }
 
 /// Whether the process of the volume server at `url` may keep its uploads there. Not once that server has less

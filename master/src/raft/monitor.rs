@@ -1,12 +1,12 @@
 //! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
-//! one, which have a full disk. Each condition is a health finding, and a log line when it begins. Without a
-//! leader every master watches, since full disks may be the reason.
+//! one, which have a full or stalled disk. Each condition is a health finding, and a log line when it begins. Without a
+//! leader every master watches, since such disks may be the reason.
 
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerError},
-    wire::FindingCode,
+    wire::{FindingCode, bounded_sentence},
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,9 @@ pub(super) struct CatalogReport {
     pub(super) transfer_failure: Option<String>,
     #[serde(default)]
     pub(super) is_disk_full: bool,
+    /// Names its disk, if that has stalled.
+    #[serde(default)]
+    pub(super) disk_stall: Option<String>,
 }
 
 /// What the last rounds found.
@@ -101,7 +104,8 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
 
 impl Raft {
     pub(crate) fn masters_with_full_disks(&self) -> Vec<String> {
-        full_masters(self)
+        let stalled = stalled_masters(self).into_iter().map(|(master, _)| master.to_string());
+        stalled.chain(full_masters(self)).collect()
     }
 
     /// What is wrong with this master's catalog, with the number of voters and, on the leader, with its followers.
@@ -116,12 +120,26 @@ impl Raft {
             // Its other findings would ask for changes to the real cluster.
             return vec![stray.clone()];
         }
-        let all = own.into_iter().chain(full).chain(joining::finding(self));
+        let stalled = stalled_masters(self).into_iter().map(|(master, stall)| {
+            Finding::new(FindingCode::DiskStalled, format!("master {master}: {stall}"))
+        });
+        let all = own.into_iter().chain(full).chain(stalled).chain(joining::finding(self));
         all.chain(stray::findings(self))
             .chain(naming::finding(self))
             .chain(follower_findings(self))
             .collect()
     }
+}
+
+/// The masters whose disks are known to have stalled, each with its own message.
+fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let others = observations.reports.iter().filter_map(|(node, report)| {
+        let stall = bounded_sentence(report.disk_stall.as_ref()?);
+        Some((status.address_of(*node)?, stall))
+    });
+    let own = raft.disk_stall().map(|stall| (status.address.clone(), stall));
+    own.into_iter().chain(others).collect()
 }
 
 /// The addresses of the masters that are known to wait for disk space.

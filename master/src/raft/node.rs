@@ -8,7 +8,11 @@ use std::{
 };
 
 use axum::Router;
-use dulse_shared::net::{address::ServerAddress, peer::PeerClient, tasks::Tasks};
+use dulse_protocol::disk_progress::{DiskProgress, describe_stall};
+use dulse_shared::{
+    disk::parent,
+    net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
+};
 use openraft::{LinearizerOption, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -127,6 +131,8 @@ impl Raft {
             return Err(error);
         }
         raft.storage.full_disk.allow_waiting();
+        let dir = parent(&raft.path).to_owned();
+        raft.spawn("disk progress", tasks, raft.disk_progress().clone().watch(dir, || ()));
         raft.spawn_watch(tasks);
         raft.spawn_discovery(tasks);
         raft.spawn_maintenance(scrub_interval, tasks);
@@ -154,6 +160,15 @@ impl Raft {
 
     pub(crate) fn sole_database(&self) -> Option<u64> {
         self.file_identity.filter(|_| self.status.is_sole_voter())
+    }
+
+    pub(crate) fn disk_progress(&self) -> &DiskProgress {
+        self.storage.full_disk.progress()
+    }
+
+    /// Names this master's disk, if that has stalled.
+    pub(crate) fn disk_stall(&self) -> Option<String> {
+        self.disk_progress().is_stalled().then(|| describe_stall(parent(&self.path)))
     }
 
     /// Raft's threads, which should also serve the cluster port.

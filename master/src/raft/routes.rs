@@ -104,9 +104,9 @@ fn require_participation(raft: &Raft) -> Result<(), Problem> {
         let message = "this master is the only voter of its cluster, and follows no other";
         return Err(Problem::new(Code::Conflict, message));
     }
-    if raft.status.full_disk.is_full() {
+    if raft.status.is_sidelined() {
         // Not `NotReady`, for which a leader would keep its log and offer a snapshot again and again.
-        return Err(Problem::new(Code::Overloaded, "this master's disk is full"));
+        return Err(Problem::new(Code::Overloaded, "this master's disk is full or stalled"));
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn append(
 ) -> JsonResult<AppendEntriesResponse<TypeConfig>> {
     let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
-    if raft.status.full_disk.is_full() {
+    if raft.status.is_sidelined() {
         raft.status.hear_refused_leader(entries.vote.leader_id);
     }
     require_participation(&raft)?;
@@ -208,7 +208,12 @@ async fn catalog_report(
     target.check(&raft)?;
     let transfer_failure = raft.resync.failure.lock().clone();
     let is_disk_full = raft.status.full_disk.is_full();
-    Ok(Json(CatalogReport { damage: raft.catalog.damage(), transfer_failure, is_disk_full }))
+    Ok(Json(CatalogReport {
+        damage: raft.catalog.damage(),
+        transfer_failure,
+        is_disk_full,
+        disk_stall: raft.disk_stall(),
+    }))
 }
 
 async fn transfer_leader(

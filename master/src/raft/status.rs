@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::disk_progress::STALL_LIMIT;
 use dulse_shared::{
     clock::{BootTime, Clock},
     net::address::ServerAddress,
@@ -63,7 +64,7 @@ pub(crate) struct Status {
     /// When the last message from a leader arrived.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
     pub(super) full_disk: FullDisk,
-    /// The last leader whose entries were refused because the disk is full. The core may not know of it.
+    /// The last leader whose entries were refused because of the disk. The core may not know of it.
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
     /// Set before this master closes its ports.
     pub(super) is_leaving: AtomicBool,
@@ -108,7 +109,7 @@ impl Status {
         })
     }
 
-    /// A leader that the core missed because the disk was full.
+    /// A leader that the core missed because the disk was full or stalled.
     fn newer_leader(&self, metrics: &Metrics) -> Option<LeaderId> {
         self.refused_leader.lock().filter(|leader| leader.term >= metrics.current_term)
     }
@@ -128,6 +129,18 @@ impl Status {
     /// Whether this node is the only voter. There may be learners.
     pub(super) fn is_sole_voter(&self) -> bool {
         self.metrics.borrow_watched().membership_config.membership().voter_ids().eq([self.id])
+    }
+
+    /// Whether this master neither leads, votes nor accepts entries, because its disk is full or hangs.
+    pub(super) fn is_sidelined(&self) -> bool {
+        self.is_sidelined_by(&self.metrics.borrow_watched())
+    }
+
+    /// The only voter has no successor, and still assigns fids from memory. Any progress counts, so that
+    /// masters that are all overloaded still elect a leader.
+    fn is_sidelined_by(&self, metrics: &Metrics) -> bool {
+        self.full_disk.is_full()
+            || (self.full_disk.progress().waited() >= STALL_LIMIT && !has_one_voter(metrics))
     }
 
     /// Notes a message from a leader.
@@ -200,7 +213,7 @@ impl Status {
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
             return false;
         }
-        if self.full_disk.is_full() || self.stray.get().is_some() {
+        if self.is_sidelined_by(metrics) || self.stray.get().is_some() {
             return false;
         }
         let applied_term = metrics.last_applied.map(|log_id| *log_id.leader_id);

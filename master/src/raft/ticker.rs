@@ -16,7 +16,7 @@ pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     while raft.status.wait_until(|status| !status.leads_nobody()).await {
         if is_leader(raft) {
             // Silence lets the others elect a leader that can write.
-            if !raft.status.full_disk.is_full() {
+            if !raft.status.is_sidelined() {
                 raft.core.trigger().heartbeat().await?;
             }
             sleep(raft.status.timing.heartbeat).await;
@@ -44,7 +44,7 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
         } else if let Some(heard) = heard.filter(|heard| *heard > since + CLOCK_SLACK) {
             (since, wait, attempts) = (heard, election_delay(raft, 0), 0);
         } else if now >= since + wait {
-            if raft.sole_voter.allows_election() && !status.full_disk.is_full() {
+            if raft.sole_voter.allows_election() && !status.is_sidelined() {
                 raft.core.trigger().elect(true).await?;
             }
             attempts = attempts.saturating_add(1);

@@ -277,6 +277,7 @@ fn serving(
         relay: Relay::new(
             config.listening.tls.as_ref().map(|tls| &tls.authorities),
             config.dir.clone(),
+            raft.disk_progress().clone(),
         ),
         watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
         cluster,

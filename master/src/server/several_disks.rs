@@ -38,6 +38,11 @@ impl Master {
         self.is_ready() && self.raft.status.masters().iter().any(votes)
     }
 
+    /// Whether its disk has stopped making progress.
+    pub fn has_stalled_disk(&self) -> bool {
+        self.raft.disk_progress().is_stalled()
+    }
+
     /// Lets another master lead, without waiting for anything else.
     pub async fn hand_over(&self) {
         self.raft.leave().await;

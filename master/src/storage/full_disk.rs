@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_protocol::disk_progress::DiskProgress;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
@@ -29,12 +30,18 @@ pub(crate) struct FullDisk(Arc<State>);
 struct State {
     may_wait: AtomicBool,
     waiting: AtomicUsize,
+    progress: DiskProgress,
 }
 
 impl FullDisk {
     /// Whether a write is waiting for space.
     pub(crate) fn is_full(&self) -> bool {
         self.0.waiting.load(Ordering::Acquire) > 0
+    }
+
+    /// Each attempt counts by itself, so a full disk is not a stalled one.
+    pub(crate) fn progress(&self) -> &DiskProgress {
+        &self.0.progress
     }
 
     /// Until this is called writes fail instead, because a master that is starting cannot say why it waits.
@@ -114,7 +121,7 @@ impl<B: StorageBackend> RetryingFile<B> {
     }
 
     fn apply_and_keep(&self, full_disk: &FullDisk, change: Change) -> io::Result<()> {
-        full_disk.retry(|| self.apply(&change))?;
+        full_disk.retry(|| full_disk.progress().write(|| self.apply(&change)))?;
         self.unsynced.lock().push(change);
         Ok(())
     }
@@ -147,7 +154,7 @@ impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
             if std::mem::replace(&mut is_retry, true) {
                 unsynced.iter().try_for_each(|change| self.apply(change))?;
             }
-            self.file.sync_data()
+            full_disk.progress().sync(|| self.file.sync_data())
         })
     }
 

@@ -13,6 +13,7 @@ mod copies;
 pub(crate) mod replicas;
 mod server;
 mod servers;
+mod stalls;
 
 pub(crate) use copies::{DirectoryFacts, Fork, RefusedCopy};
 pub(crate) use dulse_shared::net::public_url::host_of;

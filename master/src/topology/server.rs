@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dulse_protocol::replicas::SetAsideReplica;
+use dulse_protocol::{heartbeat::DiskState, replicas::SetAsideReplica};
 use dulse_shared::{
     capacity::Work,
     clock::BootTime,
@@ -17,9 +17,8 @@ use dulse_shared::{
     },
     traffic::Traffic,
     wire::{
-        Condition, DirReport, DiskType, Epoch, FindingCode, ForeignVolume, Heartbeat, Incarnation,
-        MAX_UNSERVED, Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning,
-        bounded_sentence,
+        Condition, DirReport, DiskType, Epoch, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
+        Neighbour, UnservedVolume, VolumeConfig, VolumeReport, Warning, bounded_sentence,
     },
 };
 
@@ -91,6 +90,8 @@ pub(crate) struct VolumeServer {
     pub(crate) dirs: Vec<DirReport>,
     /// The device number of each directory's file system. Empty if the server does not report them.
     pub(crate) file_systems: Vec<u64>,
+    /// The progress in each directory that has not failed. Earlier releases do not report it.
+    pub(crate) disks: Vec<DiskState>,
     pub(crate) details: ServerDetails,
     pub(crate) volumes: BTreeMap<VolumeId, VolumeReport>,
     /// Those that lack their mark, each with the epoch in which that was found.
@@ -137,6 +138,7 @@ impl VolumeServer {
             seq: 0,
             dirs: Vec::new(),
             file_systems: Vec::new(),
+            disks: Vec::new(),
             details: ServerDetails::default(),
             volumes: BTreeMap::new(),
             stale: BTreeMap::new(),
@@ -332,11 +334,6 @@ impl VolumeServer {
     /// Whether new volumes and writes may be sent there.
     pub(crate) fn takes_writes(&self) -> bool {
         self.is_alive && !self.stopping && !self.is_stalled() && !self.is_avoided
-    }
-
-    /// Whether its disk does not respond, although it has not been given up.
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.warnings.iter().any(|warning| warning.code == FindingCode::DiskStalled.as_str())
     }
 
     /// Whether the two are known to have a file system in common.

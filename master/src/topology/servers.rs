@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_protocol::heartbeat::ServerFacts;
+use dulse_protocol::heartbeat::{DiskState, ServerFacts};
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -208,6 +208,14 @@ impl Topology {
         server.set_aside.clone_from(&facts.set_aside);
         let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
         if before == server.stale { Change::None } else { Change::Layout }
+    }
+
+    pub(crate) fn note_disks(&mut self, server: ServerId, mut disks: Vec<DiskState>) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        let was_stalled = server.is_stalled();
+        disks.truncate(server.dirs.len());
+        server.disks = disks;
+        if was_stalled == server.is_stalled() { Change::None } else { Change::Layout }
     }
 
     pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {

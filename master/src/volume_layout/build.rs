@@ -152,6 +152,9 @@ impl<'a> MemberView<'a> {
                 false => VolumeStatus::NotThere,
             };
         };
+        if server.has_hung_replica(config.id) {
+            return VolumeStatus::Stopping;
+        }
         let by_server =
             if server.takes_writes() { VolumeStatus::Writable } else { VolumeStatus::Stopping };
         let is_current = report.epoch == config.epoch;

@@ -29,7 +29,7 @@ use crate::{
 
 /// One row per thousand needles costs nothing, and a sealed batch is examined in a second.
 const MAX_BATCH_FIDS: u64 = 1_000;
-/// The first batches for small needles are short, because a local volume may not exist yet.
+/// A batch for small needles has a few times as many fids as were used since the previous one, and at least these.
 const MIN_BATCH_FIDS: u64 = 16;
 /// Batches that large needles use in turn.
 const LARGE_BATCHES: usize = 4;
@@ -41,6 +41,10 @@ const MAX_LARGE_BATCH_BYTES: u64 = 256 << 20;
 /// Small needles use one batch until it is spent. The next is opened when this fraction is left, so that
 /// no upload but one waits for it.
 const RESERVE_DIVISOR: u64 = 5;
+/// The oldest batch is replaced once this many needles and this time have passed without a new one. Only then can
+/// the masters choose a server that has joined.
+const RENEWAL_NEEDLES: u64 = 8;
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// After a volume failed, the masters would prefer it again until they have noticed.
 const LOCALITY_PAUSE: Duration = Duration::from_secs(3);
 /// After a batch could not be opened, the open ones are used for this long without another attempt.
@@ -166,12 +170,38 @@ struct Pool {
     turn: usize,
     locality_paused_until: BootTime,
     opening_paused_until: BootTime,
+    /// By [`SizeClass`].
+    last_openings: [Opening; 2],
     /// What all batches of this run have taken.
-    small_needles: u64,
     large_bytes: u64,
 }
 
+#[derive(Clone, Copy, Default)]
+struct Opening {
+    at: BootTime,
+    needles_since: u64,
+}
+
 impl Pool {
+    fn is_renewal_due(&self, class: SizeClass, now: BootTime) -> bool {
+        let Opening { at, needles_since } = self.last_openings[class as usize];
+        needles_since >= RENEWAL_NEEDLES && now.since(at) >= RENEWAL_INTERVAL
+    }
+
+    /// Adds a batch, and retires those that it replaces.
+    fn add(&mut self, batch: OpenBatch) {
+        let (class, at) = (batch.class, batch.opened_at);
+        if self.is_renewal_due(class, at) {
+            let oldest = self.active_for(class).next().map(|oldest| oldest.fence.value.first);
+            self.retire(|other| Some(other.fence.value.first) == oldest);
+        }
+        if class == SizeClass::Large {
+            self.retire(OpenBatch::is_overdrawn);
+        }
+        self.last_openings[class as usize] = Opening { at, needles_since: 0 };
+        self.active.push(Arc::new(batch));
+    }
+
     fn retire(&mut self, is_meant: impl Fn(&OpenBatch) -> bool) {
         self.retired.extend(self.active.extract_if(.., |batch| is_meant(batch)));
         self.retired.truncate(MAX_RETIRED);
@@ -195,6 +225,7 @@ impl Pool {
         self.retire_spent(now);
         let batches: Vec<_> = self.active_for(class).collect();
         match (class, &batches[..]) {
+            _ if self.is_renewal_due(class, now) => true,
             (SizeClass::Large, _) => {
                 batches.iter().filter(|batch| !batch.is_overdrawn()).count() < LARGE_BATCHES
             }
@@ -210,7 +241,8 @@ impl Pool {
     fn next_request(&self, class: SizeClass, size: u64, now: BootTime) -> FidRequest {
         let (count, total_bytes) = match class {
             SizeClass::Small => {
-                let count = (4 * self.small_needles).clamp(MIN_BATCH_FIDS, MAX_BATCH_FIDS);
+                let used = self.last_openings[class as usize].needles_since;
+                let count = (4 * used).clamp(MIN_BATCH_FIDS, MAX_BATCH_FIDS);
                 (count, count * size.max(1 << 10))
             }
             SizeClass::Large => {
@@ -223,13 +255,10 @@ impl Pool {
 
     fn take(&mut self, class: SizeClass, size: u64) -> Option<NewNeedle> {
         let mut position = 0;
-        match class {
-            SizeClass::Small => self.small_needles += 1,
-            SizeClass::Large => {
-                (self.turn, self.large_bytes) =
-                    (self.turn.wrapping_add(1), self.large_bytes + size);
-                position = self.turn.checked_rem(self.active_for(class).count())?;
-            }
+        self.last_openings[class as usize].needles_since += 1;
+        if class == SizeClass::Large {
+            (self.turn, self.large_bytes) = (self.turn.wrapping_add(1), self.large_bytes + size);
+            position = self.turn.checked_rem(self.active_for(class).count())?;
         }
         let batch = self.active_for(class).nth(position)?;
         let mut usage = batch.usage.lock();
@@ -303,11 +332,7 @@ impl Fids {
         let fence = batches::open(store, &batch).await?;
         let total_bytes = request.total_bytes;
         let batch = OpenBatch { fence, class, total_bytes, opened_at, usage: Mutex::default() };
-        let mut pool = self.pool.lock();
-        if class == SizeClass::Large {
-            pool.retire(OpenBatch::is_overdrawn);
-        }
-        pool.active.push(Arc::new(batch));
+        self.pool.lock().add(batch);
         Ok(())
     }
 

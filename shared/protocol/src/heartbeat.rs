@@ -47,12 +47,27 @@ pub struct ServerFacts {
     pub file_systems: Vec<u64>,
     /// For each directory. The trash does not count as free.
     pub free_bytes: Vec<u64>,
+    /// For each directory that has not failed.
+    pub disks: Vec<DiskState>,
     pub trash_bytes: u64,
     pub certificate_expires_at_secs: Option<u64>,
     /// Whether each client gets the host of its own request in the public URL.
     pub follows_request_host: bool,
     /// The latest position that a leader has sent it.
     pub catalog_position: Option<CatalogPosition>,
+}
+
+/// The [progress](crate::disk_progress) of one directory's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskState {
+    /// As in the reports of its volumes.
+    pub device: u64,
+    /// How long its oldest unfinished write or sync has waited without progress.
+    pub waited_ms: u64,
+    pub is_stalled: bool,
+    /// It is stalled and out of service, and its replicas are reported as failed.
+    pub hangs: bool,
 }
 
 pub type HeartbeatReply = Result<HeartbeatResponse, Refusal>;
@@ -78,6 +93,8 @@ pub struct Orders {
     pub run_token: Option<RunToken>,
     /// Why the master cannot call this server, although it can call others.
     pub unreachable: Option<String>,
+    /// Its stalled disks go out of service, because enough others work.
+    pub avoids_stalled_disks: bool,
     /// For the server to store, so that a rollback of the masters is noticed.
     pub catalog_position: Option<CatalogPosition>,
 }

@@ -51,6 +51,7 @@ impl From<LegacyQuery> for ServerFacts {
             is_beside_master: query.is_beside_master,
             file_systems: parse_list(&query.file_systems),
             free_bytes: parse_list(&query.free_bytes),
+            disks: Vec::new(),
             trash_bytes: query.trash_bytes,
             certificate_expires_at_secs: query.certificate_expires_at_secs,
             follows_request_host: query.follows_request_host,

@@ -1,8 +1,9 @@
-//! The private messages between masters and volume servers.
+//! The private messages between masters and volume servers, and the measure of a disk that both report.
 //!
 //! This crate is internal: its Rust API may change in any release. Its JSON must stay readable during a rolling
 //! upgrade, so a new field needs a default, and a new variant needs a feature level.
 
+pub mod disk_progress;
 pub mod heartbeat;
 pub mod legacy_heartbeat;
 pub mod marks;

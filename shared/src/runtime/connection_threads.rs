@@ -5,10 +5,13 @@
 //! thread's only busy connection: see [`is_alone`].
 
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     future::Future,
     io,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -33,6 +36,8 @@ thread_local! {
     static LAST: Cell<Option<(u64, u32)>> = const { Cell::new(None) };
     /// Each task of this thread that other threads wait for has a clone.
     static SHARED_WORK: Arc<()> = Arc::default();
+    /// The flag of this thread's `ConnectionThread`.
+    static IS_BLOCKED: OnceCell<Arc<AtomicBool>> = const { OnceCell::new() };
 }
 
 /// For as long as this is held, the calling thread runs a task that other threads wait for.
@@ -53,6 +58,18 @@ pub fn is_alone() -> bool {
         && SHARED_WORK.with(Arc::strong_count) == 1
 }
 
+/// Runs disk I/O on a thread that [`is_alone`]. New connections go to the others meanwhile: the disk may hang.
+#[doc(hidden)]
+pub fn block_alone<T>(io: impl FnOnce() -> T) -> T {
+    IS_BLOCKED.with(|flag| {
+        let is_blocked = flag.get_or_init(Arc::default);
+        is_blocked.store(true, Ordering::Relaxed);
+        let result = io();
+        is_blocked.store(false, Ordering::Relaxed);
+        result
+    })
+}
+
 /// The thread pool. It stops on [`ConnectionThreads::end`], or when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ConnectionThreads {
@@ -71,6 +88,7 @@ struct ConnectionThread {
     runtime: Handle,
     /// Each open connection holds a clone, so the reference count is the thread's load.
     connections: Arc<()>,
+    is_blocked: Arc<AtomicBool>,
 }
 
 impl Drop for All {
@@ -93,10 +111,16 @@ impl ConnectionThreads {
                 .max_blocking_threads((MAX_BLOCKING_THREADS / count).max(MIN_BLOCKING_THREADS))
                 .build()?;
             let (handle, connections) = (runtime.handle().clone(), Arc::default());
-            all.threads.push(ConnectionThread { runtime: handle, connections });
+            let flag = Arc::<AtomicBool>::default();
+            all.threads.push(ConnectionThread {
+                runtime: handle,
+                connections,
+                is_blocked: flag.clone(),
+            });
             let ending = ending.clone();
             let name = format!("connections-{number}");
-            let thread = thread::Builder::new().name(name).spawn(move || run(runtime, &ending))?;
+            let thread =
+                thread::Builder::new().name(name).spawn(move || run(runtime, flag, &ending))?;
             all.running.lock().push(thread);
         }
         Ok(Self { all: Arc::new(all) })
@@ -115,13 +139,15 @@ impl ConnectionThreads {
         }
     }
 
-    /// Serves a connection on the thread with the fewest connections.
+    /// Serves a connection on the thread with the fewest connections, among those that are not blocked.
     pub(crate) fn spawn(
         &self,
         tracker: &TaskTracker,
         connection: impl Future<Output = ()> + Send + 'static,
     ) {
-        let load = |thread: &&ConnectionThread| Arc::strong_count(&thread.connections);
+        let load = |thread: &&ConnectionThread| {
+            (thread.is_blocked.load(Ordering::Relaxed), Arc::strong_count(&thread.connections))
+        };
         let Some(thread) = self.all.threads.iter().min_by_key(load) else { return };
         let counted = thread.connections.clone();
         let serve = async move {
@@ -133,7 +159,8 @@ impl ConnectionThreads {
     }
 }
 
-fn run(runtime: Runtime, ending: &CancellationToken) {
+fn run(runtime: Runtime, is_blocked: Arc<AtomicBool>, ending: &CancellationToken) {
+    IS_BLOCKED.with(|flag| drop(flag.set(is_blocked)));
     LAST.set(Some((0, 0)));
     runtime.block_on(ending.cancelled());
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

@@ -17,7 +17,7 @@ use crate::{
     process::Exit,
     roles::{
         gateway::start_in_server,
-        lifetime,
+        lifetime::{self, Running},
         listening::{self, default_dir},
         minio_data, mounts,
         ready::ReadyText,
@@ -85,13 +85,34 @@ fn serve<S: Storage>(
         let storage = start_storage(&metrics, tasks).await?;
         let gateway = storage.gateway_config()?;
         let master = storage.ports().master_cluster;
+        let listener = listener?;
+        let s3_requests = listener.requests.clone();
         let ports =
-            start_in_server(listener?, s3, gateway, master, &plan.listening, &metrics, tasks)
+            start_in_server(listener, s3, gateway, master, &plan.listening, &metrics, tasks)
                 .await?;
         storage.note_s3(ports.s3.port());
         announce(plan, &storage, ports);
-        Ok(storage)
+        Ok(Server { storage, s3_requests })
     })
+}
+
+struct Server<S> {
+    storage: S,
+    s3_requests: Tasks,
+}
+
+impl<S: Storage> Running for Server<S> {
+    fn s3_requests(&self) -> Option<&Tasks> {
+        Some(&self.s3_requests)
+    }
+
+    async fn hand_over_leadership(&self) {
+        self.storage.hand_over_leadership().await;
+    }
+
+    async fn close(self) {
+        self.storage.close().await;
+    }
 }
 
 fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts) {

@@ -6,11 +6,11 @@ use reqwest::Method;
 use rustix::process::Signal;
 
 use crate::{
-    harness::{Role, Server, eventually, free_port, process},
+    harness::{Role, Server, eventually},
     http::{get, get_by_way_of, send},
     masters::{Addresses, ready},
     needles::body,
-    s3_client::Caller,
+    s3_locality::standalone_gateway,
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -22,14 +22,14 @@ fn address_of(server: &Server) -> String {
 }
 
 /// Creates a volume with this primary.
-fn grow(master: &Server, collection: &str, primary: &Server) {
+pub(crate) fn grow(master: &Server, collection: &str, primary: &Server) {
     let query = format!("count=1&collection={collection}&dataNode={}", address_of(primary));
     let url = format!("{}/vol/grow?{query}", master.master_url());
     eventually("a volume", LIMIT, || (get(&url).status == 200).then_some(()));
 }
 
 /// Sends `count` concurrent uploads of each size, and reads them back.
-fn submit_and_read(master_url: &str, count: u64) {
+pub(crate) fn submit_and_read(master_url: &str, count: u64) {
     thread::scope(|scope| {
         for (seed, size) in (0..count).flat_map(|seed| SIZES.map(|size| (seed, size))) {
             scope.spawn(move || {
@@ -85,21 +85,7 @@ fn uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
 fn a_separate_gateway_leaves_its_frozen_volume_server() {
     let master = Server::builder().role(Role::Master).start();
     let first = master.volume_server().start();
-    let port = free_port();
-    let args = [
-        "s3".to_owned(),
-        format!("--master={}", master.master_address()),
-        format!("--s3-port={port}"),
-    ];
-    let (access_key, secret_key) = ("tester".to_owned(), "a-secret-of-the-test".to_owned());
-    let variables = vec![
-        ("DULSE_S3_ACCESS_KEY".to_owned(), access_key.clone()),
-        ("DULSE_S3_SECRET_KEY".to_owned(), secret_key.clone()),
-    ];
-    let mut gateway = process(tempfile::tempdir().unwrap(), args.into(), variables);
-    gateway.spawn();
-    gateway.await_ready();
-    let caller = Caller { host: format!("127.0.0.1:{port}"), access_key, secret_key };
+    let (_gateway, caller) = standalone_gateway(&master);
     caller.put("/photos", Vec::new());
     caller.put("/photos/before", body(1, 2_000));
     let _second = master.volume_server().start();

@@ -1,39 +1,11 @@
 //! A disk that stops responding without an error.
 
-use std::{
-    io::Read,
-    path::Path,
-    process::{Child, Command, Stdio},
-};
-
-use super::mount::Mount;
+use super::mount::{Frozen, Mount};
 use crate::{
     harness::{Server, eventually},
     http::get,
     several_disks::{Disks, LIMIT, Stored, admin, await_finding, await_whole, health},
 };
-
-/// Thaws when its input closes, or by its timer, so also if the test is killed.
-const FREEZE: &str = r#"trap '' INT; fsfreeze -f "$0" && echo && timeout 60 cat; fsfreeze -u "$0""#;
-
-/// Every write to the file system blocks until this is dropped.
-struct Frozen(Child);
-
-impl Frozen {
-    fn at(mount_point: &Path) -> Self {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", FREEZE]).arg(mount_point).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut frozen = Self(shell.spawn().unwrap());
-        frozen.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-        frozen
-    }
-}
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        self.0.wait().unwrap();
-    }
-}
 
 fn leader(server: &Server) -> Option<String> {
     let health = health(server);

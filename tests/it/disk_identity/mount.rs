@@ -3,9 +3,9 @@
 
 use std::{
     fs::{self, File},
-    io::Write,
+    io::{Read, Write},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
 };
 
 use crate::several_disks::Disks;
@@ -73,6 +73,28 @@ impl Drop for Mount {
     fn drop(&mut self) {
         unmount(&self.dir);
         unmount(&self.source);
+    }
+}
+
+/// Thaws when its input closes, or by its timer, so also if the test is killed.
+const FREEZE: &str = r#"trap '' INT; fsfreeze -f "$0" && echo && timeout 60 cat; fsfreeze -u "$0""#;
+
+/// Every write to the file system blocks until this is dropped.
+pub struct Frozen(Child);
+
+impl Frozen {
+    pub fn at(mount_point: &Path) -> Self {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", FREEZE]).arg(mount_point).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut frozen = Self(shell.spawn().unwrap());
+        frozen.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        frozen
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.0.wait().unwrap();
     }
 }
 

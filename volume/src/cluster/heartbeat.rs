@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Refusal};
+use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal};
 use dulse_shared::{
     id::VolumeId,
     net::{
@@ -27,10 +27,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
     traffic::TrafficCounter,
-    wire::{
-        CatalogPosition, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, Timeline,
-        VolumeReport, Watch,
-    },
+    wire::{FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport, Watch},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -39,6 +36,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    disk_work::DiskWork,
     heartbeat_error::{BeatError, log_failure},
     heartbeat_request,
     masters::{Masters, Outcome},
@@ -56,8 +54,6 @@ use crate::{
 
 /// The heartbeat interval. A change triggers one earlier.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// A slow disk delays the next heartbeat by at most this.
-const WITNESS_WAIT: Duration = Duration::from_millis(100);
 /// The retry interval while a master is unreachable.
 const RETRY: Duration = Duration::from_millis(100);
 /// The retry interval while this server is refused.
@@ -156,6 +152,9 @@ pub(crate) struct Reporter {
     keys_below: u64,
     /// The level in its last response.
     level: FeatureLevel,
+    measuring: DiskWork,
+    /// Stores what responses bring.
+    storing: DiskWork,
 }
 
 impl Reporter {
@@ -166,6 +165,7 @@ impl Reporter {
         dropped: CancellationToken,
     ) -> Self {
         let (news, ended) = (Arc::default(), CancellationToken::new());
+        let (measuring, storing) = Default::default();
         Self {
             context,
             master,
@@ -175,6 +175,8 @@ impl Reporter {
             base: None,
             keys_below: u64::MAX,
             level: FeatureLevel::HIGHEST,
+            measuring,
+            storing,
         }
     }
 
@@ -264,9 +266,12 @@ impl Reporter {
     /// Sends a heartbeat and applies the response. Returns the delay before the next one.
     async fn beat(&mut self, stopping: bool) -> Result<Duration, BeatError> {
         let store = self.context.store.clone();
-        let reports = spawn_blocking(move || {
+        let measure = |store: &Store| {
             store.measure();
             store.expire_volumes();
+        };
+        self.measuring.run(&store, measure).await;
+        let reports = spawn_blocking(move || {
             store.reports().into_iter().map(|report| (report.id, report)).collect()
         });
         let reports: HashMap<_, _> = reports.await?;
@@ -304,27 +309,30 @@ impl Reporter {
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
+        self.context.store.avoid_stalled_disks(orders.avoids_stalled_disks);
         // Before volumes are admitted, because they may hold S3 needles that the level protects.
-        self.adopt_level(orders.feature_level, response.is_leader).await?;
-        self.adopt_coding_default(orders.codes_by_default).await?;
-        self.adopt_timeline(orders.timeline).await?;
+        if !self.adopt_settings(&orders).await? {
+            return Ok(pause);
+        }
         self.context.masters.acknowledged_by(&self.master, &response);
         if let Some(token) = orders.run_token {
             self.context.tokens.confirm(token);
         }
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
+            self.context.store.level().confirm();
             self.context.masters.note_reachability(orders.unreachable);
         }
         remove_surplus(&self.context.replicator, orders.surplus_replicas);
-        if !orders::apply(self.context.store.clone(), response, orders.marks).await {
+        if !orders::apply(&self.storing, &self.context.store, response, orders.marks).await {
             // A full report brings all marks again.
             self.base = None;
         } else if is_ready {
             self.context.acknowledged.send_replace(true);
         }
         if let Some(position) = orders.catalog_position {
-            self.record_position(position).await;
+            let record = move |store: &Store| Witness::of(store).record(position);
+            self.storing.run(&self.context.store, record).await;
         }
         Ok(pause)
     }
@@ -335,13 +343,6 @@ impl Reporter {
         tracing::error!("this server was reverted to a snapshot, so its replicas may be stale");
         self.context.store.volumes().iter().for_each(|volume| note_revert(volume));
         self.base = None;
-    }
-
-    async fn record_position(&self, position: CatalogPosition) {
-        let store = self.context.store.clone();
-        let recorded = spawn_blocking(move || Witness::of(&store).record(position));
-        // It finishes in the background, and logs its own errors.
-        drop(tokio::time::timeout(WITNESS_WAIT, recorded).await);
     }
 
     fn refused(&self, refusal: Refusal) -> BeatError {
@@ -420,45 +421,36 @@ impl Reporter {
         Ok(())
     }
 
-    async fn adopt_level(&self, level: FeatureLevel, is_leader: bool) -> Result<(), BeatError> {
+    /// Stores the feature level, the coding default and the timeline. Returns whether they are in effect.
+    async fn adopt_settings(&self, orders: &Orders) -> Result<bool, BeatError> {
+        let Orders { feature_level: level, codes_by_default, timeline, .. } = *orders;
         let supported = level.admit("this volume server", FeatureLevel::HIGHEST);
         supported.map_err(|problem| self.fail(problem.message))?;
-        if level > self.context.store.level().active() {
-            let store = self.context.store.clone();
-            for error in spawn_blocking(move || store.level().raise(level)).await? {
+        let known = self.context.store.level();
+        let level = (level > known.active()).then_some(level);
+        let coding = codes_by_default.filter(|_| codes_by_default > known.codes_by_default());
+        let timeline = (timeline > known.timeline()).then_some(timeline);
+        let save = move |store: &Store| {
+            let stored = store.level();
+            for error in level.into_iter().flat_map(|level| stored.raise(level)) {
                 tracing::error!(
-                    "cannot save the cluster's upgraded feature level {level} to disk, although \
-                     it is already in effect: {error}"
+                    "cannot save the cluster's upgraded feature level to disk, although it is \
+                     already in effect: {error}"
                 );
             }
-        }
-        if is_leader {
-            self.context.store.level().confirm();
-        }
-        Ok(())
-    }
-
-    async fn adopt_coding_default(&self, reported: Option<bool>) -> Result<(), BeatError> {
-        let store = self.context.store.clone();
-        let is_news = reported > store.level().codes_by_default();
-        let Some(codes_by_default) = reported.filter(|_| is_news) else { return Ok(()) };
-        let stored = spawn_blocking(move || store.level().store_coding_default(codes_by_default));
-        for error in stored.await? {
-            tracing::error!("cannot save the cluster's erasure coding default to disk: {error}");
-        }
-        Ok(())
-    }
-
-    async fn adopt_timeline(&self, timeline: Timeline) -> Result<(), BeatError> {
-        let store = self.context.store.clone();
-        if timeline > store.level().timeline() {
-            for error in spawn_blocking(move || store.level().store_timeline(timeline)).await? {
+            for error in coding.into_iter().flat_map(|coding| stored.store_coding_default(coding)) {
+                tracing::error!(
+                    "cannot save the cluster's erasure coding default to disk: {error}"
+                );
+            }
+            for error in timeline.into_iter().flat_map(|timeline| stored.store_timeline(timeline)) {
                 tracing::error!(
                     "cannot save the timeline of the recovered masters to disk: {error}"
                 );
             }
-        }
-        Ok(())
+        };
+        let has_news = level.is_some() || coding.is_some() || timeline.is_some();
+        Ok(!has_news || self.storing.run(&self.context.store, save).await)
     }
 
     fn fail(&self, reason: String) -> BeatError {

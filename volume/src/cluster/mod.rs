@@ -1,11 +1,13 @@
 //! This server as part of the cluster: what it reports to the masters, and what they order it to do.
 //!
 //! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their responses cause.
+//! - `disk_work`: keeps heartbeats from waiting for a disk.
 //! - `watch`: the long poll that signals configuration changes one way, and a crash the other.
 //! - `warnings`: early signs of trouble that heartbeats include.
 //! - `admin`: the routes of the cluster port.
 
 pub mod admin;
+mod disk_work;
 pub mod heartbeat;
 mod heartbeat_error;
 mod heartbeat_request;

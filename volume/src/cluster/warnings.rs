@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use dulse_protocol::disk_progress::describe_stall;
 use dulse_shared::wire::{FindingCode, Warning};
 
 use crate::store::Store;
@@ -27,7 +28,9 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     }
     for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
         let (path, took, left) = (dir.path().display(), dir.mean_sync(), dir.free_files());
-        if took > SLOW_SYNC {
+        if dir.is_stalled() {
+            warn(FindingCode::DiskStalled, describe_stall(dir.path()));
+        } else if took > SLOW_SYNC {
             let ms = took.as_millis();
             warn(
                 FindingCode::SlowSyncs,

@@ -4,17 +4,19 @@
 //! cluster that own the files, whatever the server's current address.
 
 mod reclaim;
+mod stall;
 
 use std::{
     io,
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
@@ -107,7 +109,10 @@ pub struct DataDir {
     files: Arc<dyn Disk>,
     path: PathBuf,
     disk: DiskType,
+    /// Never held while the disk is used: heartbeats read it.
     identity: Mutex<IdentityFile>,
+    /// Held while the identity file is written.
+    storing_identity: Mutex<()>,
     limits: DirLimits,
     space: Arc<DirSpace>,
     /// Since when its disk has returned errors.
@@ -115,6 +120,9 @@ pub struct DataDir {
     failure: OnceLock<String>,
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
+    progress: DiskProgress,
+    /// The masters want it out of service while it is stalled.
+    is_avoided: AtomicBool,
     /// Held while the directory is in use. `None` if it is unusable.
     lock: Mutex<Option<Box<dyn Lock>>>,
 }
@@ -158,11 +166,14 @@ impl DataDir {
             path,
             disk: config.disk.clone(),
             identity: Mutex::new(identity),
+            storing_identity: Mutex::default(),
             limits: config.limits,
             space: Arc::new(space),
             troubled_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
+            progress: DiskProgress::default(),
+            is_avoided: AtomicBool::default(),
             lock: Mutex::new(lock),
         }
     }
@@ -241,11 +252,15 @@ impl DataDir {
         if self.failure().is_some() {
             return Ok(());
         }
-        let mut identity = self.identity.lock();
-        let mut file = identity.clone();
+        self.store_identity(update)
+    }
+
+    fn store_identity(&self, update: impl FnOnce(&mut IdentityFile)) -> Result<(), DataDirError> {
+        let _storing = self.storing_identity.lock();
+        let mut file = self.identity.lock().clone();
         update(&mut file);
         write_identity(&*self.files, &self.path, &file)?;
-        *identity = file;
+        *self.identity.lock() = file;
         Ok(())
     }
 
@@ -272,7 +287,7 @@ impl DataDir {
 
     /// Measures the free space, and checks that the file system is still mounted and writable.
     pub fn measure(&self, clock: &Clock) {
-        if self.failure().is_some() {
+        if self.failure().is_some() || self.is_stalled() {
             return;
         }
         // Decays the average, so that without syncs it fades within a minute.

@@ -43,7 +43,7 @@ use crate::{
 
 /// The last second that an HTTP date can express: the end of the year 9999.
 const END_OF_DATES_SECS: u64 = 253_402_300_799;
-/// A disk whose sync takes longer than this counts as hung.
+/// A file whose sync takes longer than this counts as hung, even if its disk makes progress on others.
 const HUNG_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for the log's lock by callers that must not block.
 const LOG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -295,10 +295,10 @@ impl Volume {
         }
     }
 
-    /// Whether a sync has been running for too long.
+    /// Whether its disk hangs, or its own sync has been running for too long.
     fn hangs(&self) -> bool {
         let since = *self.syncing_since.lock();
-        since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
+        self.dir.hangs() || since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
     }
 
     pub(crate) fn refusal(&self, condition: Condition) -> Refusal {

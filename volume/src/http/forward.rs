@@ -387,7 +387,7 @@ fn holder_ports(server: PeerLocation) -> ServerPorts {
     ServerPorts { public: server.public.url, cluster: server.cluster_url }
 }
 
-fn fid_of(request: &Parts) -> Option<Fid> {
+pub(super) fn fid_of(request: &Parts) -> Option<Fid> {
     let path = needle_path::decode(request.uri.path()).ok()?;
     Some(NeedlePath::parse(&path).ok()?.fid)
 }

@@ -15,6 +15,7 @@ mod failover;
 mod forward;
 mod holders;
 mod holding;
+mod hung_disk;
 mod image;
 mod local;
 mod manifest;

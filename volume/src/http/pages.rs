@@ -58,6 +58,9 @@ fn ready(state: &PublicPort) -> Result<Response, Problem> {
     if state.settings.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the volume server is not ready: it is stopping"));
     }
+    if let Some(stall) = state.settings.store.total_stall() {
+        return Err(Problem::new(Code::NotReady, stall));
+    }
     state.settings.masters.require_accepted()?;
     if !state.settings.masters.has_found_own() {
         let text = "the volume server is not connected to a master yet: check --master and that \

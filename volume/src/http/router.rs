@@ -24,7 +24,7 @@ use dulse_shared::{
 use futures_util::FutureExt;
 
 use super::{
-    changes, delete, forward,
+    changes, delete, forward, hung_disk,
     needle_path::{self, NeedlePath},
     pages,
     query::Query,
@@ -170,10 +170,26 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
         return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
     }
     match forward::write_target(state, request).await {
-        Ok(None) if method == Method::DELETE => Box::pin(delete::delete(state, request)).await,
-        Ok(None) => write::write(state, request, body).await,
+        Ok(None) => change_here(state, request, body).await,
         Ok(Some(server)) => Box::pin(forward::forward_write(state, request, body, &server)).await,
         Err(problem) => refuse(request, body, problem).await,
+    }
+}
+
+async fn change_here(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
+    if let Err(problem) = hung_disk::check(state, request) {
+        return refuse(request, body, problem).await;
+    }
+    let changed = async {
+        match request.method {
+            Method::DELETE => Box::pin(delete::delete(state, request)).await,
+            _ => write::write(state, request, body).await,
+        }
+    };
+    tokio::select! {
+        biased;
+        response = changed => response,
+        problem = hung_disk::interruption(state, request) => Err(problem),
     }
 }
 

@@ -51,7 +51,8 @@ pub(crate) fn is_being_created(
     topology: &Topology,
     config: &VolumeConfig,
 ) -> bool {
-    let is_alive = |server| topology.server(server).is_some_and(|server| server.is_alive);
+    let is_alive =
+        |server| topology.server(server).is_some_and(|it| it.is_alive && !it.is_stalled());
     state.unmade.contains(&config.id) && config.members.iter().all(|m| is_alive(m.server))
 }
 

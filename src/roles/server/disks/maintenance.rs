@@ -2,14 +2,14 @@
 //!
 //! It uses the operator's own commands, and never the forms of them that give up data.
 
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use dulse_catalog::Catalog;
 use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
-    wire::{ChangeCopies, Code, FeatureLevel, FindingCode, Warning},
+    wire::{ChangeCopies, Code, FeatureLevel, FindingCode},
 };
 
 use super::{
@@ -26,6 +26,7 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     tasks.spawn("disk findings", async move {
         while inner.pause(TICK).await {
             report_failures(&shared);
+            note_stalls(&shared);
             evacuation::exchange(&shared);
         }
     });
@@ -56,28 +57,20 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
 }
 
 /// One volume server reports the failed disks in its heartbeats, which reach the masters of every machine.
-/// The server of a stalled disk reports the stall itself, and then gets no uploads.
 fn report_failures(machine: &Machine) {
     let warning = |sentence| FindingCode::DiskFailed.warning(sentence);
     let mut failures: Vec<_> = machine.failures().into_iter().map(warning).collect();
-    for (disk, dir) in machine.dirs.iter().enumerate() {
-        let Some(live) = machine.live.volume(disk) else { continue };
-        let is_avoided = machine.state.lock().is_avoided(disk);
-        live.set_avoided(is_avoided);
-        live.server.report_for_process(match is_avoided {
-            true => vec![stall_warning(dir)],
-            false => std::mem::take(&mut failures),
-        });
+    for live in (0..machine.dirs.len()).filter_map(|disk| machine.live.volume(disk)) {
+        live.server.report_for_process(std::mem::take(&mut failures));
     }
 }
 
-fn stall_warning(dir: &Path) -> Warning {
-    let sentence = format!(
-        "disk {} does not respond, and gets no uploads until it does: see the kernel log, and \
-         replace the disk if this recurs",
-        dir.display()
-    );
-    FindingCode::DiskStalled.warning(sentence)
+/// No master moves to a disk that hangs.
+fn note_stalls(machine: &Machine) {
+    for disk in 0..machine.dirs.len() {
+        let is_stalled = machine.live.volume(disk).is_some_and(|live| live.server.has_hung_disk());
+        machine.state.lock().disks[disk].is_stalled = is_stalled;
+    }
 }
 
 /// A server that had one directory has one master at first. The leader adds the others by itself, but not

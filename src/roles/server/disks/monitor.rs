@@ -1,6 +1,7 @@
 //! Monitors one disk: whether it works, and which one it is.
 //!
 //! A disk is touched only by its own monitor, one call at a time, so one that hangs delays no other.
+//! The roles on it notice a stall by themselves, long before the disk counts as failed here.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -21,8 +22,6 @@ use crate::roles::mounts;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two test writes, each of which costs a sync.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// A disk that takes longer is avoided. With the pause, that is known before a write to it times out.
-const STALL_LIMIT: Duration = Duration::from_secs(3);
 /// A disk that takes longer has failed. Linux gives a SCSI command as long.
 const HANG_LIMIT: Duration = Duration::from_secs(30);
 
@@ -32,28 +31,16 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
         let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
         let shared = machine.clone();
         let mut check = spawn_blocking(move || examine(&shared, disk, is_probed));
-        let (began, mut has_stalled) = (clock.boot(), false);
         let found = loop {
             tokio::select! {
                 () = tasks.stopped() => return,
-                found = timeout(STALL_LIMIT, &mut check) => if let Ok(found) = found {
+                found = timeout(HANG_LIMIT, &mut check) => if let Ok(found) = found {
                     break found.unwrap_or_else(|error| Err(error.to_string()));
                 }
             }
-            has_stalled = true;
-            set_stalled(&machine, disk, true);
-            if clock.since(began) >= HANG_LIMIT {
-                set_condition(
-                    &machine,
-                    disk,
-                    Err(format!("it has not responded for {HANG_LIMIT:?}")),
-                );
-            }
+            set_condition(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}")));
         };
-        // Only a test write in time ends a stall.
-        let is_healthy = found.is_ok() && !has_stalled;
-        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| is_healthy);
-        set_stalled(&machine, disk, has_stalled);
+        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| found.is_ok());
         set_condition(&machine, disk, found);
         if !tasks.pause(POLL_INTERVAL).await {
             return;
@@ -142,16 +129,6 @@ fn unless_full(written: io::Result<()>) -> Result<(), String> {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Ok(()),
         _ => Err(format!("cannot write to it: {error}")),
     })
-}
-
-fn set_stalled(machine: &Machine, disk: usize, is_stalled: bool) {
-    let before = std::mem::replace(&mut machine.state.lock().disks[disk].is_stalled, is_stalled);
-    let dir = machine.dirs[disk].display();
-    match (before, is_stalled) {
-        (false, true) => tracing::warn!("disk {dir} has not responded for {STALL_LIMIT:?}"),
-        (true, false) => tracing::info!("disk {dir} responds again"),
-        _ => {}
-    }
 }
 
 fn set_condition(machine: &Machine, disk: usize, found: Result<Mount, String>) {

@@ -4,7 +4,7 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -13,7 +13,6 @@ use axum::{
     Router,
     body::Body,
     extract::Request,
-    http::Method,
     response::{IntoResponse, Response},
     routing::any,
 };
@@ -42,8 +41,6 @@ const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 /// The roles that run.
 pub(super) struct LiveRoles {
     masters: RwLock<Vec<Option<Arc<Master>>>>,
-    /// Whether each master's disk has stalled.
-    avoided_masters: Vec<AtomicBool>,
     volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
     s3_port: OnceLock<u16>,
 }
@@ -52,8 +49,6 @@ pub(super) struct LiveVolume {
     pub(super) server: Arc<VolumeServer>,
     /// A leader has acknowledged it.
     pub(super) is_ready: bool,
-    /// Its disk has stalled.
-    is_avoided: AtomicBool,
     public: PublicPort,
     gateway: PublicPort,
 }
@@ -61,15 +56,11 @@ pub(super) struct LiveVolume {
 impl LiveVolume {
     pub(super) fn of(server: &Arc<VolumeServer>, is_ready: bool) -> Option<Self> {
         let (public, gateway) = (server.public_routes()?, server.door()?);
-        Some(Self { server: server.clone(), is_ready, is_avoided: false.into(), public, gateway })
-    }
-
-    pub(super) fn set_avoided(&self, is_avoided: bool) {
-        self.is_avoided.store(is_avoided, Ordering::Relaxed);
+        Some(Self { server: server.clone(), is_ready, public, gateway })
     }
 
     fn is_avoided(&self) -> bool {
-        self.is_avoided.load(Ordering::Relaxed)
+        self.server.has_hung_disk()
     }
 
     fn port(&self, caller: Caller) -> &PublicPort {
@@ -82,9 +73,8 @@ impl LiveVolume {
 
 impl LiveRoles {
     pub(super) fn new(masters: usize, disks: usize) -> Self {
-        let avoided_masters = (0..masters).map(|_| AtomicBool::new(false)).collect();
         let (masters, volumes) = (vec![None; masters].into(), vec![None; disks].into());
-        Self { masters, avoided_masters, volumes, s3_port: OnceLock::new() }
+        Self { masters, volumes, s3_port: OnceLock::new() }
     }
 
     pub(super) fn set_master(&self, index: usize, master: Option<Arc<Master>>) {
@@ -92,10 +82,6 @@ impl LiveRoles {
         if let Some(port) = self.s3_port.get() {
             self.note_s3(*port);
         }
-    }
-
-    pub(super) fn set_master_avoided(&self, index: usize, is_avoided: bool) {
-        self.avoided_masters[index].store(is_avoided, Ordering::Relaxed);
     }
 
     /// Gives the S3 port to the masters for their status page, now and whenever one starts.
@@ -117,15 +103,10 @@ impl LiveRoles {
         self.ready_master().or_else(|| self.masters.read().iter().flatten().next().cloned())
     }
 
-    /// The leader, or else one that knows it. A master on a stalled disk cannot learn of a new leader.
+    /// The leader, or else one that knows it. A master on a stalled disk applies no changes.
     fn ready_master(&self) -> Option<Arc<Master>> {
         let masters = self.masters.read();
-        let usable = || {
-            let all = masters.iter().zip(&self.avoided_masters);
-            all.filter_map(|(master, is_avoided)| {
-                master.as_ref().filter(|_| !is_avoided.load(Ordering::Relaxed))
-            })
-        };
+        let usable = || masters.iter().flatten().filter(|master| !master.has_stalled_disk());
         let leader = usable().find(|master| master.is_leader());
         leader.or_else(|| usable().find(|master| master.is_ready())).cloned()
     }
@@ -208,12 +189,6 @@ impl Answer for VolumeProxy {
             return Box::pin(self.probe_startup(request)).await;
         }
         let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
-        // The S3 gateway holds fids that were assigned before the stall, and takes others if refused.
-        let is_upload = matches!(*request.method(), Method::PUT | Method::POST);
-        if is_upload && servers.iter().any(|server| server.is_avoided()) {
-            let message = "a disk of this volume does not respond: request a new fid";
-            return Problem::new(Code::VolumeUnavailable, message).into_response();
-        }
         if !request.method().is_safe() {
             servers.truncate(1);
         }

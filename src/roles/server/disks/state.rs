@@ -27,7 +27,7 @@ pub(super) enum Condition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskState {
     pub(super) condition: Condition,
-    /// It responds slowly or not at all, but has not failed yet.
+    /// Its volume server finds that it hangs, but it has not failed yet.
     pub(super) is_stalled: bool,
     /// Why its volume server ended, until the next one runs.
     pub(super) volume_failure: Option<String>,
@@ -81,13 +81,6 @@ impl State {
 
     pub(super) fn is_examined(&self) -> bool {
         self.disks.iter().all(|disk| disk.condition != Condition::Unexamined)
-    }
-
-    /// Whether requests should go elsewhere. If most disks stall they are overloaded, and slow uploads are
-    /// better than none.
-    pub(super) fn is_avoided(&self, disk: usize) -> bool {
-        let stalled = self.mounted_disks().filter(|mounted| self.disks[mounted.disk].is_stalled);
-        self.disks[disk].is_stalled && stalled.count() * 2 <= self.mounted_disks().count()
     }
 
     /// The disk that has a master's state, if it works.
@@ -218,16 +211,6 @@ mod tests {
         state.disks[2].stored_masters = vec![3.into()];
         assert_eq!(state.master_needing(1.into()), None);
         assert!(!state.can_leave(0, 3.into()));
-    }
-
-    #[test]
-    fn a_stalled_disk_is_avoided_unless_most_are() {
-        let mut state = State::new(Roster::new(vec![1.into()]), None, 3);
-        state.disks.iter_mut().zip(1..).for_each(|(disk, id)| disk.condition = working(id));
-        state.disks[0].is_stalled = true;
-        assert!(state.is_avoided(0) && !state.is_avoided(1));
-        state.disks[1].is_stalled = true;
-        assert!(!state.is_avoided(0));
     }
 
     #[test]

@@ -222,25 +222,12 @@ async fn run_master(
     let reason = tokio::select! {
         reason = run.interrupted() => reason,
         reason = stay => reason,
-        reason = avoid_while_stalled(run, index, &master) => reason,
     };
     machine.live.set_master(index, None);
     // Before its port closes.
     drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
     run.close(&reason, master.stop()).await;
     reason
-}
-
-/// Keeps requests and the leadership away from a master whose disk has stalled. Never resolves.
-async fn avoid_while_stalled(run: &RoleRun<'_>, index: usize, master: &Master) -> StopReason {
-    loop {
-        let is_avoided = run.machine.state.lock().is_avoided(run.mounted.disk);
-        run.machine.live.set_master_avoided(index, is_avoided);
-        if is_avoided && master.is_leader() {
-            drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
-        }
-        sleep(TICK).await;
-    }
 }
 
 /// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.

@@ -7,7 +7,7 @@
 
 use std::io;
 
-use super::{DataDir, IDENTITY_FILE, lock_dir, read_identity, write_identity};
+use super::{DataDir, IDENTITY_FILE, lock_dir, read_identity};
 
 impl DataDir {
     /// Whether the path names the locked directory.
@@ -19,9 +19,7 @@ impl DataDir {
     /// Writes the identity file again if it alone is missing. Returns whether it did.
     pub(super) fn restore_identity(&self) -> bool {
         let is_missing = matches!(self.files.is_there(&self.path.join(IDENTITY_FILE)), Ok(false));
-        let is_restored = is_missing
-            && self.is_in_place()
-            && write_identity(&*self.files, &self.path, &self.identity.lock()).is_ok();
+        let is_restored = is_missing && self.is_in_place() && self.store_identity(|_| ()).is_ok();
         if is_restored {
             tracing::error!(
                 "{IDENTITY_FILE} was removed from {}: restored it",
@@ -62,6 +60,6 @@ impl DataDir {
             "data directory {} was removed or replaced: restoring its files from the open ones",
             self.path.display()
         );
-        write_identity(&*self.files, &self.path, &self.identity.lock()).map_err(io::Error::other)
+        self.store_identity(|_| ()).map_err(io::Error::other)
     }
 }

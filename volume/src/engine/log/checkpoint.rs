@@ -83,6 +83,9 @@ fn adopt_config(
     cluster: ClusterId,
     config: VolumeConfig,
 ) -> io::Result<LogReport> {
+    if volume.dir.hangs() {
+        return Err(io::ErrorKind::TimedOut.into());
+    }
     let mut log = volume.try_lock_log()?;
     if volume.obstacle.condition() == Some(Condition::Deleted) {
         return Err(io::Error::other("the volume was deleted and can no longer be reconfigured"));

@@ -13,7 +13,10 @@ use std::{io, sync::Arc, time::Duration};
 use dulse_shared::{
     clock::BootTime,
     id::LogIndex,
-    net::{connection_threads::is_alone, reply::send_all},
+    net::{
+        connection_threads::{block_alone, is_alone},
+        reply::send_all,
+    },
 };
 use parking_lot::MutexGuard;
 use tokio::{
@@ -56,13 +59,13 @@ const IDLE: Duration = Duration::from_secs(10);
 ///
 /// A small write to an idle, unreplicated volume commits inline if its connection has the calling
 /// thread to itself: waking the writer thread and being woken by it can take as long as the sync.
-/// The price is that a hung disk also blocks connections that are given to the calling thread
-/// meanwhile. The writer thread keeps running, and still trims and checkpoints when idle.
+/// The price is that a hung disk blocks the calling thread and its idle connections. The writer
+/// thread keeps running, and still trims and checkpoints when idle.
 pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
     let is_only_replica = volume.config().members.len() == 1;
     let may_commit_inline = is_only_replica && !write.is_large() && is_alone();
     let receiver = if may_commit_inline && volume.queue.is_idle() {
-        commit_inline(volume, write)
+        block_alone(|| commit_inline(volume, write))
     } else {
         push(volume, write, Some(Handle::current()))
     }?;
