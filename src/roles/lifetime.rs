@@ -4,8 +4,9 @@
 //! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. The
 //! failure of an essential task also causes an orderly stop, with exit code 1.
 
-use std::{io::IsTerminal, time::Duration};
+use std::{env, io::IsTerminal, os::unix::process::CommandExt, process::Command, time::Duration};
 
+use dulse_protocol::heartbeat::REVERTED;
 use dulse_shared::{
     clock::Clock,
     net::{public_tls::PublicTls, tasks::Tasks},
@@ -63,7 +64,22 @@ pub(super) fn run<R: Running>(
     });
     connections.end();
     runtime.shutdown_timeout(BLOCKED_THREAD_LIMIT);
-    outcome
+    match tasks.failure() {
+        Some(REVERTED) => Err(start_again()),
+        _ => outcome,
+    }
+}
+
+/// Runs the same command line under the same process id. It returns only if that fails.
+fn start_again() -> Exit {
+    let error = match env::current_exe() {
+        Ok(program) => {
+            let mut args = env::args_os();
+            Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
+        }
+        Err(error) => error,
+    };
+    Exit::Failed(format!("{REVERTED}: {error}"))
 }
 
 async fn run_until_stopped<R: Running>(

@@ -56,13 +56,13 @@ pub(crate) async fn receive(
     Sender { mut facts, probed }: Sender,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
-    let (server, is_stopping) = (heartbeat.server, heartbeat.stopping);
+    let (server, seq, is_stopping) = (heartbeat.server, heartbeat.seq, heartbeat.stopping);
     let (is_full, commits) = (heartbeat.since == 0, std::mem::take(&mut facts.commits));
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let admitted = cluster.update_topology(|topology, now| {
         let admitted = enrollment::admit(cluster, topology, heartbeat, &facts, now);
         let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
-        if admitted.is_ok() {
+        if admitted.as_ref().is_ok_and(|(received, _)| received.acknowledged <= seq) {
             change = change.max(topology.note_replicas(server, &facts));
             change = change.max(note_facts(topology, server, facts));
         }
@@ -76,8 +76,11 @@ pub(crate) async fn receive(
         enrollment::level_4::record_fork(cluster, server).await?;
     }
     let (received, enrollment) = admitted?;
-    let now = cluster.clock.boot();
-    cluster.log.read_marks(|state, marks| cluster.commits.note(state, marks, &commits, now));
+    // A report that a later one has overtaken may be from a process that was reverted.
+    if received.acknowledged <= seq {
+        let now = cluster.clock.boot();
+        cluster.log.read_marks(|state, marks| cluster.commits.note(state, marks, &commits, now));
+    }
     if is_leader {
         if let Some(enrollment) = enrollment {
             enrollment.commit(cluster).await?;
@@ -246,9 +249,7 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
         let is_due = |(id, report): &(&VolumeId, &VolumeReport)| {
             let Some(config) = state.volume(**id) else { return false };
             // The replica can be ahead of the masters if they were restored from an old directory.
-            // It is stuck if its process was reverted.
-            let is_behind = matches!(report.condition, Condition::Starting | Condition::Stuck)
-                && report.epoch >= config.epoch;
+            let is_behind = report.condition == Condition::Starting && report.epoch >= config.epoch;
             let is_due = config.is_to_be_renewed(server, run)
                 || (is_behind && config.is_written_alone(server));
             is_due && !known.is_stale(config)

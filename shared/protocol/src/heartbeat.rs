@@ -19,6 +19,10 @@ use crate::{
 /// `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and returns a [`HeartbeatReply`].
 pub const ROUTE: &str = "/v2/heartbeat";
 
+/// Why a volume server stops when a response acknowledges a report that it never sent. The program then begins a new run.
+pub const REVERTED: &str =
+    "this server was reverted to a snapshot with its memory, and must start again";
+
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct HeartbeatRequest {
     pub report: Heartbeat,

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, Refusal};
+use dulse_protocol::heartbeat::{HeartbeatRequest, HeartbeatResponse, Orders, REVERTED, Refusal};
 use dulse_shared::{
     id::VolumeId,
     net::{
@@ -40,14 +40,13 @@ use super::{
     heartbeat_error::{BeatError, log_failure},
     heartbeat_request,
     masters::{Masters, Outcome},
-    orders,
+    orders::{self, PendingMarks},
     tokens::TokenKeeper,
     warnings::warnings,
     watch::Watcher,
 };
 use crate::{
     config::check_volume_size_limit,
-    engine::marks::note_revert,
     replication::{Replicator, remove_surplus},
     store::{Store, StoreError, Witness},
 };
@@ -155,6 +154,7 @@ pub(crate) struct Reporter {
     measuring: DiskWork,
     /// Stores what responses bring.
     storing: DiskWork,
+    marks: PendingMarks,
 }
 
 impl Reporter {
@@ -165,7 +165,7 @@ impl Reporter {
         dropped: CancellationToken,
     ) -> Self {
         let (news, ended) = (Arc::default(), CancellationToken::new());
-        let (measuring, storing) = Default::default();
+        let (measuring, storing, marks) = Default::default();
         Self {
             context,
             master,
@@ -177,6 +177,7 @@ impl Reporter {
             level: FeatureLevel::HIGHEST,
             measuring,
             storing,
+            marks,
         }
     }
 
@@ -282,16 +283,16 @@ impl Reporter {
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
         let reply = heartbeat_request::send(&self.context, &cluster_port, &request).await;
-        let HeartbeatResponse { answer: response, orders } =
+        let HeartbeatResponse { answer: response, mut orders } =
             reply.map_err(BeatError::Master)?.map_err(|refusal| self.refused(refusal))?;
         if orders.timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
         }
-        if self.context.seq.fetch_max(response.acknowledged, Ordering::Relaxed)
-            < response.acknowledged
-        {
-            self.restart_after_revert();
-            return Ok(Duration::ZERO);
+        if response.acknowledged > self.context.seq.load(Ordering::Relaxed) {
+            // The master has acknowledged a report that was never sent. This run may have acted in ways that it has
+            // forgotten, so it ends, without a last report.
+            self.base = None;
+            return Err(self.fail(REVERTED.to_owned()));
         }
         self.context.store.shared().clock_trust.heard(&self.master.to_string(), response.wall_ns);
         if response.has_lease {
@@ -309,6 +310,7 @@ impl Reporter {
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
+        self.marks.add(std::mem::take(&mut orders.marks));
         self.context.store.avoid_stalled_disks(orders.avoids_stalled_disks);
         // Before volumes are admitted, because they may hold S3 needles that the level protects.
         if !self.adopt_settings(&orders).await? {
@@ -324,12 +326,7 @@ impl Reporter {
             self.context.masters.note_reachability(orders.unreachable);
         }
         remove_surplus(&self.context.replicator, orders.surplus_replicas);
-        if !orders::apply(&self.storing, &self.context.store, response, orders.marks).await {
-            // A full report brings all marks again.
-            self.base = None;
-        } else if is_ready {
-            self.context.acknowledged.send_replace(true);
-        }
+        self.apply_volume_orders(response, is_ready).await;
         if let Some(position) = orders.catalog_position {
             let record = move |store: &Store| Witness::of(store).record(position);
             self.storing.run(&self.context.store, record).await;
@@ -337,12 +334,20 @@ impl Reporter {
         Ok(pause)
     }
 
-    /// The master has acknowledged a report that was never sent, so this process was reverted with its memory. No
-    /// volume may reuse positions of its epoch, and a full report brings their marks.
-    fn restart_after_revert(&mut self) {
-        tracing::error!("this server was reverted to a snapshot, so its replicas may be stale");
-        self.context.store.volumes().iter().for_each(|volume| note_revert(volume));
-        self.base = None;
+    /// The server becomes ready only afterwards, however long they take.
+    async fn apply_volume_orders(&self, response: HeartbeatAnswer, is_ready: bool) {
+        let (marks, acknowledged) = (self.marks.clone(), self.context.acknowledged.clone());
+        let becomes_ready = is_ready && !*acknowledged.borrow();
+        if !becomes_ready && !orders::has_work(&response, &marks) {
+            return;
+        }
+        let apply = move |store: &Store| {
+            orders::apply(store, response, &marks);
+            if becomes_ready {
+                acknowledged.send_replace(true);
+            }
+        };
+        self.storing.run(&self.context.store, apply).await;
     }
 
     fn refused(&self, refusal: Refusal) -> BeatError {

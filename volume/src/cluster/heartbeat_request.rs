@@ -51,7 +51,6 @@ pub(super) fn facts(
         certificate_expires_at_secs: tls.as_ref().and_then(PublicTls::expires_at_secs),
         follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),
         catalog_position: Witness::of(store).latest(),
-        ..ServerFacts::default()
     }
 }
 

@@ -1,47 +1,60 @@
 //! Applies what a heartbeat's response says about single volumes.
 
-use std::collections::HashSet;
+use std::{collections::HashMap, sync::Arc};
 
 use dulse_protocol::marks::VolumeMark;
 use dulse_shared::{id::VolumeId, wire::HeartbeatAnswer};
-use tokio::sync::oneshot;
+use parking_lot::Mutex;
 
-use super::disk_work::DiskWork;
 use crate::{engine::marks::learn_mark, store::Store};
 
-/// Applies the marks, configurations, deletions and refusals. Returns whether every replica has its mark.
-pub(super) async fn apply(
-    work: &DiskWork,
-    store: &Store,
-    response: HeartbeatAnswer,
-    marks: Vec<VolumeMark>,
-) -> bool {
-    let HeartbeatAnswer { cluster, configs, deleted, surplus, refused, .. } = response;
-    let has_work = marks.len() + configs.len() + deleted.len() + surplus.len() + refused.len() > 0;
-    let (report_tested, mut tested) = oneshot::channel();
-    let apply = move |store: &Store| {
-        let untested = test_replicas(store, marks);
-        for config in configs.into_iter().filter(|config| !untested.contains(&config.id)) {
-            let id = config.id;
-            if let Err(error) = store.accept_config(cluster, config) {
-                tracing::error!("cannot update the configuration of volume {id}: {error}");
+/// The marks of one master that have not reached their replicas. Unlike other orders, they are sent only once.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PendingMarks(Arc<Mutex<HashMap<VolumeId, VolumeMark>>>);
+
+impl PendingMarks {
+    pub(super) fn add(&self, marks: Vec<VolumeMark>) {
+        self.0.lock().extend(marks.into_iter().map(|mark| (mark.volume, mark)));
+    }
+
+    /// Has the replicas test themselves. The marks of those that are too busy stay.
+    fn deliver(&self, store: &Store) {
+        let marks: Vec<VolumeMark> = self.0.lock().values().copied().collect();
+        for mark in marks {
+            let volume = store.open_volume(mark.volume);
+            let is_delivered = volume.is_none_or(|volume| learn_mark(&volume, mark).is_ok());
+            let mut pending = self.0.lock();
+            if is_delivered && pending.get(&mark.volume) == Some(&mark) {
+                pending.remove(&mark.volume);
             }
         }
-        store.discard(cluster, &deleted);
-        store.discard_surplus(cluster, &surplus);
-        for refused in refused {
-            store.foreign().refuse(refused.id, &refused.reason);
-        }
-        // The heartbeat may have stopped waiting.
-        let _ = report_tested.send(untested.is_empty());
-    };
-    !has_work || (work.run(store, apply).await && tested.try_recv() == Ok(true))
+        self.0.lock().shrink_to_fit();
+    }
+
+    fn has(&self, volume: VolumeId) -> bool {
+        self.0.lock().contains_key(&volume)
+    }
 }
 
-/// Returns the volumes that were too busy.
-fn test_replicas(store: &Store, marks: Vec<VolumeMark>) -> HashSet<VolumeId> {
-    let is_busy = |mark: &VolumeMark| {
-        store.open_volume(mark.volume).is_some_and(|volume| learn_mark(&volume, *mark).is_err())
-    };
-    marks.into_iter().filter(is_busy).map(|mark| mark.volume).collect()
+pub(super) fn has_work(response: &HeartbeatAnswer, marks: &PendingMarks) -> bool {
+    let HeartbeatAnswer { configs, deleted, surplus, refused, .. } = response;
+    marks.0.lock().len() + configs.len() + deleted.len() + surplus.len() + refused.len() > 0
+}
+
+/// Applies the marks, configurations, deletions and refusals. It blocks.
+pub(super) fn apply(store: &Store, response: HeartbeatAnswer, marks: &PendingMarks) {
+    let HeartbeatAnswer { cluster, mut configs, deleted, surplus, refused, .. } = response;
+    marks.deliver(store);
+    configs.retain(|config| !marks.has(config.id));
+    for config in configs {
+        let id = config.id;
+        if let Err(error) = store.accept_config(cluster, config) {
+            tracing::error!("cannot update the configuration of volume {id}: {error}");
+        }
+    }
+    store.discard(cluster, &deleted);
+    store.discard_surplus(cluster, &surplus);
+    for refused in refused {
+        store.foreign().refuse(refused.id, &refused.reason);
+    }
 }

@@ -1,6 +1,6 @@
 //! Connects an open volume to the rules for marks in [`crate::replica`].
 
-use std::{io, sync::atomic::Ordering};
+use std::io;
 
 use dulse_protocol::{
     marks::{CommitReport, Position, VolumeMark},
@@ -51,19 +51,8 @@ pub(crate) fn declare_stale(volume: &Volume) {
     recover_standing(volume, StoredStanding { was_stale: true, ..stored });
 }
 
-/// Stops a replica whose process was reverted, until an epoch begins after the one that its next mark names.
-pub(crate) fn note_revert(volume: &Volume) {
-    volume.note_stuck();
-    if volume.served.read().marks.tested_in.is_some() {
-        volume.stuck_before.store(u64::MAX, Ordering::Relaxed);
-    }
-}
-
 /// Has the replica test itself against its volume's mark. Fails if its log stays locked.
 pub(crate) fn learn_mark(volume: &Volume, mut mark: VolumeMark) -> io::Result<()> {
-    if volume.stuck_before.load(Ordering::Relaxed) == u64::MAX {
-        volume.stuck_before.store(mark.epoch.0.saturating_add(1), Ordering::Relaxed);
-    }
     if is_member_beyond(volume, &mark) {
         return Ok(());
     }

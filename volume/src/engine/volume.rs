@@ -89,8 +89,6 @@ pub struct Volume {
     pub(super) syncing_since: Mutex<Option<BootTime>>,
     /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
-    /// After its process was reverted, the epoch before which all are stuck. This run may have acted in them already.
-    pub(super) stuck_before: AtomicU64,
     pub(super) obstacle: Obstacle,
     pub(super) displacement: Displacement,
     /// Allows one compaction at a time.
@@ -287,8 +285,7 @@ impl Volume {
         } else {
             let agreed = {
                 let served = self.served.read();
-                let is_stuck = served.config.epoch.0 == self.stuck_in.load(Ordering::Relaxed)
-                    || served.config.epoch.0 < self.stuck_before.load(Ordering::Relaxed);
+                let is_stuck = served.config.epoch.0 == self.stuck_in.load(Ordering::Relaxed);
                 served.condition(self.me, is_stuck)
             };
             agreed.unwrap_or_else(|| capacity_condition(self))

@@ -240,7 +240,6 @@ impl Opener {
             progress: Progress::default(),
             syncing_since: Mutex::default(),
             stuck_in: AtomicU64::new(u64::MAX),
-            stuck_before: AtomicU64::new(0),
             obstacle: Obstacle::default(),
             displacement: Displacement::default(),
             compaction: Mutex::new(()),
