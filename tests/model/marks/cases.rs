@@ -63,6 +63,7 @@ fn a_reverted_process_loses_nothing() {
     holds(Scenario::new(2, &[Write, Write, Revert]));
     holds(Scenario::new(1, &[Write, Write, Revert, Crash]));
     holds(Scenario::new(2, &[Write, Revert, Crash]));
+    holds(Scenario::new(2, &[Write, Revert, Outage]));
 }
 
 #[test]
@@ -78,9 +79,7 @@ fn a_second_reset_can_choose_what_the_first_set_aside() {
 
 #[test]
 fn a_reset_after_a_rollback_of_the_masters_loses_nothing() {
-    holds(
-        Scenario::new(2, &[Write, Write, MastersRollback, Reset]).strict_about(Window::LostEpochs),
-    );
+    holds(Scenario::new(2, &[Write, Write, MastersRollback, Reset]));
 }
 
 #[test]
@@ -141,9 +140,13 @@ fn exhaustive_resets_keep_every_history() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_a_rollback_of_the_masters_and_other_faults_lose_nothing() {
-    holds(
-        Scenario::new(2, &[Write, MastersRollback, Crash, Outage]).strict_about(Window::LostEpochs),
-    );
+    holds(Scenario::new(2, &[Write, MastersRollback, Crash, Outage]));
     holds(Scenario::new(2, &[Write, MastersRollback, Rollback, Reset]));
     holds(Scenario::new(1, &[Write, MastersRollback, Crash, Reset]).with_drain());
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_masters_that_have_lost_epochs_discard_no_write() {
+    holds(Scenario::new(1, &[Write, MastersRollback, Outage, Crash]).with_drain());
 }

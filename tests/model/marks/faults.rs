@@ -60,7 +60,7 @@ impl Search {
     }
 
     /// Begins the server's next run, on the disk of `machine`.
-    fn restart(
+    pub(super) fn restart(
         &mut self,
         world: &World,
         at: usize,

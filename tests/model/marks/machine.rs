@@ -86,15 +86,6 @@ impl Machine {
         self.stuck_in = self.replica.as_ref().map(|replica| replica.accepted.epoch);
     }
 
-    /// It may have forgotten what it did in any epoch up to that of the masters.
-    pub(super) fn notice_revert(&mut self, mark: VolumeMark, scenario: &Scenario) {
-        self.learn(mark);
-        self.note_stuck();
-        if scenario.keeps(Rule::RevertEndsCurrentEpoch) {
-            self.stuck_in = self.stuck_in.map(|epoch| epoch.max(mark.epoch));
-        }
-    }
-
     pub(super) fn disconnect_clients(&mut self) {
         if let Some(replica) = &mut self.replica {
             replica.clients = 0;

@@ -27,7 +27,7 @@ impl Search {
         let discarded = self.kept(before) & !self.kept(world);
         if !is_rollback && discarded & world.ledger.acknowledged & !world.ledger.exposed != 0 {
             Some(DESTROYED)
-        } else if world.ledger.are_masters_behind || self.has_reverted_tail(world) {
+        } else if world.ledger.are_masters_behind {
             None
         } else if (0..SERVERS).any(|at| self.hides_write(world, at)) {
             Some(HIDDEN)
@@ -45,12 +45,6 @@ impl Search {
     /// The writes in any file outside the trash.
     fn kept(&self, world: &World) -> u8 {
         (0..SERVERS).fold(0, |set, at| set | self.machine(world, at).kept)
-    }
-
-    fn has_reverted_tail(&self, world: &World) -> bool {
-        world.ledger.revived != 0
-            && self.count(world, Incident::Revert) > 0
-            && self.scenario.excuses(Window::RevertedTail)
     }
 
     fn hides_write(&self, world: &World, at: usize) -> bool {

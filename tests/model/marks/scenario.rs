@@ -57,24 +57,18 @@ pub(super) enum Rule {
     SurplusCompares,
     UncommittedTailIsTrashed,
     LostVolumeIsKept,
-    RevertEndsCurrentEpoch,
+    RevertEndsRun,
 }
 
 /// What marks do not protect. The oracle excuses each, unless a scenario is strict about it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Window {
-    /// A replica goes back to a point at or after the mark.
+    /// A replica goes back to a point at or after the mark, or the mark goes back with the masters.
     AfterMark,
     /// A reverted primary writes before it notices.
     RevertedWrites,
-    /// A reverted replica contains the mark, and has records again that a repair had truncated. An epoch that names
-    /// its run commits them there alone. Conservation is still checked.
-    RevertedTail,
     /// A replica serves reads before a master answers.
     EarlyReads,
-    /// Masters that have lost epochs begin others, or remove a replica, before a reset. Even a strict
-    /// scenario checks only conservation until then.
-    LostEpochs,
 }
 
 #[derive(Clone, Copy, Debug)]

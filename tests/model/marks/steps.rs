@@ -2,7 +2,7 @@
 
 use super::{
     masters::Topology,
-    scenario::{Incident, Window},
+    scenario::{Incident, Rule, Window},
     search::{Search, Steps, offer},
     tables::{Input, NO_STATUS, Proposal},
     world::{Step, World, has, servers_where},
@@ -138,8 +138,11 @@ impl Search {
     }
 
     fn notice_revert(&mut self, world: &World, at: usize) -> Option<World> {
+        if self.scenario.keeps(Rule::RevertEndsRun) {
+            return self.restart(world, at, world.machines[at], 0);
+        }
         let next = World { reverted: world.reverted & !bit(at), ..*world };
-        self.act(&next, at, Input::NoticeRevert { masters: world.masters })
+        self.act(&next, at, Input::Learn { masters: world.masters })
     }
 
     /// The order may be based on reports that a member sent before it went back.
@@ -149,7 +152,7 @@ impl Search {
             self.tables.status(world.polls[at]).is_some_and(|it| it.report.epoch.0 == volume.epoch)
         });
         let is_due = volume.is_writable && (volume.members | bit(at)) & !current == 0;
-        if !is_due || has(volume.members, at) || !self.may_decide(world) {
+        if !is_due || has(volume.members, at) {
             return None;
         }
         let member = world.machines[volume.members.trailing_zeros() as usize];
@@ -157,12 +160,6 @@ impl Search {
             self.act(world, at, Input::RemoveSurplus { masters: world.masters, member })?;
         next.polls[at] = NO_STATUS;
         Some(next)
-    }
-
-    fn may_decide(&self, world: &World) -> bool {
-        let is_excused =
-            world.ledger.are_masters_behind && self.scenario.excuses(Window::LostEpochs);
-        !world.is_lost && !is_excused
     }
 
     fn topology(&self, world: &World, unreachable: u8, waits: bool) -> Topology {
@@ -179,7 +176,7 @@ impl Search {
     }
 
     fn plan(&mut self, world: &World, unreachable: u8, waits: bool, steps: &mut Steps) {
-        if !self.may_decide(world) {
+        if world.is_lost {
             return;
         }
         let topology = self.topology(world, unreachable, waits);

@@ -32,7 +32,6 @@ pub(super) enum Input {
     RemoveSurplus { masters: u32, member: u32 },
     Trash,
     NoteStuck,
-    NoticeRevert { masters: u32 },
     DisconnectClients,
     Checkpoint,
     Vacuum,
@@ -208,7 +207,6 @@ impl Tables {
             }
             Input::Trash => machine.dispose(Disposal::Trash),
             Input::NoteStuck => machine.note_stuck(),
-            Input::NoticeRevert { masters } => machine.notice_revert(mark(masters), scenario),
             Input::DisconnectClients => machine.disconnect_clients(),
             Input::Checkpoint => machine.replica.as_mut()?.fence(),
             Input::Vacuum => machine.vacuum()?,

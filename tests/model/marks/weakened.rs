@@ -4,9 +4,7 @@ use super::{
     cases::{LIMIT, holds},
     promises::{DESTROYED, FALSELY_SET_ASIDE, FALSELY_STALE, HIDDEN, NEEDS_OPERATOR},
     scenario::{
-        Incident::{
-            Crash, Forget, LateReport, MastersRollback, Outage, Reset, Revert, Rollback, Write,
-        },
+        Incident::{Crash, Forget, LateReport, Outage, Reset, Revert, Rollback, Write},
         Rule, Scenario, Window,
     },
     search::Search,
@@ -101,7 +99,7 @@ fn the_replicas_of_a_lost_volume_must_be_kept() {
 #[test]
 fn a_reverted_process_must_not_resume_an_epoch_that_it_has_forgotten() {
     let scenario = Scenario::new(1, &[Write, Write, Revert]).with_drain();
-    is_needed(Rule::RevertEndsCurrentEpoch, scenario, DESTROYED);
+    is_needed(Rule::RevertEndsRun, scenario, DESTROYED);
 }
 
 #[test]
@@ -117,20 +115,7 @@ fn a_reverted_primary_that_writes_before_it_notices_can_hide_marked_writes() {
 }
 
 #[test]
-fn a_revert_that_revives_a_truncated_record_can_leave_replicas_different() {
-    let scenario = Scenario::new(2, &[Write, Revert, Outage]);
-    breaks(scenario.strict_about(Window::RevertedTail), NEEDS_OPERATOR);
-}
-
-#[test]
 fn a_stale_single_replica_serves_reads_until_a_master_answers() {
     let scenario = Scenario::new(1, &[Write, Rollback]);
     breaks(scenario.strict_about(Window::EarlyReads), HIDDEN);
-}
-
-#[test]
-#[ignore = "exhaustive"]
-fn exhaustive_masters_that_lost_epochs_can_discard_writes_before_a_reset() {
-    let scenario = Scenario::new(1, &[Write, MastersRollback, Outage, Crash]).with_drain();
-    breaks(scenario.strict_about(Window::LostEpochs), DESTROYED);
 }

@@ -303,9 +303,14 @@ impl Replica {
     /// batch.
     fn commit_stored(&mut self, actions: &mut Vec<Action>) {
         let stored = self.stored.iter().copied().fold(self.synced, LogIndex::min);
+        let is_first_commit = self.log.history.epoch_before(self.committed) != Some(self.epoch);
         if self.commit(stored, actions) {
             let nothing = Segment { written: self.epoch, first: self.log.end, count: 0 };
             self.broadcast(nothing, actions);
+            // Masters that are restored may not know this epoch. Its records must not pass for an uncommitted tail.
+            if is_first_commit && self.standing.is_some() && self.access != Access::Always {
+                actions.push(Action::Fence);
+            }
         }
     }
 
@@ -325,10 +330,12 @@ impl Replica {
     fn configure(&mut self, config: &VolumeConfig, actions: &mut Vec<Action>) {
         // A joiner that is sent its epoch again repeats its request for the log.
         let is_active = matches!(self.role, Role::Primary | Role::Follower);
-        if config.epoch < self.epoch || (config.epoch == self.epoch && is_active) {
+        // Masters that were restored reuse epochs.
+        let is_same = config.epoch == self.epoch && config.members == self.members;
+        if config.epoch < self.epoch || (is_same && is_active) {
             return;
         }
-        self.is_fenced &= config.epoch == self.epoch;
+        self.is_fenced &= is_same;
         let is_repaired = self.is_stale() && !self.lacks_mark() && self.is_chosen_by(config);
         self.adopt(config);
         if self.has_failed {
@@ -569,6 +576,20 @@ mod tests {
         assert_eq!(step(&mut first, Event::Synced), []);
         assert_eq!(receive(&mut first, 3, 2, stored()), [], "another epoch");
         assert_eq!(receive(&mut first, 3, 1, stored())[0], Action::Commit(LogIndex(1)));
+    }
+
+    #[test]
+    fn a_primary_stores_the_first_commit_of_its_epoch() {
+        let mut first = replica(1, &[1, 2]);
+        let volume = config(1, &[1, 2]).id;
+        first.learn_mark(VolumeMark { volume, epoch: Epoch(1), mark: Default::default() });
+        for end in [1, 2] {
+            step(&mut first, Event::Write { count: 1 });
+            step(&mut first, Event::Synced);
+            let actions = receive(&mut first, 2, 1, MessageBody::Stored { end: LogIndex(end) });
+            assert_eq!(actions.contains(&Action::Fence), end == 1);
+            assert_eq!(first.disposal(&LogExtent::default()), Some(Disposal::SetAside));
+        }
     }
 
     #[test]

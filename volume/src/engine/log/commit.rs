@@ -170,8 +170,11 @@ impl Log {
     ) -> Result<(), Failure> {
         let mut actions = Vec::with_capacity(4);
         self.replica.step(event, &mut actions);
+        let mut has_committed = false;
         let done = actions.into_iter().try_for_each(|action| match action {
             Action::Refuse => Err(Failure::Refused),
+            // A commit cannot be taken back. The next checkpoint records it instead.
+            Action::Fence if has_committed => self.fence(volume).or(Ok(())),
             Action::Fence => self.fence(volume),
             Action::Append(first) => self.append(volume, first, payload),
             Action::Sync => {
@@ -179,7 +182,10 @@ impl Log {
                 Ok(())
             }
             // Published below, up to the commit index.
-            Action::Commit(_) => Ok(()),
+            Action::Commit(_) => {
+                has_committed = true;
+                Ok(())
+            }
             Action::Send { to, message } => self.send(volume, to, message, payload),
             Action::Cut(end) => self.truncate(volume, end),
             Action::Copy { from } => {
