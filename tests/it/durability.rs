@@ -122,16 +122,19 @@ fn lose_indexes(needles_each: u64) {
 }
 
 /// Until every volume that has files is served.
-fn await_all_served(server: &Server) {
+fn accept_until_all_served(server: &Server) {
     let volumes = files(server, ".dat").len();
+    let (master, address) = (server.master_address(), server.volume_url().replace("http://", ""));
     eventually("all volumes are served", Duration::from_secs(20), || {
+        // It fails if no volume needs it: those that had no mark yet return by themselves.
+        run(dulse().args(["cluster", "accept-copy", &address, "--yes", "--master", &master]));
         let status = get(&format!("{}/status", server.volume_url())).json();
         (status["Volumes"].as_array()?.len() == volumes).then_some(())
     });
 }
 
 #[test]
-fn a_volume_that_lost_its_sidecar_is_served_again_by_itself() {
+fn a_volume_that_lost_its_sidecar_is_served_again_once_it_is_accepted() {
     lose_sidecars(NEEDLES_EACH);
 }
 
@@ -146,7 +149,7 @@ fn lose_sidecars(needles_each: u64) {
         }
         files(&server, ".dulse").iter().for_each(|sidecar| fs::remove_file(sidecar).unwrap());
         server.restart();
-        await_all_served(&server);
+        accept_until_all_served(&server);
         needles.assert_kept(&server);
         needles.put(&server, b"and it takes more");
     }
@@ -175,7 +178,7 @@ fn swap_files(needles_each: u64) {
         fs::write(&other, kept).unwrap();
     }
     server.restart();
-    await_all_served(&server);
+    accept_until_all_served(&server);
     needles.assert_kept(&server);
 }
 

@@ -75,7 +75,7 @@ fn volumes_on_a_snapshot_are_detected_although_the_masters_are_current() {
     server.restart();
     caller.put("/bucket/key", b"new".to_vec());
     caller.put("/bucket/key?tagging", TAGS.into());
-    server.kill9();
+    server.terminate();
     put_back(&server.dir().join("master"), &snapshot.path().join("master"));
     put_back(snapshot.path(), server.dir());
     let (master, volume) = (server.master_address(), server.volume_url().replace("http://", ""));

@@ -18,3 +18,4 @@ mod repair;
 mod replication;
 mod reset;
 pub(crate) mod response;
+pub(crate) mod restore;

@@ -61,7 +61,12 @@ impl Choice {
         self.volume
     }
 
-    async fn send<A: DeserializeOwned>(
+    /// Whether a reset could continue with it.
+    pub(super) fn is_usable(&self, cluster: &Cluster, config: &VolumeConfig) -> bool {
+        require_shards(cluster, config, self, self.base).is_ok()
+    }
+
+    pub(super) async fn send<A: DeserializeOwned>(
         &self,
         cluster: &Cluster,
         peers: &PeerClient,

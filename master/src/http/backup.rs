@@ -17,10 +17,11 @@ use super::{
     state::HttpState,
 };
 use crate::{
+    admin::restore::set_aside_unused_replicas,
     cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange},
     health::{backups, mirrors},
-    plan::restore::{RestorePlan, plan_restore, refuse_unused_replicas},
+    plan::restore::{RestorePlan, plan_restore},
 };
 
 pub(super) fn routes() -> Router<HttpState> {
@@ -120,7 +121,7 @@ async fn restore_volume(
     cluster.log.require_leadership()?;
     let _alone = cluster.decisions.lock().await;
     let wall_ms = cluster.clock.wall_ns() / 1_000_000;
-    let plan = cluster.read_marks(|state, topology, marks| {
+    cluster.read(|state, topology| {
         // An older master could not apply the command.
         if state.feature_level < FeatureLevel::PROTECTED_S3 {
             let message = "the cluster's feature level is too low to restore a volume: run `dulse \
@@ -132,7 +133,10 @@ async fn restore_volume(
                 "the leader has just started and is waiting for volume servers: try again";
             return Err(Problem::new(Code::NoLeader, message));
         }
-        refuse_unused_replicas(state, topology, marks, request.volume.id)?;
+        Ok(())
+    })?;
+    set_aside_unused_replicas(cluster, &http.peers, &request).await?;
+    let plan = cluster.read(|state, topology| {
         plan_restore(state, topology, &request, wall_ms, &mut rand::rng())
     })?;
     match plan {

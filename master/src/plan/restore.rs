@@ -9,13 +9,9 @@ use dulse_shared::{
 use rand::Rng;
 
 use crate::{
-    cluster_state::{ClusterState, RestoredVolume, marks::Marks},
-    finding::shell_word,
+    cluster_state::{ClusterState, RestoredVolume},
     placement::{LocationFilter, capacities, check_copies, place_volumes},
-    topology::{
-        Topology, VolumeServer,
-        replicas::{find_replicas, needs_sidecar},
-    },
+    topology::{Topology, VolumeServer},
 };
 
 /// The decision on one volume.
@@ -66,28 +62,6 @@ pub(crate) fn plan_restore(
     let member = choose_server(state, topology, &volume, request.bytes, rng)?;
     let replaces = known.map(|known| known.epoch);
     Ok(RestorePlan::Assign(RestoredVolume { volume, member, replaces, epoch }))
-}
-
-/// Fails if the volume has only replicas that are out of service. The backup may be older or newer than they are.
-pub(crate) fn refuse_unused_replicas(
-    state: &ClusterState,
-    topology: &Topology,
-    marks: &Marks,
-    id: VolumeId,
-) -> Result<(), Problem> {
-    let config = marks.config(state, id).filter(|_| state.feature_level >= FeatureLevel::MARKS);
-    let found = config.map(|config| find_replicas(state, topology, config)).unwrap_or_default();
-    let mut in_place = found.iter().filter(|replica| replica.set_aside().is_none());
-    // The files of an interrupted restore have no sidecar yet.
-    match in_place.find(|replica| replica.has_sidecar || needs_sidecar(marks, id)) {
-        Some(best) if !best.is_current() => Err(conflict(format!(
-            "cannot restore volume {id}: it has a replica that is not in service, {best}. Continue with \
-             that by `dulse volume repair {id} --from {name}`, or first remove it with `dulse volume \
-             repair {id} --discard {name}`",
-            name = shell_word(&best.name())
-        ))),
-        _ => Ok(()),
-    }
 }
 
 fn has_replica(server: &VolumeServer, id: VolumeId) -> bool {

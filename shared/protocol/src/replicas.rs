@@ -93,6 +93,8 @@ impl NamedReplica {
     pub const CHOOSE_ROUTE: &str = "/replica/choose";
     /// `POST` on a volume server's cluster port. Moves it to the trash.
     pub const TRASH_ROUTE: &str = "/replica/trash";
+    /// `POST` on a volume server's cluster port. Sets it aside.
+    pub const SET_ASIDE_ROUTE: &str = "/replica/set-aside";
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

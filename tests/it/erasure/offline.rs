@@ -43,11 +43,10 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     assert!(cluster.run(&["cluster", "forget", &last], 1).contains("irreplaceable shard"));
     cluster.run(&["cluster", "forget", &last, "--yes"], 0);
     spare.iter().for_each(|n| cluster.servers[*n].restart());
-    eventually("the stubs are gone", LIMIT, || {
-        let mut alive = (0..6).filter(|n| !lost.contains(n));
-        alive.all(|n| files_in(cluster.servers[n].dir(), "/1.dat").is_empty()).then_some(())
-    });
     cluster.run(&["volume", "restore", "1", "--from", text(&backup)], 0);
+    eventually("the stub is kept", LIMIT, || {
+        cluster.findings().contains("REPLICA_SET_ASIDE").then_some(())
+    });
     cluster.assert_files();
 }
 

@@ -251,9 +251,10 @@ fn a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     let restore = ["volume", "restore", volume, "--from", &backup];
     let (has_restored, refusal) = machines.command(&restore);
     assert!(!has_restored, "{refusal}");
-    machines.confirm(refusal.split('`').nth(3).unwrap(), "--may-lose");
-    eventually("the restore", LIMIT, || machines.command(&restore).0.then_some(()));
+    machines.succeed(&[&restore[..], &["--may-lose"]].concat());
     machines.await_readable(&files);
+    let finding = machines.await_finding(0, "REPLICA_SET_ASIDE", volume);
+    machines.confirm(sentence(&finding).split('`').nth(3).unwrap(), "--may-lose");
     machines.await_healthy(1);
 
     // The files that the backup replaced have one more.

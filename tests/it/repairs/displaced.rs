@@ -214,7 +214,7 @@ fn a_directory_that_failed_is_still_the_original_when_it_is_back() {
 }
 
 #[test]
-fn a_copy_that_is_swapped_in_is_left_alone_and_refused_at_the_next_start() {
+fn a_copy_that_is_swapped_in_is_left_alone_and_is_stale_at_the_next_start() {
     let mut single = Single::start();
     let dir = single.server.dir().to_owned();
     eventually("the first run token", LIMIT, || dir.join("run.json").exists().then_some(()));
@@ -238,5 +238,5 @@ fn a_copy_that_is_swapped_in_is_left_alone_and_refused_at_the_next_start() {
     single.server.terminate();
     assert!(!before.is_empty() && volume_files() == before);
     single.server.spawn();
-    await_finding(&single.master, "SERVER_COPY");
+    await_finding(&single.master, "VOLUME_STALE");
 }

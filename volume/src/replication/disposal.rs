@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use super::{send::Replicator, transfer::download};
 use crate::{
     io::blocking::on_blocking_pool,
+    replica::Disposal,
     store::{Store, disposal},
 };
 
@@ -57,6 +58,16 @@ pub(super) async fn trash(
     Json(named): Json<NamedReplica>,
 ) -> Result<Json<()>, Problem> {
     act_on(replicator.store, named, disposal::trash).await
+}
+
+pub(super) async fn set_aside(
+    State(replicator): State<Replicator>,
+    Json(named): Json<NamedReplica>,
+) -> Result<Json<()>, Problem> {
+    let action = |store: &Store, named: &NamedReplica| {
+        disposal::take_out(store, named.volume, Disposal::SetAside)
+    };
+    act_on(replicator.store, named, action).await
 }
 
 async fn act_on<T: Send + 'static>(

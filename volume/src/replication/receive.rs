@@ -61,6 +61,7 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
         .route(route::DISCARD_REPLICA, post(discard))
         .route(NamedReplica::CHOOSE_ROUTE, post(disposal::choose))
         .route(NamedReplica::TRASH_ROUTE, post(disposal::trash))
+        .route(NamedReplica::SET_ASIDE_ROUTE, post(disposal::set_aside))
         .route(exhausted::ROUTE, post(exhausted::pause_uploads))
         .route(route::REPLICA_TAIL, post(super::backup::send_tail))
         .route(route::RESTORE_REPLICA, post(super::restore::restore))

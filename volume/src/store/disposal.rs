@@ -42,7 +42,7 @@ pub(crate) fn remove_surplus(
         _ if volume.report().digest == order.digest => Disposal::Trash,
         _ => Disposal::SetAside,
     };
-    if volume.dir().failure().is_none() && give_up(&volume, order.epoch) {
+    if volume.dir().is_in_service() && give_up(&volume, order.epoch) {
         dispose(store, &volume, disposal)?;
         tracing::info!("removed the replica of volume {}: it is no longer needed", volume.id());
     }
@@ -56,6 +56,10 @@ pub(crate) fn set_aside(store: &Store) -> Vec<SetAsideReplica> {
 
 /// Notices the replicas that an operator has moved away or put back.
 pub(crate) fn refresh_set_aside(store: &Store) {
+    // It would hold up the creation of volumes on the other disks.
+    if store.0.dirs.iter().any(|dir| dir.is_stalled()) {
+        return;
+    }
     let _changing = store.0.changing.lock();
     list_set_aside(store);
 }
@@ -128,17 +132,23 @@ fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
 
 /// Moves a replica to the trash, whatever it holds.
 pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
-    let _changing = store.0.changing.lock();
     let Some(name) = &named.set_aside else {
-        let volume = store.open_volume(named.volume).ok_or_else(not_here)?;
-        return match give_up(&volume, Epoch(u64::MAX)) {
-            true => dispose(store, &volume, Disposal::Trash),
-            false => Err(io::ErrorKind::TimedOut.into()),
-        };
+        return take_out(store, named.volume, Disposal::Trash);
     };
+    let _changing = store.0.changing.lock();
     let (dir, entry) = find_entry(store, named.volume, name)?;
     SetAside::of(dir).trash(&entry, store.shared().clock.wall_ns())?;
     list_set_aside(store);
     store.0.changed.send_replace(());
     Ok(())
+}
+
+/// Takes the replica that is in place out of service, whatever it holds.
+pub(crate) fn take_out(store: &Store, id: VolumeId, disposal: Disposal) -> io::Result<()> {
+    let _changing = store.0.changing.lock();
+    let volume = store.open_volume(id).ok_or_else(not_here)?;
+    match give_up(&volume, Epoch(u64::MAX)) {
+        true => dispose(store, &volume, disposal),
+        false => Err(io::ErrorKind::TimedOut.into()),
+    }
 }
