@@ -4,9 +4,11 @@
 
 Each seed starts a small cluster in its own network namespace, with loopback addresses as machines, and takes ten
 steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories, misplaced volume
-files, stopped and frozen servers, blocked ports, growth, drains and restarts. After each step, `healthy`, the
-tolerance, readiness and `wait --servers` are compared with what is observed, and `safe-to-stop` with what follows a
-stop. A claim may be false for 30 seconds. The remedies that the status prints must lead to `healthy` or a named loss.
+files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A step may come
+during the repair, drain or remedy of another. After each step, `healthy`, the tolerance, readiness and `wait --servers`
+are compared with what is observed, and `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
+The remedies that the status prints must lead to `healthy` or a named loss, and dulse must never discard the last copy
+of a file unasked.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
@@ -15,7 +17,7 @@ stop. A claim may be false for 30 seconds. The remedies that the status prints m
     --verbose      print the steps and keep the logs of seeds that pass, too
 
 Exit 1 on a violation, whose steps are printed and whose logs are kept in target/checks/operator/SEED. A seed repeats
-its choices, but not the timing. Needs util-linux, iproute2, and root or user namespaces.
+its choices, but not the timing. Needs util-linux, iproute2, strace, and root or user namespaces.
 """
 
 import argparse
@@ -37,7 +39,7 @@ from seeds import Journal, parse_seeds, play_seeds
 
 DEFAULT_SEEDS = range(300)
 # One of each starting shape.
-QUICK_SEEDS = (2, 4, 8, 13)
+QUICK_SEEDS = (7, 8, 9, 13)
 JOBS_PER_CORE = 12
 
 
