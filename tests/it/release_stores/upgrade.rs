@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Fields of `dulse s3 target list --json` that depend on the time.
-const VOLATILE_FIELDS: [&str; 3] = ["lag_secs", "failures", "last_error"];
+const VOLATILE_FIELDS: [&str; 4] = ["last_scan_age_secs", "lag_secs", "failures", "last_error"];
 
 /// What `expected.json` has beside the fields of [`Expected`].
 #[derive(Deserialize)]
