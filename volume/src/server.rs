@@ -38,6 +38,7 @@ use crate::{
         admin::cluster_routes,
         heartbeat::{Introduction, ReportContext, report_to_all},
         masters::Masters,
+        report_numbers::ReportNumbers,
         tokens::TokenKeeper,
     },
     coding::{self, CodingService},
@@ -55,7 +56,7 @@ use crate::{
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
-    store::{Store, gauges},
+    store::{Store, gauges, stalls::watch_disks},
 };
 
 /// A process runs one volume server per disk. Those whose directories share a file system must not claim its space
@@ -104,6 +105,7 @@ pub struct VolumeServer {
     cluster_url: String,
     masters: Arc<Masters>,
     acknowledged: watch::Receiver<bool>,
+    report_numbers: Arc<ReportNumbers>,
     /// This run of the server.
     incarnation: Incarnation,
     gateway_port: Option<PublicPort>,
@@ -160,7 +162,7 @@ impl VolumeServer {
         let run = Incarnation(clock.wall_ns());
         let (store, jobs) = open_store(&config, run, &clock, &metrics).await?;
         gauges::register(&metrics, store.clone());
-        store.watch_disks(tasks);
+        watch_disks(&store, tasks);
         let peers = PeerClient::new(at.identity.as_ref());
         let replicator = Replicator::new(store.clone(), peers, tasks.clone(), config.repair_rate);
         tasks.spawn("links", replicator.clone().run(jobs));
@@ -174,6 +176,7 @@ impl VolumeServer {
             cluster_url: cluster.reached_at(&at.advertise),
             masters: Arc::new(Masters::new(config.masters.clone())),
             acknowledged,
+            report_numbers: Arc::default(),
             incarnation: run,
             gateway_port: None,
             routes: None,
@@ -211,9 +214,7 @@ impl VolumeServer {
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
-        let routes =
-            routes.merge(coding::routes(coding)).merge(gateway_routes(gateway_port.clone()));
-        let routes = routes.merge(batched_read_routes(gateway_port));
+        let routes = routes.merge(coding::routes(coding)).merge(routes_for_gateways(gateway_port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }
@@ -246,7 +247,7 @@ impl VolumeServer {
             peers: PeerClient::new(config.listening.identity.as_ref()),
             tasks: tasks.clone(),
             acknowledged: acknowledge,
-            seq: Arc::default(),
+            numbers: self.report_numbers.clone(),
             masters: self.masters.clone(),
             traffic: self.traffic.clone(),
             tokens: TokenKeeper::new(self.store.clone()),
@@ -327,6 +328,12 @@ impl VolumeServer {
         }
     }
 
+    /// Reports to the leader at once, and waits up to a second for that.
+    #[doc(hidden)]
+    pub async fn flush_reports(&self) {
+        self.report_numbers.flush().await;
+    }
+
     /// Whether the masters refuse this server, or cannot call it. It is not ready until an operator acts.
     pub fn is_rejected(&self) -> bool {
         self.masters.require_accepted().is_err()
@@ -335,7 +342,7 @@ impl VolumeServer {
 
     /// Whether a data directory is out of service until its disk responds again.
     pub fn has_hung_disk(&self) -> bool {
-        self.store.data_dirs().iter().any(|dir| dir.hangs())
+        self.store.data_dirs().iter().any(|dir| dir.liveness().hangs())
     }
 
     /// Commits the queued writes and closes every volume. Call it after the tasks have drained.
@@ -374,4 +381,8 @@ async fn open_store(
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });
     Ok((opened.await??, jobs))
+}
+
+fn routes_for_gateways(port: PublicPort) -> axum::Router {
+    gateway_routes(port.clone()).merge(batched_read_routes(port))
 }

@@ -8,18 +8,19 @@ mod foreign;
 pub(crate) mod gauges;
 mod holdings;
 mod level;
+mod locks;
 mod parallel;
 mod presence;
 mod replicas;
 mod restore;
-mod stalls;
+pub(crate) mod stalls;
 mod stored_lineage;
 mod stubs;
 mod unserved;
 mod witness;
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt::Display,
     sync::{Arc, OnceLock},
 };
@@ -31,7 +32,7 @@ use dulse_shared::{
     net::gateway::PLAIN_KEY_BIT,
     wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport, VolumeState},
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 pub use self::{
@@ -81,8 +82,12 @@ struct Inner {
     foreign: ForeignVolumes,
     unserved: Mutex<Unserved>,
     set_aside: Mutex<Vec<SetAsideReplica>>,
-    /// Held while volumes are created, so that two never share an id.
-    changing: Mutex<()>,
+    /// Held while those are moved or listed. It comes after `changing`.
+    setting_aside: Mutex<()>,
+    /// Held while a volume is created, replaced or removed.
+    changing: locks::VolumeLocks,
+    /// The directory of each volume that is being created, whose slot it takes.
+    creating: Mutex<HashMap<VolumeId, Arc<DataDir>>>,
     neighbours: Arc<Neighbours>,
     /// How stubs reach their shards.
     shard_access: OnceLock<Arc<dyn ShardAccess>>,
@@ -148,7 +153,9 @@ impl Store {
             foreign: ForeignVolumes::default(),
             unserved: Mutex::default(),
             set_aside: Mutex::default(),
-            changing: Mutex::default(),
+            setting_aside: Mutex::default(),
+            changing: Default::default(),
+            creating: Mutex::default(),
             neighbours: Arc::new(Neighbours::of(me)),
             shard_access: OnceLock::new(),
             replaced: Mutex::default(),
@@ -340,7 +347,7 @@ impl Store {
         config: VolumeConfig,
     ) -> Result<Arc<Volume>, StoreError> {
         self.check_cluster(cluster)?;
-        let _changing = self.0.changing.lock();
+        let _changing = self.0.changing.lock(config.id);
         if let Some(volume) = self.open_volume(config.id) {
             let is_same = volume.config().members == config.members;
             return if is_same { Ok(volume) } else { Err(StoreError::Exists(config.id)) };
@@ -349,8 +356,12 @@ impl Store {
             return Err(StoreError::Exists(config.id));
         }
         let id = config.id;
-        let dir = self.emptiest_dir(&config).ok_or(StoreError::NoRoom(id))?;
-        let volume = self.0.opener.create(dir, cluster, config);
+        let mut creating = self.0.creating.lock();
+        let dir = self.emptiest_dir(&config, &creating).ok_or(StoreError::NoRoom(id))?;
+        creating.insert(id, dir.clone());
+        let volume =
+            MutexGuard::unlocked(&mut creating, || self.0.opener.create(dir, cluster, config));
+        creating.remove(&id);
         let volume = volume.map_err(|error| StoreError::of(id, &error))?;
         self.insert(volume.clone());
         self.0.changed.send_replace(());
@@ -381,16 +392,22 @@ impl Store {
         Ok(())
     }
 
-    fn emptiest_dir(&self, config: &VolumeConfig) -> Option<&Arc<DataDir>> {
+    fn emptiest_dir(
+        &self,
+        config: &VolumeConfig,
+        creating: &HashMap<VolumeId, Arc<DataDir>>,
+    ) -> Option<&Arc<DataDir>> {
         let in_use = self.slots_in_use();
         let eligible = self.0.dirs.iter().zip(in_use).filter(|(dir, in_use)| {
+            let in_use =
+                in_use + creating.values().map(|it| u32::from(Arc::ptr_eq(it, dir))).sum::<u32>();
             let fits = match config.state {
                 _ if config.has_stubs() => dir.space().admits(Work::Reclaim, 0),
-                _ if *in_use >= slots_of(dir, *in_use) => false,
+                _ if in_use >= slots_of(dir, in_use) => false,
                 VolumeState::Repairing { .. } => dir.space().admits(Work::Repair, 0),
                 _ => !dir.is_low(),
             };
-            *dir.disk() == config.disk && dir.is_in_service() && fits
+            *dir.disk() == config.disk && dir.liveness().is_in_service() && fits
         });
         // Directories may have different reserves.
         let usable_bytes = |dir: &DataDir| {
@@ -463,7 +480,7 @@ fn without_duplicates<'a>(
 /// How many volumes a directory may hold: the configured number, or else as many as have some free
 /// space. One more slot stays open inside the reserve, for a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
-    if dir.hangs() {
+    if dir.liveness().hangs() {
         return in_use;
     }
     dir.max_volumes().unwrap_or_else(|| {

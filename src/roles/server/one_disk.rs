@@ -106,6 +106,8 @@ impl Storage for OneDisk {
 
 impl Running for OneDisk {
     async fn hand_over_leadership(&self) {
+        // The last heartbeat comes too late for a master in this process, and marks would miss the last writes.
+        self.volume.flush_reports().await;
         self.master.hand_over_leadership().await;
     }
 

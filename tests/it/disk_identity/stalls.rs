@@ -12,7 +12,7 @@ use crate::{
     harness::{Role, Server, eventually},
     health::{await_finding, await_healthy, health},
     http::{get, send},
-    masters::{Addresses, ready},
+    masters::{Addresses, ready, try_submit},
     needles::{Needles, assign, body},
     several_disks::LIMIT,
 };
@@ -100,7 +100,7 @@ fn a_leader_whose_disk_hangs_resigns_and_every_master_takes_uploads() {
     assert_names(&await_finding(successor, "DISK_STALLED"), &disks[leader].dir);
     assert_names(&await_readiness(&addresses.url(leader), 503), &disks[leader].dir);
     let url = format!("{}/submit", addresses.url(leader));
-    let relayed = send(Method::POST, &url, &[], vec![1; 2 << 20]);
+    let relayed = send(Method::POST, &url, &[("content-type", "image/png")], vec![1; 2 << 20]);
     assert_eq!(relayed.status, 201, "{}", relayed.text());
 
     drop(frozen);
@@ -136,6 +136,18 @@ fn a_volume_server_ends_the_writes_to_a_hung_disk_and_uses_its_other_one() {
     await_readiness(&volume.volume_url(), 200);
 }
 
+#[test]
+fn a_creation_that_hangs_does_not_stop_those_on_another_disk() {
+    let Some((disk, other)) = Disk::new().zip(Disk::new()) else { return };
+    // The emptier disk gets the first volume.
+    std::fs::write(other.dir.join("ballast"), vec![1; 4 << 20]).unwrap();
+    let master = Server::builder().role(Role::Master).start();
+    let volume = master.volume_server().dir(&disk.dir);
+    let _volume = volume.flag(format!("--dir={}", other.dir.display())).start();
+    let _frozen = Frozen::at(&disk.dir);
+    eventually("an upload", LIMIT, || try_submit(&master.master_url(), "on the other disk").ok());
+}
+
 /// The disk has less than the gigabyte that spools leave free.
 #[test]
 fn a_master_without_space_for_a_spool_sends_a_large_upload_again() {
@@ -147,7 +159,12 @@ fn a_master_without_space_for_a_spool_sends_a_large_upload_again() {
     grow(&master, "", &volumes[1]);
     volumes[0].signal(Signal::STOP);
     let (url, data) = (master.master_url(), body(1, 2 << 20));
-    let stored = send(Method::POST, &format!("{url}/submit?collection=photos"), &[], data.clone());
+    let stored = send(
+        Method::POST,
+        &format!("{url}/submit?collection=photos"),
+        &[("content-type", "image/png")],
+        data.clone(),
+    );
     assert_eq!(stored.status, 201, "{}", stored.text());
     let mut needles = Needles::default();
     needles.note(stored.json()["fid"].as_str().unwrap(), &data);

@@ -27,7 +27,7 @@ impl DiskWork {
         store: &Store,
         work: impl FnOnce(&Store) + Send + 'static,
     ) -> bool {
-        let stalled = store.data_dirs().iter().filter(|dir| dir.is_stalled()).count();
+        let stalled = store.data_dirs().iter().filter(|dir| dir.liveness().is_stalled()).count();
         if Arc::strong_count(&self.running) - 1 > stalled {
             return false;
         }

@@ -9,10 +9,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -41,6 +38,7 @@ use super::{
     heartbeat_request,
     masters::{Masters, Outcome},
     orders::{self, PendingMarks},
+    report_numbers::ReportNumbers,
     tokens::TokenKeeper,
     warnings::warnings,
     watch::Watcher,
@@ -48,7 +46,7 @@ use super::{
 use crate::{
     config::check_volume_size_limit,
     replication::{Replicator, remove_surplus},
-    store::{Store, StoreError, Witness},
+    store::{Store, StoreError, Witness, stalls::avoid_stalled_disks},
 };
 
 /// The heartbeat interval. A change triggers one earlier.
@@ -92,8 +90,7 @@ pub(crate) struct ReportContext {
     pub(crate) tasks: Tasks,
     /// Set once a leading master has acknowledged a report, and can call this server.
     pub(crate) acknowledged: watch::Sender<bool>,
-    /// The number of the last report to any master.
-    pub(crate) seq: Arc<AtomicU64>,
+    pub(crate) numbers: Arc<ReportNumbers>,
     /// Counts requests.
     pub(crate) traffic: Arc<TrafficCounter>,
     /// Tracks the outcome of reports.
@@ -198,6 +195,7 @@ impl Reporter {
     /// report announces the stop.
     pub(crate) async fn run(mut self) {
         let mut changes = self.context.store.subscribe();
+        let mut requests = self.context.numbers.requests();
         while !self.context.tasks.is_stopping() && !self.dropped.is_cancelled() {
             let pause = self.turn().await;
             // Changes do not matter to a master of another cluster.
@@ -205,6 +203,7 @@ impl Reporter {
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 _ = changes.changed(), if may_hurry => {}
+                _ = requests.changed(), if may_hurry => {}
                 () = self.news.notified(), if may_hurry => {}
                 () = self.dropped.cancelled() => {}
                 () = self.context.tasks.stopped() => {}
@@ -272,11 +271,11 @@ impl Reporter {
             store.expire_volumes();
         };
         self.measuring.run(&store, measure).await;
+        let seq = self.context.numbers.next();
         let reports = spawn_blocking(move || {
             store.reports().into_iter().map(|report| (report.id, report)).collect()
         });
         let reports: HashMap<_, _> = reports.await?;
-        let seq = self.context.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let report = self.compose(seq, &reports, stopping);
         let facts = heartbeat_request::facts(&self.context, &report, &reports);
         let request = HeartbeatRequest { report, facts };
@@ -288,7 +287,7 @@ impl Reporter {
         if orders.timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
         }
-        if response.acknowledged > self.context.seq.load(Ordering::Relaxed) {
+        if response.acknowledged > self.context.numbers.last() {
             // The master has acknowledged a report that was never sent. This run may have acted in ways that it has
             // forgotten, so it ends, without a last report.
             self.base = None;
@@ -311,7 +310,7 @@ impl Reporter {
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
         self.marks.add(std::mem::take(&mut orders.marks));
-        self.context.store.avoid_stalled_disks(orders.avoids_stalled_disks);
+        avoid_stalled_disks(&self.context.store, orders.avoids_stalled_disks);
         // Before volumes are admitted, because they may hold S3 needles that the level protects.
         if !self.adopt_settings(&orders).await? {
             return Ok(pause);
@@ -323,6 +322,7 @@ impl Reporter {
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
             self.context.store.level().confirm();
+            self.context.numbers.note_received(response.acknowledged);
             self.context.masters.note_reachability(orders.unreachable);
         }
         remove_surplus(&self.context.replicator, orders.surplus_replicas);

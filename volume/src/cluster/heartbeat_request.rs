@@ -46,7 +46,10 @@ pub(super) fn facts(
         is_beside_master: context.is_beside_master,
         file_systems: dirs().map(|dir| dir.device()).collect(),
         free_bytes: dirs().map(|dir| dir.free_bytes()).collect(),
-        disks: dirs().filter(|dir| dir.failure().is_none()).map(|dir| dir.disk_state()).collect(),
+        disks: dirs()
+            .filter(|dir| dir.failure().is_none())
+            .map(|dir| dir.liveness().disk_state())
+            .collect(),
         trash_bytes: dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum(),
         certificate_expires_at_secs: tls.as_ref().and_then(PublicTls::expires_at_secs),
         follows_request_host: introduction.public_url.contains(HOST_PLACEHOLDER),

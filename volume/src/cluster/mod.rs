@@ -13,6 +13,7 @@ mod heartbeat_error;
 mod heartbeat_request;
 pub mod masters;
 mod orders;
+pub(crate) mod report_numbers;
 pub(crate) mod tokens;
 mod warnings;
 mod watch;

@@ -28,7 +28,7 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     }
     for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
         let (path, took, left) = (dir.path().display(), dir.mean_sync(), dir.free_files());
-        if dir.is_stalled() {
+        if dir.liveness().is_stalled() {
             warn(FindingCode::DiskStalled, describe_stall(dir.path()));
         } else if took > SLOW_SYNC {
             let ms = took.as_millis();

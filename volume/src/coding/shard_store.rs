@@ -143,7 +143,7 @@ impl ShardStore {
         bytes: u64,
         replaces: Option<&Path>,
     ) -> io::Result<(Arc<DataDir>, Claim)> {
-        let is_usable = |dir: &&Arc<DataDir>| dir.is_in_service();
+        let is_usable = |dir: &&Arc<DataDir>| dir.liveness().is_in_service();
         let (same, predecessor) = {
             let shards = self.shards.read();
             let of_volume = shards.iter().filter(|(other, _)| other.volume == id.volume);

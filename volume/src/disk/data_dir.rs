@@ -287,7 +287,7 @@ impl DataDir {
 
     /// Measures the free space, and checks that the file system is still mounted and writable.
     pub fn measure(&self, clock: &Clock) {
-        if self.failure().is_some() || self.is_stalled() {
+        if self.failure().is_some() || self.liveness().is_stalled() {
             return;
         }
         // Decays the average, so that without syncs it fades within a minute.

@@ -295,7 +295,8 @@ impl Volume {
     /// Whether its disk hangs, or its own sync has been running for too long.
     fn hangs(&self) -> bool {
         let since = *self.syncing_since.lock();
-        self.dir.hangs() || since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
+        self.dir.liveness().hangs()
+            || since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
     }
 
     pub(crate) fn refusal(&self, condition: Condition) -> Refusal {

@@ -13,9 +13,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Fails if this server's replica of the request's volume is on such a disk.
 pub(super) fn check(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
     let store = &state.settings.store;
-    if store.data_dirs().iter().any(|dir| dir.hangs())
+    if store.data_dirs().iter().any(|dir| dir.liveness().hangs())
         && let Some(volume) = fid_of(request).and_then(|fid| store.volume(fid.volume))
-        && volume.dir().hangs()
+        && volume.dir().liveness().hangs()
     {
         let message = format!(
             "the disk of volume {} on {} does not respond: look the volume up again, or request a \

@@ -28,7 +28,8 @@ impl LocalVolumes for PublicPort {
     }
 
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
-        let usable = self.settings.store.data_dirs().iter().filter(|dir| dir.is_in_service());
+        let usable =
+            self.settings.store.data_dirs().iter().filter(|dir| dir.liveness().is_in_service());
         let dir = usable.max_by_key(|dir| dir.space().available_bytes())?;
         Some(Box::new(SpoolClaim::new(dir.space())))
     }

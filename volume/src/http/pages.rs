@@ -24,7 +24,10 @@ use dulse_shared::{
 use serde::Serialize;
 
 use super::{state::PublicPort, status};
-use crate::{cluster::masters::Contradiction, store::Foreign};
+use crate::{
+    cluster::masters::Contradiction,
+    store::{Foreign, stalls::total_stall},
+};
 
 /// Serves the page at the path, or returns `None` if it may name a needle. HEAD is handled like
 /// GET, and the listener drops the body.
@@ -58,7 +61,7 @@ fn ready(state: &PublicPort) -> Result<Response, Problem> {
     if state.settings.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the volume server is not ready: it is stopping"));
     }
-    if let Some(stall) = state.settings.store.total_stall() {
+    if let Some(stall) = total_stall(&state.settings.store) {
         return Err(Problem::new(Code::NotReady, stall));
     }
     state.settings.masters.require_accepted()?;

@@ -25,7 +25,7 @@ impl Store {
     /// Marks the volumes whose TTL has passed as expired, a few per call.
     pub fn expire_volumes(&self) {
         let mut ended = 0;
-        for volume in self.volumes().iter().filter(|volume| !volume.dir().is_stalled()) {
+        for volume in self.volumes().iter().filter(|volume| !volume.dir().liveness().is_stalled()) {
             // Failures are logged where they occur, once.
             ended += usize::from(volume.expire_if_due().unwrap_or(false));
             if ended == MAX_AT_ONCE {
@@ -61,9 +61,9 @@ impl Store {
             return;
         }
         let ours = ids.filter_map(|id| self.open_volume(id));
-        let movable = ours.filter(|volume| volume.dir().is_in_service());
+        let movable = ours.filter(|volume| volume.dir().liveness().is_in_service());
         for volume in movable.take(MAX_AT_ONCE) {
-            let _changing = self.0.changing.lock();
+            let _changing = self.0.changing.lock(volume.id());
             let is_first_attempt = volume.condition() != Condition::Deleted;
             if is_given_up(&volume) {
                 discard_one(self, &volume, is_first_attempt);

@@ -18,6 +18,7 @@ pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -
     match disposal {
         Disposal::Trash => volume.withdraw()?,
         Disposal::SetAside => {
+            let _setting_aside = store.0.setting_aside.lock();
             marks::set_aside(volume)?;
             // First, so that every heartbeat has the replica in one of its lists.
             list_set_aside(store);
@@ -33,7 +34,7 @@ pub(crate) fn remove_surplus(
     order: &SurplusReplica,
     member: &LogExtent,
 ) -> io::Result<()> {
-    let _changing = store.0.changing.lock();
+    let _changing = store.0.changing.lock(order.mark.volume);
     let Some(volume) = store.open_volume(order.mark.volume) else { return Ok(()) };
     marks::learn_mark(&volume, order.mark)?;
     let disposal = match marks::disposal(&volume, member)? {
@@ -42,7 +43,7 @@ pub(crate) fn remove_surplus(
         _ if volume.report().digest == order.digest => Disposal::Trash,
         _ => Disposal::SetAside,
     };
-    if volume.dir().is_in_service() && give_up(&volume, order.epoch) {
+    if volume.dir().liveness().is_in_service() && give_up(&volume, order.epoch) {
         dispose(store, &volume, disposal)?;
         tracing::info!("removed the replica of volume {}: it is no longer needed", volume.id());
     }
@@ -56,11 +57,11 @@ pub(crate) fn set_aside(store: &Store) -> Vec<SetAsideReplica> {
 
 /// Notices the replicas that an operator has moved away or put back.
 pub(crate) fn refresh_set_aside(store: &Store) {
-    // It would hold up the creation of volumes on the other disks.
-    if store.0.dirs.iter().any(|dir| dir.is_stalled()) {
+    // The listing could wait for it.
+    if store.0.dirs.iter().any(|dir| dir.liveness().is_stalled()) {
         return;
     }
-    let _changing = store.0.changing.lock();
+    let _setting_aside = store.0.setting_aside.lock();
     list_set_aside(store);
 }
 
@@ -98,9 +99,10 @@ fn not_here() -> io::Error {
 
 /// Describes the log of a replica that a reset is to continue with.
 pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenReplica> {
-    let _changing = store.0.changing.lock();
+    let _changing = store.0.changing.lock(named.volume);
     if let Some(name) = &named.set_aside {
         let result = put_back(store, named.volume, name);
+        let _setting_aside = store.0.setting_aside.lock();
         list_set_aside(store);
         result?;
     }
@@ -108,7 +110,10 @@ pub(crate) fn choose(store: &Store, named: &NamedReplica) -> io::Result<ChosenRe
 }
 
 fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
-    let (dir, entry) = find_entry(store, id, name)?;
+    let (dir, entry) = {
+        let _setting_aside = store.0.setting_aside.lock();
+        find_entry(store, id, name)?
+    };
     if store.0.unserved.lock().has(id) || store.0.replaced.lock().contains(&id) {
         return Err(io::Error::other(
             "other files of the volume are arriving or cannot be opened: see `dulse status`",
@@ -117,6 +122,7 @@ fn put_back(store: &Store, id: VolumeId, name: &str) -> io::Result<()> {
     if let Some(present) = &store.open_volume(id) {
         dispose(store, present, Disposal::SetAside)?;
     }
+    let _setting_aside = store.0.setting_aside.lock();
     SetAside::of(dir).put_back(&entry)?;
     let volume = store.0.opener.open(dir, &entry.volume).map_err(|error| {
         store.0.unserved.lock().note(&entry.volume, &error.to_string());
@@ -135,7 +141,8 @@ pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
     let Some(name) = &named.set_aside else {
         return take_out(store, named.volume, Disposal::Trash);
     };
-    let _changing = store.0.changing.lock();
+    let _changing = store.0.changing.lock(named.volume);
+    let _setting_aside = store.0.setting_aside.lock();
     let (dir, entry) = find_entry(store, named.volume, name)?;
     SetAside::of(dir).trash(&entry, store.shared().clock.wall_ns())?;
     list_set_aside(store);
@@ -145,7 +152,7 @@ pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
 
 /// Takes the replica that is in place out of service, whatever it holds.
 pub(crate) fn take_out(store: &Store, id: VolumeId, disposal: Disposal) -> io::Result<()> {
-    let _changing = store.0.changing.lock();
+    let _changing = store.0.changing.lock(id);
     let volume = store.open_volume(id).ok_or_else(not_here)?;
     match give_up(&volume, Epoch(u64::MAX)) {
         true => dispose(store, &volume, disposal),

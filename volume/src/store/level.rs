@@ -32,6 +32,13 @@ impl StoredLevel {
         Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default, timeline }
     }
 
+    /// Leaves out stalled directories while another works. The next start brings them up to date.
+    fn responding(&self) -> impl Iterator<Item = &Arc<DataDir>> {
+        let has_working =
+            self.dirs.iter().any(|dir| dir.failure().is_none() && !dir.liveness().is_stalled());
+        self.dirs.iter().filter(move |dir| !(has_working && dir.liveness().is_stalled()))
+    }
+
     pub(crate) fn active(&self) -> FeatureLevel {
         FeatureLevel(self.level.load(Ordering::SeqCst))
     }
@@ -52,7 +59,7 @@ impl StoredLevel {
 
     /// Blocks on the disks. A failure is not retried before the next start.
     pub(crate) fn store_coding_default(&self, codes_by_default: bool) -> Vec<DataDirError> {
-        let stored = self.dirs.iter().map(|dir| dir.store_coding_default(codes_by_default));
+        let stored = self.responding().map(|dir| dir.store_coding_default(codes_by_default));
         let errors = stored.filter_map(Result::err).collect();
         let mut known = self.codes_by_default.lock();
         *known = known.max(Some(codes_by_default));
@@ -66,7 +73,7 @@ impl StoredLevel {
     /// Blocks on the disks. The timeline counts once one directory has it, since a start takes the highest.
     pub(crate) fn store_timeline(&self, timeline: Timeline) -> Vec<DataDirError> {
         let errors =
-            self.dirs.iter().filter_map(|dir| dir.store_timeline(timeline).err()).collect();
+            self.responding().filter_map(|dir| dir.store_timeline(timeline).err()).collect();
         let stored = self.dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default();
         let mut known = self.timeline.lock();
         *known = stored.max(*known);
@@ -75,7 +82,7 @@ impl StoredLevel {
 
     /// Stores `level` and enforces it, even where storing fails. Blocks on the disks.
     pub(crate) fn raise(&self, level: FeatureLevel) -> Vec<DataDirError> {
-        let errors = self.dirs.iter().filter_map(|dir| dir.raise_level(level).err()).collect();
+        let errors = self.responding().filter_map(|dir| dir.raise_level(level).err()).collect();
         self.level.fetch_max(level.0, Ordering::SeqCst);
         errors
     }

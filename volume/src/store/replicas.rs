@@ -85,7 +85,7 @@ impl Store {
         repair_staged(old, &self.0.dirs, &snapshot).map_err(|error| StoreError::of(id, &error))?;
         check_staged_stub(self, old).map_err(|error| StoreError::of(id, &error))?;
         let config = {
-            let _changing = self.0.changing.lock();
+            let _changing = self.0.changing.lock(id);
             let config = (*old.config()).clone();
             let is_open = self.open_volume(id).is_some_and(|open| Arc::ptr_eq(&open, old));
             if config.epoch != epoch || !is_open {

@@ -28,9 +28,12 @@ impl IncomingVolume {
         let name =
             VolumeName { collection: upload.config.collection.clone(), id: upload.config.id };
         let id = name.id;
-        let _changing = store.0.changing.lock();
+        let _changing = store.0.changing.lock(id);
         let bytes = upload.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum));
-        let dir = store.emptiest_dir(&upload.config).ok_or(StoreError::NoRoom(id))?.clone();
+        let dir = store
+            .emptiest_dir(&upload.config, &store.0.creating.lock())
+            .ok_or(StoreError::NoRoom(id))?
+            .clone();
         for path in [name.dat(dir.path()), name.idx(dir.path()), name.sidecar(dir.path())] {
             if dir.files().is_there(&path).map_err(|error| StoreError::of(id, &error))? {
                 return Err(StoreError::Exists(id));

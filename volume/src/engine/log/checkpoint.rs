@@ -83,7 +83,7 @@ fn adopt_config(
     cluster: ClusterId,
     config: VolumeConfig,
 ) -> io::Result<LogReport> {
-    if volume.dir.hangs() {
+    if volume.dir.liveness().hangs() {
         return Err(io::ErrorKind::TimedOut.into());
     }
     let mut log = volume.try_lock_log()?;

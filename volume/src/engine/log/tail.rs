@@ -108,7 +108,8 @@ impl Log {
         let may_preallocate = !volume.dir.is_low() && self.repair_claim.is_none();
         let zeros = if may_preallocate { self.fill.zeros_after(start, end) } else { 0 };
         volume.dir.take_room(zeros);
-        let written = volume.dir.progress().write(|| append_records(&*dat, records, zeros, start));
+        let written =
+            volume.dir.liveness().progress().write(|| append_records(&*dat, records, zeros, start));
         match written {
             Ok(zeros) => self.fill.reaches(end + zeros),
             Err(error) => return Err(self.roll_back(volume, error)),
@@ -172,7 +173,7 @@ impl Log {
         let before_sync = volume.clock().boot();
         let dat = volume.published().dat.clone();
         *volume.syncing_since.lock() = Some(before_sync);
-        let synced = volume.dir.progress().sync(|| dat.sync_data());
+        let synced = volume.dir.liveness().progress().sync(|| dat.sync_data());
         *volume.syncing_since.lock() = None;
         synced.map_err(|error| {
             volume.fail("syncing the volume file", &error);
