@@ -25,8 +25,12 @@ const REPORT_LIMIT: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
 
 /// The findings about replicas that a running server should have, and therefore leaves out of its jobs.
-const UNSERVED: [FindingCode; 3] =
-    [FindingCode::VolumeMissing, FindingCode::VolumeNotServed, FindingCode::VolumeOtherKind];
+const UNSERVED: [FindingCode; 4] = [
+    FindingCode::VolumeMissing,
+    FindingCode::VolumeNotServed,
+    FindingCode::VolumeOtherKind,
+    FindingCode::VolumeStale,
+];
 
 /// The status of a job on one volume, as its server reports it.
 pub trait VolumeWork: DeserializeOwned + Serialize + Clone {

@@ -72,7 +72,7 @@ pub(super) async fn accept_copy(
     }
     if !is_sure {
         if !absent.is_empty() {
-            effect += &format!("; start {} instead if you can", absent.join(" or "));
+            effect += &format!("; bring back {} instead if you can", absent.join(" or "));
         }
         return Ok(unconfirmed(format!(
             "the files on {address} would be put in service: {effect}"
@@ -88,7 +88,7 @@ fn loss(at_stake: Vec<VolumeId>) -> String {
     match at_stake.is_empty() {
         true => "no volume goes back to older files".to_owned(),
         false => format!(
-            "anything written to {} since these files were copied is lost, and what was deleted returns",
+            "if anything was written to {} since these files were copied, it is lost, and what was deleted returns",
             named(at_stake)
         ),
     }

@@ -27,7 +27,10 @@ use crate::{
     coding::coding_status,
     finding::named,
     placement::{has_left, is_forgotten},
-    topology::{Topology, replicas::find_replicas},
+    topology::{
+        Topology,
+        replicas::{find_replicas, has_current_replica},
+    },
 };
 
 /// Heartbeats have reported a recent upload by then, so the operator is never told that its volume
@@ -146,7 +149,7 @@ pub(super) struct ForgetPlan {
     server: ServerId,
     run: Incarnation,
     lost: Deletions,
-    /// Volumes that lose their last member, but of which a running server has other files.
+    /// Its volumes of which running servers have files, but none in service.
     recoverable: Vec<VolumeId>,
     /// Describes the data that would be lost, if any.
     pub(super) warning: Option<String>,
@@ -165,9 +168,10 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
         if !keeps_files {
             check_no_last_copy(orphaned(), topology)?;
         }
-        let (recoverable, lost): (Vec<_>, Vec<_>) = orphaned().partition(|config| {
+        let has_files = |config: &VolumeConfig| {
             keeps_files && !loses_shards(config) && !find_replicas(state, topology, config).is_empty()
-        });
+        };
+        let lost: Vec<_> = orphaned().filter(|config| !has_files(config)).collect();
         let has_shards = lost.iter().any(|it| !loses_shards(it) && survey.has_enough_shards(it));
         let lost = Deletions::of(lost.into_iter(), topology);
         let warning = (!lost.volumes.is_empty()).then(|| {
@@ -185,7 +189,17 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
                 lost.names()
             )
         });
-        let recoverable = recoverable.iter().map(|config| config.id).collect();
+        let held = state.configs().filter(|config| config.holders().any(|it| it.server == server));
+        let recoverable = held.filter(|it| !has_current_replica(state, topology, it) && has_files(it));
+        let recoverable: Vec<_> = recoverable.map(|config| config.id).collect();
+        let doubt = (!recoverable.is_empty()).then(|| {
+            format!(
+                "{address} may have the only current replica of {}: the files on running servers may lack its \
+                 last writes",
+                named(recoverable.clone())
+            )
+        });
+        let warning = warning.into_iter().chain(doubt).reduce(|loss, doubt| format!("{loss}; {doubt}"));
         Ok(ForgetPlan { server, run, lost, recoverable, warning })
     })
 }
@@ -210,6 +224,7 @@ pub(crate) async fn forget(
         return Ok(unconfirmed(warning));
     }
     let given_up = match lost.volumes.len() {
+        0 if !recoverable.is_empty() => "keep its disks".to_owned(),
         0 => "no volumes were lost".to_owned(),
         _ => format!("lost {}", lost.names()),
     };

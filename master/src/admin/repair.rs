@@ -52,6 +52,17 @@ pub(super) async fn keep_replica(
     if cluster.feature_level() >= FeatureLevel::MARKS && !is_diverged_member(cluster, id, server) {
         return continue_with(cluster, peers, id, server, may_lose).await;
     }
+    discard_others(cluster, peers, id, server, may_lose).await
+}
+
+/// Where logs cannot be compared: below feature level 5, and if replicas differ although their logs agree.
+async fn discard_others(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    id: VolumeId,
+    server: &str,
+    may_lose: bool,
+) -> Result<String, Problem> {
     // Two operators may choose different replicas at the same time.
     let _alone = cluster.decisions.lock().await;
     let own = cluster.cluster_id()?;

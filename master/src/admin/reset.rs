@@ -61,9 +61,15 @@ impl Choice {
         self.volume
     }
 
-    /// Whether a reset could continue with it.
-    pub(super) fn is_usable(&self, cluster: &Cluster, config: &VolumeConfig) -> bool {
-        require_shards(cluster, config, self, self.base).is_ok()
+    /// Whether a replica that is in place is known to be a stub without enough shards.
+    pub(super) async fn lacks_shards(
+        &self,
+        cluster: &Cluster,
+        peers: &PeerClient,
+        config: &VolumeConfig,
+    ) -> bool {
+        let log = self.send::<ChosenReplica>(cluster, peers, NamedReplica::CHOOSE_ROUTE).await;
+        log.is_ok_and(|log| require_shards(cluster, config, self, log.base).is_err())
     }
 
     pub(super) async fn send<A: DeserializeOwned>(
@@ -183,11 +189,11 @@ fn alternative(
     let mut text = match found.iter().find(|other| other.name() != chosen.name()) {
         Some(other) if other.is_current() => format!("the one in service is on {other}"),
         Some(other) => format!("the best other one is on {other}"),
-        None => "no running server has another".to_owned(),
+        None => "no other one can be used now".to_owned(),
     };
     let absent = absent_holders(topology, [config]);
     if !absent.is_empty() {
-        text += &format!("; start {} instead if you can", absent.join(" or "));
+        text += &format!("; bring back {} instead if you can", absent.join(" or "));
     }
     text
 }

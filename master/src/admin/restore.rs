@@ -34,9 +34,10 @@ pub(crate) async fn set_aside_unused_replicas(
         return Ok(());
     };
     let unused = unused_replicas(cluster, id, |it| (Choice::of(id, it), refusal(id, it)));
-    let usable = unused.iter().find(|(choice, _)| choice.is_usable(cluster, &config));
-    if let Some((_, refusal)) = usable.filter(|_| !may_lose) {
-        return Err(Problem::new(Code::Conflict, refusal.clone()));
+    for (choice, refusal) in &unused {
+        if !may_lose && !choice.lacks_shards(cluster, peers, &config).await {
+            return Err(Problem::new(Code::Conflict, refusal.clone()));
+        }
     }
     for (choice, _) in &unused {
         choice.send::<()>(cluster, peers, NamedReplica::SET_ASIDE_ROUTE).await?;

@@ -243,9 +243,10 @@ impl DesiredState {
 
     /// The lost masters may have reset a volume, which would make its mark one of another history.
     fn adopt(&mut self, state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
-        for held in volumes {
-            if state.volume(held.id).is_some_and(|known| known.epoch < held.epoch) {
-                Arc::make_mut(&mut self.marks).drop_position(held.id);
+        for held in volumes.iter().filter(|held| !state.deleted.contains(held.id)) {
+            let is_newer = state.volume(held.id).is_none_or(|known| known.epoch < held.epoch);
+            if is_newer && state.feature_level >= FeatureLevel::MARKS {
+                Arc::make_mut(&mut self.marks).recover(held);
             }
         }
         continuation::adopt(state, volumes);
@@ -366,6 +367,11 @@ impl ReplicatedState {
             }
             (Command::RestoreVolume(restored), Outcome::Volumes { .. }) => {
                 self.marks_mut().begin_log(restored.volume.id, restored.epoch);
+            }
+            (Command::RecoverVolumes { .. }, Outcome::Volumes { configs }) => {
+                for config in configs {
+                    self.marks_mut().recover(config);
+                }
             }
             (Command::RaiseFeatureLevel { .. }, _) => {
                 self.desired.readmit_enrolled(&mut self.cluster)

@@ -114,9 +114,10 @@ impl Marks {
         self.lost.remove(&id).is_some()
     }
 
-    /// The volume's first member then reports a new one.
-    pub(super) fn drop_position(&mut self, id: VolumeId) {
-        self.positions.remove(&id);
+    /// A configuration from a sidecar is a reset: an absent replica may have acknowledged writes of its epoch that
+    /// the present ones lack. The volume's first member then reports a new position.
+    pub(super) fn recover(&mut self, config: &VolumeConfig) {
+        self.begin_log(config.id, Epoch(config.epoch.0.saturating_add(1)));
     }
 
     /// A volume begins a new log in `epoch`, which an operator chose.

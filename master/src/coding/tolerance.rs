@@ -131,10 +131,11 @@ impl Holdings {
         };
         let view = survey.view(config);
         let shard = |(number, server): (usize, &ServerId)| {
-            topology.server(*server).filter(|server| server.is_alive)?;
+            let holder = topology.server(*server).filter(|server| server.is_alive)?;
             // Until a poll covers the volume, its shards count neither as lost nor as spares.
             let is_intact = survey.volumes.contains_key(&config.id)
-                && view.shard(generation, number)?.is_intact();
+                && view.shard(generation, number)?.is_intact()
+                && holder.hung_disks() == 0;
             Some(Holder { server: *server, is_intact })
         };
         let is_full = |member: &&Holder| {

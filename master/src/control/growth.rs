@@ -38,6 +38,7 @@ use crate::{
         growth::volumes_to_grow,
         new_volumes::Growth,
     },
+    topology::has_healthy_replica,
     volume_layout::{LayoutKey, Layouts},
 };
 
@@ -292,7 +293,16 @@ impl Provisioner {
         let now = self.cluster.clock.boot();
         let work = self.work.lock();
         let lately = work.failed.iter().filter(|(_, at)| now.since(**at) < FAILURE_PAUSE);
-        lately.map(|((_, member), _)| *member).collect()
+        let lately: Vec<(VolumeId, Member)> = lately.map(|(what, _)| *what).collect();
+        drop(work);
+        self.cluster.read(|_, topology| {
+            // A disk that hangs offers no slots, and its creations finish when it responds.
+            let is_explained = |(id, member): &(VolumeId, Member)| {
+                let server = topology.server(member.server);
+                server.is_some_and(|it| it.hung_disks() > 0 || has_healthy_replica(it, *id))
+            };
+            lately.into_iter().filter(|it| !is_explained(it)).map(|(_, member)| member).collect()
+        })
     }
 
     async fn commit_creation(&self, command: Command) -> Result<Vec<VolumeConfig>, Problem> {
@@ -453,7 +463,7 @@ impl Provisioner {
         if !self.cluster.log.leadership().is_leader {
             return;
         }
-        let volumes = self.cluster.read(plan_deletions);
+        let volumes = self.cluster.read_marks(plan_deletions);
         if volumes.is_empty() {
             return;
         }

@@ -35,7 +35,9 @@ pub(crate) fn absent_servers(
         });
         absent.extend(former.map(|server| server.id));
     }
-    absent.retain(|id| topology.live_report(*id, config.id).is_none());
+    absent.retain(|id| {
+        topology.live_report(*id, config.id).is_none_or(|(server, _)| server.is_stale(config))
+    });
     absent.extend(shard_holders(config).filter(is_down));
     absent.retain(|id| !is_forgotten(state, topology, *id));
     absent

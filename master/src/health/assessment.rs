@@ -15,9 +15,11 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, upgrade},
+    cluster_state::marks::Marks,
     coding::{self, ClusterView},
     convergence::served_layouts,
     finding::Finding,
+    volume_layout::Layouts,
 };
 
 /// Followers receive it from the leader, so new fields need defaults.
@@ -84,21 +86,14 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
         servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
-        let explained = replicas::examine(&mut report, cluster_view, marks);
-        let counts = volumes::examine(
+        let counts = examine_storage(
             &mut report,
             cluster_view,
+            marks,
             &layouts,
             &erasure_coding,
-            &explained,
             has_leader,
         );
-        let need = |id| match layouts.volumes.get(&id) {
-            Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
-            None if state.deleted.contains(id) => disks::Need::None,
-            _ => disks::Need::LastReplica,
-        };
-        report.extend(disks::findings(topology, need));
         if has_leader {
             let takes_uploads =
                 uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
@@ -145,6 +140,26 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         refused_assigns: cluster.convergence.refused_assigns(),
         is_from_leader: matches!(vantage, Vantage::Leader { .. }),
     }
+}
+
+fn examine_storage(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    layouts: &Layouts,
+    erasure_coding: &CodingStatus,
+    has_leader: bool,
+) -> volumes::Counts {
+    let need = |id| match layouts.volumes.get(&id) {
+        Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
+        None if cluster_view.state.deleted.contains(id) => disks::Need::None,
+        _ => disks::Need::LastReplica,
+    };
+    let explained = replicas::examine(report, cluster_view, marks);
+    let counts =
+        volumes::examine(report, cluster_view, layouts, erasure_coding, &explained, has_leader);
+    report.extend(disks::findings(cluster_view.topology, need));
+    counts
 }
 
 impl Assessment {

@@ -129,7 +129,10 @@ fn describe(
             let finding = Finding::new(FindingCode::ReplicaUnassigned, sentence);
             return finding.at_most(Verdict::AtRisk).with_commands([accept]);
         }
-        Cause::Stale => (FindingCode::VolumeStale, "are older than the last acknowledged writes"),
+        Cause::Stale => (
+            FindingCode::VolumeStale,
+            "are older than the last acknowledged writes, or of another history",
+        ),
         Cause::LacksSidecar => {
             (FindingCode::VolumeStale, "have no .dulse file to show that they are current")
         }
@@ -142,11 +145,11 @@ fn describe(
         absent if absent.is_empty() => {
             "put the current files back and restart their server".to_owned()
         }
-        absent => format!("start {} with the current files", absent.join(" and ")),
+        absent => format!("bring back {} with the current files", absent.join(" and ")),
     };
     let sentence = format!(
         "{volumes} cannot be read, because the files on {url} {fact}: {remedy}, or continue with these by \
-         `{accept}`"
+         `{accept}`, unless you have a newer backup (see docs/old-copies.md)"
     );
     Finding::new(code, sentence).with_commands([accept])
 }
@@ -160,10 +163,16 @@ fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<
     };
     let (comparison, command) = match current {
         None => ("no running server has the current one".to_owned(), None),
-        Some(current) if !other.has_sidecar => (
-            format!("the one in service is {current}"),
-            (other.contents.live_needles <= current.contents.live_needles).then_some(&discard),
-        ),
+        Some(current)
+            if [other, current]
+                .iter()
+                .any(|it| it.contents.modified_at_secs == 0 && it.contents.live_needles > 0) =>
+        {
+            (
+                format!("the one in service is {current}"),
+                (other.contents.live_needles <= current.contents.live_needles).then_some(&discard),
+            )
+        }
         Some(current) if other.recency() > current.recency() => {
             (format!("it is newer than the one in service, {current}"), Some(&keep))
         }
@@ -173,7 +182,8 @@ fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<
     };
     let sentence = format!(
         "volume {id} has a replica that is {place}, {other}, and {comparison}. Each may have files that the \
-         other lacks: continue with it by `{keep}`, or give it up with `{discard}`"
+         other lacks: continue with it by `{keep}`, or give it up with `{discard}`. `dulse export` reads \
+         its files"
     );
     Finding::new(code, sentence).at_most(Verdict::AtRisk).with_commands(command.cloned())
 }

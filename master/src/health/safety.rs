@@ -140,6 +140,8 @@ fn present_outage(health: &Health) -> Option<Statement> {
         (Level::Critical, "The masters have no leader, which stops uploads and can stop reads.")
     } else if health.verdict == Verdict::Unavailable {
         (Level::Critical, &*health.summary)
+    } else if health.count(FindingCode::DiskStalled) > 0 {
+        (Level::Warning, "A disk hangs, so requests that need it fail or wait.")
     } else {
         return None;
     };

@@ -259,7 +259,7 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     let message = match cause {
         Some(cause) => format!("volume {id} is unavailable: {cause}"),
         None => format!(
-            "volume {id} is unavailable: no server with a replica is connected; `dulse status` \
+            "volume {id} is unavailable: no server with a current replica is connected; `dulse status` \
              names the cause and the remedy"
         ),
     };

@@ -6,10 +6,11 @@
 //! The volume is deleted once every member reports it as expired. For one that was never written,
 //! the primary's report suffices.
 
-use dulse_shared::wire::{Condition, VolumeConfig, VolumeReport};
+use dulse_shared::wire::{Condition, Epoch, VolumeConfig, VolumeReport};
 
 use crate::{
-    cluster_state::{ClusterState, Deletion},
+    cluster_state::{ClusterState, Deletion, marks::Marks},
+    placement::has_left,
     topology::{Topology, replicas::has_other_replicas},
 };
 
@@ -17,7 +18,13 @@ use crate::{
 const MAX_AT_ONCE: usize = 256;
 
 /// The volumes to delete now.
-pub(crate) fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<Deletion> {
+pub(crate) fn plan_deletions(
+    state: &ClusterState,
+    topology: &Topology,
+    marks: &Marks,
+) -> Vec<Deletion> {
+    let is_one_away =
+        || topology.servers().any(|it| !it.is_alive && !has_left(state, topology, it));
     let is_due = |config: &&VolumeConfig| {
         let mut reports = config.members.iter().map(|member| {
             let (_, report) = topology.live_report(member.server, config.id)?;
@@ -27,6 +34,7 @@ pub(crate) fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<D
             None => false,
             // Another history of the volume may have needles that have not expired.
             Some(_) if has_other_replicas(topology, config) => false,
+            Some(_) if marks.of(config.id).reset > Epoch(1) && is_one_away() => false,
             Some(first) if first.was_never_written() => true,
             Some(_) => !config.ttl.is_none() && reports.all(|report| report.is_some()),
         }
@@ -91,6 +99,10 @@ mod tests {
 
     fn is_planned(state: &ClusterState, second: VolumeReport) -> bool {
         !plan_deletions(state, &topology(&[expired(), second])).is_empty()
+    }
+
+    fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<Deletion> {
+        super::plan_deletions(state, topology, &Marks::default())
     }
 
     #[test]

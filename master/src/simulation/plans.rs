@@ -148,7 +148,7 @@ impl World {
     }
 
     fn delete_expired(&mut self) -> Result<usize, Violation> {
-        let volumes = plan_deletions(self.state(), &self.topologies[LEADER]);
+        let volumes = plan_deletions(self.state(), &self.topologies[LEADER], &Default::default());
         let planned = volumes.len();
         if planned > 0 {
             self.commit(&Command::DeleteVolumes { volumes })?;

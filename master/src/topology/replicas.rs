@@ -10,7 +10,7 @@ use dulse_protocol::replicas::{Contents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    wire::{Epoch, ForeignVolume, VolumeConfig, VolumeReport},
+    wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeReport},
 };
 
 use super::{
@@ -123,16 +123,21 @@ pub(crate) fn find_set_aside(topology: &Topology, id: VolumeId) -> Vec<FoundRepl
     of_each.collect()
 }
 
-/// The addresses of the stopped or unreachable servers that may have current replicas of these volumes.
+/// The addresses of the servers that may have current replicas of these volumes, but are unreachable or cannot use them.
 pub(crate) fn absent_holders<'a>(
     topology: &Topology,
     configs: impl IntoIterator<Item = &'a VolumeConfig>,
 ) -> Vec<String> {
-    let holders = configs.into_iter().flat_map(VolumeConfig::holders);
-    let servers: BTreeSet<_> = holders.map(|holder| holder.server).collect();
-    let absent =
-        servers.into_iter().filter(|id| topology.server(*id).is_none_or(|it| !it.is_alive));
-    absent.map(|id| topology.name_of(id)).collect()
+    let is_absent = |id: VolumeId, server: &VolumeServer| {
+        let has_failed =
+            server.volumes.get(&id).is_some_and(|it| it.condition == Condition::Failed);
+        !server.is_alive || has_failed || server.unserved_reason(id).is_some()
+    };
+    let absent = configs.into_iter().flat_map(|config| {
+        let holders = config.holders().map(|holder| holder.server);
+        holders.filter(move |id| topology.server(*id).is_none_or(|it| is_absent(config.id, it)))
+    });
+    absent.collect::<BTreeSet<_>>().into_iter().map(|id| topology.name_of(id)).collect()
 }
 
 fn in_place<'a>(
@@ -142,7 +147,12 @@ fn in_place<'a>(
 ) -> Option<FoundReplica<'a>> {
     let (contents, has_sidecar) = match server.volumes.get(&config.id) {
         Some(report) if is_same_kind(config, report) && has_healthy_replica(server, config.id) => {
-            (report.into(), true)
+            let mut contents = Contents::from(report);
+            if config.closed && contents.records <= 1 {
+                // Imported and restored files count as one record, with the time of their arrival.
+                contents.modified_at_secs = 0;
+            }
+            (contents, true)
         }
         Some(_) => return None,
         None => {

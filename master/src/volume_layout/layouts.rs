@@ -104,7 +104,7 @@ impl VolumeStatus {
                  docs/backup.md), or give the data up with `dulse volume delete ID`"
             }
             Self::ServerGone => {
-                "is unavailable because no server with a replica is reachable: restart the \
+                "is unavailable because no server with a current replica is reachable: restart the \
                  server, or run `dulse volume restore ID --from DIR` if it is permanently lost \
                  (see docs/backup.md)"
             }

@@ -93,7 +93,7 @@ fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
         }
         let _other = machines.volume_server(2, 2).start();
         if !is_forgotten_first {
-            assert!(forget(&machines, 1).contains("no volumes were lost"));
+            assert!(forget(&machines, 1).contains("keep its disks"));
             let (is_deleted, text) = machines.command(&["volume", "delete", volume, "--yes"]);
             assert!(!is_deleted && text.contains(&machines.volume(2)), "{text}");
         }
@@ -178,4 +178,25 @@ fn a_drain_outlasts_a_pause_of_its_server() {
         assert!(drain.join().unwrap().contains("can be shut down"));
     });
     assert!(machines.places_of(&last).is_superset(&[2, 3].into()));
+}
+
+#[test]
+fn forgetting_the_partner_of_a_stale_replica_needs_confirmation() {
+    let machines = Machines::new();
+    let _master = machines.only_master().flag("--default-replication=001").start();
+    let [mut restored, mut current] = [1, 2].map(|n| machines.volume_server(n, n).start());
+    machines.upload(0, 1);
+    copy_dir(&machines.dir(1), &machines.dir(3));
+    machines.upload(0, 3);
+    // The open epoch after a restart records the mark.
+    assert!(restored.terminate().success());
+    restored.restart();
+    machines.await_healthy(2);
+    assert!(restored.terminate().success() && current.terminate().success());
+    roll_back(&machines.dir(1), &machines.dir(3));
+    restored.restart();
+    machines.await_finding(0, "VOLUME_STALE", "cannot be read");
+    let (is_done, warning) = machines.command(&["cluster", "forget", &machines.volume(2)]);
+    assert!(!is_done && warning.contains("only current replica"), "{warning}");
+    assert!(forget(&machines, 2).contains("keep its disks"));
 }

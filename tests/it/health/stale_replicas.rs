@@ -65,7 +65,7 @@ fn a_volume_waits_for_its_current_replica_if_that_stops_during_the_repair_of_a_r
     restored.restart();
     current.kill9();
 
-    machines.await_finding(0, "VOLUME_STALE", &format!("start {}", machines.volume(2)));
+    machines.await_finding(0, "VOLUME_STALE", &format!("bring back {}", machines.volume(2)));
     assert_unavailable(&machines, files.last().unwrap());
     current.restart();
     machines.await_healthy(2);
@@ -260,4 +260,22 @@ fn a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     // The files that the backup replaced have one more.
     let _found = machines.volume_server(3, 3).start();
     machines.await_finding(0, "REPLICA_SET_ASIDE", "(3 files");
+}
+
+#[test]
+fn a_recovery_from_an_older_replica_keeps_the_newer_one() {
+    let machines = Machines::new();
+    let (mut servers, files) = backed_up_pair(&machines, "100MB");
+    upload_beside(&machines, &files[0]);
+    servers.iter_mut().for_each(|server| server.kill9());
+    let [master, older, newer] = &mut servers;
+    fs::remove_dir_all(master.dir()).unwrap();
+    roll_back(&machines.dir(1), &machines.dir(3));
+    master.restart();
+    older.spawn();
+    machines.await_finding(0, "MASTERS_LOST", "recover");
+    machines.command(&["cluster", "recover", "--from", &machines.volume(1)]);
+    machines.await_readable(&files);
+    newer.restart();
+    machines.await_finding(0, "REPLICA_SET_ASIDE", &machines.volume(2));
 }

@@ -169,7 +169,7 @@ impl World {
         self.fleet.work();
         self.exchange_heartbeats();
         let (made, deleted) = self.cluster().read(|state, topology| {
-            (fully_created(state, topology), plan_deletions(state, topology))
+            (fully_created(state, topology), plan_deletions(state, topology, &Default::default()))
         });
         if !made.is_empty() {
             self.commit(Command::NoteMade { volumes: made });
