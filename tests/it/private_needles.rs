@@ -182,7 +182,7 @@ fn a_restarted_volume_server_protects_s3_needles_before_it_reaches_a_master() {
     volume.kill9();
     let path = volume.dir().join("dulse.json");
     let identity = fs::read_to_string(&path).unwrap();
-    fs::write(path, identity.replace(r#""version": 4"#, r#""version": 1"#)).unwrap();
+    fs::write(path, identity.replace(r#""version": 5"#, r#""version": 1"#)).unwrap();
     volume.spawn();
     first_read().error(503, "not_ready");
     assert_eq!(get(&plain.url).text(), "plain");

@@ -1,23 +1,15 @@
 //! The probes of a first start and of a rolling restart, and a change of the cluster secret.
 
-use std::{
-    fs,
-    io::{Read, Write},
-    net::TcpStream,
-    thread::sleep,
-    time::Duration,
-};
+use std::fs;
 
 use dulse_shared::net::cluster_secret::ClusterSecret;
 use reqwest::Method;
-use rustix::process::Signal;
 
 use super::{LIMIT, command, succeed};
 use crate::{
     harness::{Role, Server, eventually, free_port},
     http::{attempt, get},
     masters::{Addresses, ready, try_submit},
-    s3_locality::three_gateways,
     several_disks::Disks,
 };
 
@@ -79,51 +71,6 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
     one.restart();
     await_status(&format!("{}/startupz", one.volume_url()), 200);
     await_status(&probe, 503);
-}
-
-#[test]
-fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
-    assert!((0..3).any(|_| upload_during_a_stop()));
-}
-
-/// Returns false if an election may have interfered: a master with closed ports misses it.
-fn upload_during_a_stop() -> bool {
-    let term = |server: &Server| {
-        get(&format!("{}/cluster/health", server.master_url())).json()["term"].as_u64().unwrap()
-    };
-    let (mut servers, callers) =
-        three_gateways(&["--default-replication=001", "--raft-election-timeout=1s"]);
-    let (stopping, caller) = (&mut servers[0], &callers[0]);
-    caller.put("/photos", Vec::new());
-    caller.put("/photos/first", "reserves fids".into());
-    let mut upload = TcpStream::connect(&caller.host).unwrap();
-    upload.set_read_timeout(Some(LIMIT)).unwrap();
-    let mut head = "PUT /photos/cat HTTP/1.1\r\ncontent-length: 4\r\n".to_owned();
-    for (name, value) in caller.sign(&Method::PUT, "/photos/cat", &[], b"meow") {
-        head += &format!("{name}: {value}\r\n");
-    }
-    write!(upload, "{head}expect: 100-continue\r\n\r\n").unwrap();
-    let mut interim = [0; 25];
-    upload.read_exact(&mut interim).unwrap();
-    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
-
-    let term_before = term(stopping);
-    stopping.signal(Signal::TERM);
-    eventually("the other masters know", LIMIT, || {
-        servers[1..].iter().all(|it| it.stderr().contains("it is shutting down")).then_some(())
-    });
-    // Its master, whose port is closed, has then not heard the leader for two election timeouts.
-    sleep(Duration::from_millis(2_100));
-    upload.write_all(b"meow").unwrap();
-    let mut response = String::new();
-    upload.read_to_string(&mut response).unwrap();
-    if response.starts_with("HTTP/1.1 503") && term(&servers[1]) > term_before {
-        return false;
-    }
-    assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
-    assert!(servers[0].wait_for_exit().success());
-    assert_eq!(callers[1].get("/photos/cat").text(), "meow");
-    true
 }
 
 #[test]

@@ -28,7 +28,12 @@ pub(crate) fn assert_soon_used(newcomer: &Server, mut upload: impl FnMut(usize))
 fn a_new_server_gets_assigned_fids_and_large_uploads_of_any_collection() {
     let master = Server::builder().start();
     let url = format!("{}/submit?collection=photos", master.master_url());
-    let submit = |_| assert_eq!(send(Method::POST, &url, &[], vec![1; 2 << 20]).status, 201);
+    let submit = |_| {
+        assert_eq!(
+            send(Method::POST, &url, &[("content-type", "image/png")], vec![1; 2 << 20]).status,
+            201
+        )
+    };
     let put = |_| drop(Needles::default().put(&master, b"by fid"));
     submit(0);
     put(0);
