@@ -63,6 +63,10 @@ impl Machines {
         format!("{}:{}", host(n), self.ports[n][2])
     }
 
+    pub(super) fn volume_with_cluster_port(&self, n: usize) -> String {
+        format!("{}.{}", self.volume(n), self.ports[n][3])
+    }
+
     fn builder(&self, n: usize, machine: usize) -> ServerBuilder {
         let secret = format!("--cluster-secret-file={}", self.secret().display());
         Server::builder().dir(self.dir(n)).flag(secret).flag(format!("--ip={}", host(machine)))

@@ -274,7 +274,7 @@ fn a_recovery_from_an_older_replica_keeps_the_newer_one() {
     master.restart();
     older.spawn();
     machines.await_finding(0, "MASTERS_LOST", "recover");
-    machines.command(&["cluster", "recover", "--from", &machines.volume(1)]);
+    machines.command(&["cluster", "recover", "--from", &machines.volume_with_cluster_port(1)]);
     machines.await_readable(&files);
     newer.restart();
     machines.await_finding(0, "REPLICA_SET_ASIDE", &machines.volume(2));
