@@ -6,9 +6,9 @@
 run. Each disk is an ext4 on a loop device. For each server, one loop of curl uploads 2 kB and another 5 MB. First
 strace delays every sync of one server by two seconds. Then each disk is frozen for --seconds, the leader's first.
 
-Exit 1 unless every upload to a master with a working disk succeeds within 10 s, the status names each frozen disk,
-the slow disk keeps getting files and is never called stalled, and every acknowledged file is intact. Needs root,
-util-linux, iproute2, e2fsprogs, curl and strace.
+Exit 1 unless every upload to a master with a working disk succeeds, within 10 s if a disk is frozen, the status names
+each frozen disk, the slow disk keeps getting files and is never called stalled, and every acknowledged file is intact.
+Needs root, util-linux, iproute2, e2fsprogs, curl and strace.
 """
 
 import argparse
@@ -38,6 +38,8 @@ DISK_BYTES = 8 << 30
 # The pause after an upload of each size. It bounds the data of a run.
 PAUSES_S = {2_000: 0.05, 5_000_000: 1.0}
 UPLOAD_LIMIT_S = 10
+# A slow disk stays in service, so an upload to it waits for several syncs.
+CURL_LIMIT_S = 30
 SLOW_SYNC_US = 2_000_000
 # Uploads run this long before and after a fault.
 MARGIN_S = 2
@@ -110,7 +112,7 @@ class Cluster:
 
 def upload_until(stop: threading.Event, master: Dulse, file: Path) -> list[Upload]:
     uploads = []
-    curl = ["curl", "-sS", "--noproxy", "*", "--fail-with-body", "--max-time", str(3 * UPLOAD_LIMIT_S)]
+    curl = ["curl", "-sS", "--noproxy", "*", "--fail-with-body", "--max-time", str(CURL_LIMIT_S)]
     while not stop.wait(PAUSES_S[file.stat().st_size]):
         began = time.monotonic()
         done = attempt(*curl, "-F", f"file=@{file}", f"http://{master.master}/submit")
@@ -165,14 +167,14 @@ def summary(uploads: list[Upload]) -> str:
     return f"{len(uploads)} uploads, {failed} failed, slowest {max(upload.seconds for upload in uploads):.1f} s"
 
 
-def judge(cluster: Cluster, server: Dulse, uploads: list[Upload]) -> Iterator[str]:
+def judge(cluster: Cluster, server: Dulse, uploads: list[Upload], limit_s: float) -> Iterator[str]:
     """Yields the violations among the uploads during a fault of the server's disk."""
     others = [upload for upload in uploads if upload.master is not server]
     say(f"  through masters with a working disk: {summary(others)}")
     if own := [upload for upload in uploads if upload.master is server]:
         say(f"  through its own master: {summary(own)}")
     for upload in others:
-        if upload.fid is None or upload.seconds > UPLOAD_LIMIT_S:
+        if upload.fid is None or upload.seconds > limit_s:
             yield f"{upload.file.name} to {upload.master.name} took {upload.seconds:.1f} s: {upload.output}"
     cluster.await_health()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -191,7 +193,7 @@ def hang(cluster: Cluster, server: Dulse, files: list[Path], seconds: float) -> 
         yield f"the status did not name the disk of {server.name}"
     else:
         say(f"  the status named it after {named_s:.1f} s")
-    yield from judge(cluster, server, uploads)
+    yield from judge(cluster, server, uploads, UPLOAD_LIMIT_S)
 
 
 def slow_down(cluster: Cluster, server: Dulse, files: list[Path], seconds: float) -> Iterator[str]:
@@ -204,7 +206,7 @@ def slow_down(cluster: Cluster, server: Dulse, files: list[Path], seconds: float
     say(f"  it stored {added} files in the second half")
     if early or late or added <= 0:
         yield f"the slow disk of {server.name} was called stalled, or got no files"
-    yield from judge(cluster, server, uploads)
+    yield from judge(cluster, server, uploads, CURL_LIMIT_S)
 
 
 def measure(layout: str, files: list[Path], seconds: float) -> Iterator[str]:

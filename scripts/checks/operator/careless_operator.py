@@ -12,7 +12,7 @@ of a file unasked.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
-    --jobs N       seeds at a time; they mostly wait, so the default is 12 for each core
+    --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
     --skip STEP    leave out steps, to shorten a failing history
     --verbose      print the steps and keep the logs of seeds that pass, too
 
@@ -40,7 +40,7 @@ from seeds import Journal, parse_seeds, play_seeds
 DEFAULT_SEEDS = range(300)
 # One of each starting shape.
 QUICK_SEEDS = (7, 8, 9, 13)
-JOBS_PER_CORE = 12
+JOBS_PER_CORE = 8
 
 
 def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> None:

@@ -150,9 +150,12 @@ def _wait_s(turn: Turn) -> float:
 
 def _begin_drain(site: Site, node: Node) -> None:
     node.is_draining = True
+    # The masters may know the address only as that of a directory that was there before.
+    servers = {server for server, address in site.roster.items() if address == node.volume_address}
     if identity := node.identity():
-        site.roster.pop(identity.server, None)
-        site.draining.add(identity.server)
+        servers.add(identity.server)
+    site.roster = {server: address for server, address in site.roster.items() if server not in servers}
+    site.draining |= servers
 
 
 def _insist(site: Site, *words: str) -> None:

@@ -264,7 +264,9 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
             return True
         if outcome.code == 2 and not finding.is_prose:
             raise Violation("remedy-cannot-run", f"{outcome.output}\n{finding}")
-        if consent := [flag for flag in CONSENT_FLAGS if flag in outcome.output and flag not in words]:
+        # Without the other commands that it suggests.
+        request = re.sub("`dulse [^`]*`", "", outcome.output)
+        if consent := [flag for flag in CONSENT_FLAGS if flag in request and flag not in words]:
             words = [*words, consent[-1]]
         elif outcome.code == 1 and len(finding.commands) > 1:
             # The finding may be gone by now, and with it this command.
