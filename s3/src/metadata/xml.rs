@@ -131,6 +131,11 @@ impl Element {
     }
 }
 
+/// Whether XML 1.0 has all its characters.
+pub(crate) fn fits_xml(text: &str) -> bool {
+    text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
+}
+
 fn resolve(reference: &BytesRef<'_>) -> Result<String, String> {
     if let Some(char) = reference.resolve_char_ref().map_err(|error| error.to_string())? {
         return Ok(char.into());

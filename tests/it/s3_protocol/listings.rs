@@ -62,3 +62,31 @@ fn uploads_of_one_key_are_listed_oldest_first() {
     let listed = elements(&store.text("/bucket?uploads"), "UploadId");
     assert!(listed.iter().map(|id| format!("/bucket/a?uploadId={id}")).eq(begun));
 }
+
+#[test]
+fn a_client_that_decodes_the_prefix_gets_the_one_that_it_sent() {
+    let store = Store::start();
+    for (prefix, returned) in
+        [("c++/", "c%2B%2B/"), ("t=10%3A00/", "t%3D10%253A00/"), ("a é/", "a é/")]
+    {
+        let page = store.text(&format!("/bucket?encoding-type=url&prefix={}", encode(prefix)));
+        assert_eq!(element(&page, "Prefix"), returned);
+    }
+}
+
+#[test]
+fn a_token_needs_no_unescaping_and_an_earlier_one_still_works() {
+    let store = Store::start();
+    for key in ["R&D<'a'>/1", "R&D<'a'>/2"] {
+        store.ok(&format!("PUT /bucket/{}", encode(key)), &[], "");
+    }
+    let token = element(&store.text("/bucket?list-type=2&max-keys=1"), "NextContinuationToken");
+    assert!(!token.contains(['&', '<', '\'']), "{token}");
+    for token in [&*token, "R&D<'a'>/1"] {
+        let page = store.text(&format!("/bucket?list-type=2&continuation-token={}", encode(token)));
+        assert!(
+            element(&page, "KeyCount") == "1" && element(&page, "Key").ends_with("/2"),
+            "{page}"
+        );
+    }
+}

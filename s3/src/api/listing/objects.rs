@@ -14,6 +14,7 @@ use crate::{
         encryption::digests,
         keys::{ObjectPath, Table},
         rows::{Object, ObjectSummary},
+        xml::fits_xml,
     },
 };
 
@@ -51,9 +52,10 @@ pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
     let parameters = &cx.head.query;
     let query = ListQuery::of(cx, parameters.get("marker").unwrap_or_default(), "max-keys")?;
     let Listed { page, last, .. } = list(cx, &query, true).await?;
-    // botocore does not decode this field.
-    let prefix =
-        if fits_xml(query.prefix) { query.prefix.into() } else { query.encode(query.prefix) };
+    // Java's SDK decodes this field and asks for the next page with it. botocore does not decode it, so it stays
+    // plain where decoding changes nothing.
+    let is_plain = fits_xml(query.prefix) && !query.prefix.contains(['%', '+']);
+    let prefix = if is_plain { query.prefix.into() } else { query.encode(query.prefix) };
     let next_marker = last.as_deref().filter(|_| parameters.has("delimiter"));
     let mut head = Xml::default();
     head.text("Name", query.bucket)
@@ -120,11 +122,11 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
     Ok(listed)
 }
 
-/// Clients never URL-decode a token, and some trim it.
+/// A token has nothing that XML escapes or that a client could trim: DuckDB sends it back without unescaping it.
 fn token_of(key: &str) -> String {
-    match fits_xml(key) && key.trim() == key && !key.starts_with(ENCODED_TOKEN) {
-        true => key.to_owned(),
-        false => format!("{ENCODED_TOKEN}{}", utf8_percent_encode(key, PATH)),
+    match utf8_percent_encode(key, PATH).to_string() {
+        plain if plain == key => plain,
+        encoded => format!("{ENCODED_TOKEN}{encoded}"),
     }
 }
 
@@ -133,9 +135,4 @@ fn key_of_token(token: &str) -> String {
         Some(encoded) => percent_decode_str(encoded).decode_utf8_lossy().into_owned(),
         None => token.to_owned(),
     }
-}
-
-/// Whether XML 1.0 has all its characters.
-fn fits_xml(text: &str) -> bool {
-    text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
 }
