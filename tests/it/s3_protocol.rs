@@ -21,3 +21,4 @@ pub mod store;
 mod stored_headers;
 mod unimplemented;
 mod unknown_length;
+mod unusual_input;

@@ -36,7 +36,7 @@ pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
         })
     };
     let retain_until = head.header(RETAIN_UNTIL).map(parse_time).transpose()?;
-    let user_defined = user_defined(head)?;
+    let user_defined = user_defined(head);
     check_user_defined(&user_defined)?;
     let retention = match (head.header(LOCK_MODE), retain_until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
@@ -60,8 +60,9 @@ pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     })
 }
 
-/// A value that consists of RFC 2047's encoded words is stored decoded, as on AWS.
-fn user_defined(head: &Head) -> S3Result<BTreeMap<String, String>> {
+/// A value that consists of RFC 2047's encoded words is stored decoded, as on AWS. If they are not
+/// UTF-8, it is stored as it was sent, as on MinIO.
+fn user_defined(head: &Head) -> BTreeMap<String, String> {
     let mut entries = BTreeMap::new();
     for (header, value) in &head.headers {
         let name = header.as_str().strip_prefix(METADATA_PREFIX);
@@ -69,15 +70,13 @@ fn user_defined(head: &Head) -> S3Result<BTreeMap<String, String>> {
         let text = text_of(value.as_bytes());
         let text = match text.trim() {
             words if words.starts_with("=?") && words.ends_with("?=") => {
-                decoded_words_in(words, |_| true).ok_or_else(|| {
-                    s3_error!(InvalidArgument, "{header} has an invalid RFC 2047 encoded word")
-                })?
+                decoded_words_in(words, |_| true).unwrap_or_else(|| words.to_owned())
             }
             plain => plain.to_owned(),
         };
         entries.insert(name.to_owned(), text);
     }
-    Ok(entries)
+    entries
 }
 
 pub(super) fn check_user_defined(user_defined: &BTreeMap<String, String>) -> S3Result<()> {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::metadata::{
     rows::{ObjectMetadata, Tags},
-    xml::Element,
+    xml::{Element, fits_xml},
 };
 
 const MAX_OBJECT_TAGS: usize = 10;
@@ -105,6 +105,10 @@ fn validate<'a>(
                 "a tag's key must have 1 to 128 characters, and its value at most 256"
             )
             .with_element("TagKey", key));
+        }
+        if !fits_xml(key) || !fits_xml(value) {
+            return Err(s3_error!(InvalidTag, "a tag must not contain control characters")
+                .with_element("TagKey", key));
         }
         if tags.insert(key.to_owned(), value.to_owned()).is_some() {
             return Err(s3_error!(InvalidTag, "Cannot provide multiple Tags with the same key")

@@ -45,7 +45,7 @@ pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<El
     if text.is_empty() {
         return Ok(None);
     }
-    normalized(Element::parse(&text).map_err(malformed)?).map(Some)
+    normalized(Element::parse_request(&text).map_err(malformed)?).map(Some)
 }
 
 pub(super) fn normalized(mut root: Element) -> S3Result<Element> {

@@ -3,7 +3,7 @@
 use quick_xml::{
     Reader,
     escape::{escape, resolve_xml_entity},
-    events::{BytesRef, Event},
+    events::{BytesRef, BytesStart, Event},
 };
 
 /// S3's deepest document has six levels.
@@ -30,13 +30,31 @@ impl Element {
         Self { children: children.into_iter().collect(), ..Self::leaf(name, "") }
     }
 
-    /// The root element of a document.
+    /// The root element of a document that is stored, or that another server sent.
     pub(crate) fn parse(document: &[u8]) -> Result<Self, String> {
+        Self::read(document, |_| Ok(()))
+    }
+
+    /// The same for a client's document. It refuses whatever has a meaning that the tree would lack.
+    pub(crate) fn parse_request(document: &[u8]) -> Result<Self, String> {
+        Self::read(document, |event| match event {
+            Event::Start(start) => check_attributes(start),
+            // It can give attributes to elements.
+            Event::DocType(definition) if definition.contains(&b'[') => {
+                Err("a document type definition is not supported".to_owned())
+            }
+            _ => Ok(()),
+        })
+    }
+
+    fn read(document: &[u8], check: fn(&Event<'_>) -> Result<(), String>) -> Result<Self, String> {
         let mut reader = Reader::from_reader(document);
         reader.config_mut().expand_empty_elements = true;
         let (mut ancestors, mut current, mut count) = (Vec::new(), Self::default(), 0);
         loop {
-            match reader.read_event().map_err(|error| error.to_string())? {
+            let event = reader.read_event().map_err(|error| error.to_string())?;
+            check(&event)?;
+            match event {
                 Event::Start(start) => {
                     count += 1;
                     if ancestors.len() == MAX_DEPTH || count > MAX_ELEMENTS {
@@ -134,6 +152,24 @@ impl Element {
 /// Whether XML 1.0 has all its characters.
 pub(crate) fn fits_xml(text: &str) -> bool {
     text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
+}
+
+/// Accepts namespaces and their schemas, and the type of a grantee, which its children also show.
+fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
+    // The search for duplicates takes quadratic time.
+    for attribute in start.attributes().with_checks(false) {
+        let key = attribute.map_err(|error| error.to_string())?.key;
+        let is_descriptive = key.as_namespace_binding().is_some()
+            || matches!(
+                (start.local_name().as_ref(), key.local_name().as_ref()),
+                (b"Grantee", b"type" | b"xsi") | (_, b"schemaLocation")
+            );
+        if !is_descriptive {
+            let (element, attribute) = (utf8(start.name().0)?, utf8(key.0)?);
+            return Err(format!("{element} cannot have the attribute {attribute}: use an element"));
+        }
+    }
+    Ok(())
 }
 
 fn resolve(reference: &BytesRef<'_>) -> Result<String, String> {

@@ -298,7 +298,7 @@ fn has_effect(name: &str) -> bool {
 
 fn tags_as_header(xml: &str) -> S3Result<String> {
     let invalid = |cause| s3_error!(MalformedXML, "invalid `tagging` field: {cause}");
-    let root = Element::parse(xml.as_bytes()).map_err(invalid)?;
+    let root = Element::parse_request(xml.as_bytes()).map_err(invalid)?;
     match &root.children[..] {
         [set] if set.name == "TagSet" => Ok(canonical(set.tags().map_err(invalid)?.into_iter())),
         _ => Err(invalid("it must have one TagSet".to_owned())),

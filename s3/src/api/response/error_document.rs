@@ -17,6 +17,9 @@ use crate::api::{error_codes::ErrorCode, errors::S3Error, request::query::Query}
 /// MinIO's clients require it in the errors of the query APIs.
 pub(crate) const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 
+/// Any key fits, and so does the canonical request of an ordinary signature.
+const MAX_ELEMENT_BYTES: usize = 8 << 10;
+
 /// What an error body repeats of its request, besides the bucket and the key.
 pub(crate) struct RequestLine {
     method: Method,
@@ -46,9 +49,12 @@ pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> R
     response
 }
 
-/// Parsers refuse these characters even as references, and the client would miss the code.
+/// Shortens text that repeats a long input.
 fn readable(text: &str) -> String {
-    text.replace(|char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}'), "\u{fffd}")
+    let (kept, rest) = text.split_at(text.floor_char_boundary(MAX_ELEMENT_BYTES));
+    // Parsers refuse these characters even as references, and the client would miss the code.
+    let kept = kept.replace(|char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}'), "\u{fffd}");
+    if rest.is_empty() { kept } else { kept + "..." }
 }
 
 fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
@@ -107,6 +113,6 @@ fn query_api_error(error: &S3Error, request: &Entry) -> Response {
 fn minio_admin_error(error: &S3Error, request: &Entry) -> Response {
     let own = error.elements().iter().find(|(name, _)| *name == "Code");
     let code = own.map_or(error.code().as_str(), |(_, code)| code);
-    let body = serde_json::json!({"Code": code, "Message": explanation_of(error), "RequestId": request.request_id});
+    let body = serde_json::json!({"Code": code, "Message": readable(explanation_of(error)), "RequestId": request.request_id});
     Json(body).into_response()
 }
