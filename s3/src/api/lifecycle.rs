@@ -27,7 +27,7 @@ use crate::{
         store::Store,
         xml::Element,
     },
-    protocol::timestamp::Timestamp,
+    protocol::{headers::encoded_words, timestamp::Timestamp},
 };
 
 const MAX_RULES: usize = 1_000;
@@ -128,6 +128,25 @@ pub(super) fn expiration(
         matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min()?;
     let (date, id) = (http_date(at_ms.div_ceil(1_000))?, utf8_percent_encode(id, COMPONENT));
     Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
+}
+
+/// Names the first rule that will abort an upload to the request's key.
+pub(super) fn with_abort_rule(
+    cx: &Context,
+    initiated_ms: u64,
+    mut response: Response,
+) -> S3Result<Response> {
+    let rules = cx.gateway.lifecycle_rules.of(&cx.grounds.rules.bucket).unwrap_or_default();
+    let due = rules
+        .iter()
+        .filter_map(|rule| Some((rule.abort_ms(&cx.head.key, initiated_ms)?, &rule.id)));
+    if let Some((at_ms, id)) = due.min()
+        && let Some(date) = http_date(at_ms.div_ceil(1_000))
+    {
+        insert(response.headers_mut(), "x-amz-abort-date", &date)?;
+        insert(response.headers_mut(), "x-amz-abort-rule-id", &*encoded_words(id))?;
+    }
+    Ok(response)
 }
 
 pub(super) fn add_expiration(

@@ -16,7 +16,7 @@ use super::{
     errors::{S3Result, s3_error},
     fields::{MAX_PARTS, limit, part_number},
     headers::metadata_of,
-    lifecycle::add_expiration,
+    lifecycle::{add_expiration, with_abort_rule},
     put::{named_source, read_source},
     quota,
     request::{
@@ -88,7 +88,7 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
         insert(response.headers_mut(), "x-amz-checksum-algorithm", algorithm)?;
         insert(response.headers_mut(), "x-amz-checksum-type", checksum_type(*is_composite))?;
     }
-    Ok(response)
+    with_abort_rule(cx, upload.initiated_ms, response)
 }
 
 /// The algorithm, and whether the checksum is composite.
@@ -233,7 +233,7 @@ pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
     let max = limit(max)?;
     let PartsPage { parts, is_truncated } =
         parts_page(store, cx.upload_id(), key.as_ref(), after, max).await?;
-    Ok(respond("ListPartsResult", |xml| {
+    let response = respond("ListPartsResult", |xml| {
         xml.text("Bucket", &cx.head.bucket)
             .text("Key", &cx.head.key)
             .text("UploadId", cx.upload_id())
@@ -257,5 +257,6 @@ pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
                 .checksums(&part.checksums)
                 .close("Part");
         }
-    }))
+    });
+    with_abort_rule(cx, upload.initiated_ms, response)
 }

@@ -157,9 +157,13 @@ impl Rule {
     }
 
     pub(crate) fn aborts_upload(&self, key: &str, initiated_ms: u64, now_ms: u64) -> bool {
-        self.matches_key(key)
-            && self.tags.is_empty()
-            && has_elapsed(self.abort_upload_days, initiated_ms, now_ms)
+        self.abort_ms(key, initiated_ms).is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
+    /// When the rule aborts an upload, if it applies.
+    pub(crate) fn abort_ms(&self, key: &str, initiated_ms: u64) -> Option<u64> {
+        end_ms(self.abort_upload_days, initiated_ms)
+            .filter(|_| self.matches_key(key) && self.tags.is_empty())
     }
 }
 

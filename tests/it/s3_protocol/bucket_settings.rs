@@ -71,3 +71,19 @@ fn a_bucket_can_be_created_with_tags() {
     );
     assert_eq!(element(&store.text("/tagged?tagging"), "Value"), "v");
 }
+
+#[test]
+fn an_upload_names_the_rule_that_will_abort_it() {
+    let store = Store::start();
+    let rules = "<LifecycleConfiguration><Rule><ID>old uploads</ID><Status>Enabled</Status><Prefix>tmp</Prefix>\
+        <AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>\
+        </AbortIncompleteMultipartUpload></Rule></LifecycleConfiguration>";
+    store.ok("PUT /bucket?lifecycle", &[], rules);
+    let list_parts = format!("GET {}", store.begin_upload("/bucket/tmp", &[]));
+    for request in ["POST /bucket/tmp?uploads", &list_parts] {
+        let response = store.ok(request, &[], "");
+        assert_eq!(response.header("x-amz-abort-rule-id").unwrap(), "old uploads");
+        assert!(response.header("x-amz-abort-date").unwrap().ends_with("GMT"));
+    }
+    assert!(store.ok("POST /bucket/kept?uploads", &[], "").header("x-amz-abort-date").is_none());
+}
