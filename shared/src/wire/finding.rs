@@ -70,6 +70,7 @@ impl FindingCode {
     }
 }
 
+// A new code goes at the end, because programs can cast a code to its number.
 finding_codes! {
     // Masters
     NoLeader = "NO_LEADER", Unavailable,
@@ -123,8 +124,6 @@ finding_codes! {
          accept-copy HOST:PORT`";
     ServerOtherCluster = "SERVER_OTHER_CLUSTER", AtRisk,
         "Correct its `--master`, or stop it";
-    ServerUnused = "SERVER_UNUSED", Notice,
-        "Correct its `--rack` or `--data-center`, add servers beside it, or change the replication";
     Full = "FULL", Unavailable,
         "Add a server, delete files, or raise `--max-volumes`";
     TooFewServers = "TOO_FEW_SERVERS", Unavailable,
@@ -165,8 +164,6 @@ finding_codes! {
         "Wait";
     ReplicasShareMachine = "REPLICAS_SHARE_MACHINE", AtRisk,
         "Wait while replicas are moved, or run the commands in the message";
-    ReplicasMisplaced = "REPLICAS_MISPLACED", AtRisk,
-        "Correct the servers' `--rack` or `--data-center`, or run the commands in the message";
     ReplicationPending = "REPLICATION_PENDING", AtRisk,
         "Wait while they are copied. If their replicas do not fit, add a server";
     ReplicationBelowDefault = "REPLICATION_BELOW_DEFAULT", Notice,
@@ -268,4 +265,9 @@ finding_codes! {
     ReplicaSetAside = "REPLICA_SET_ASIDE", AtRisk,
         "Export the files that you need, then continue with it or discard it, with the commands in \
          the message";
+    // Placement
+    ServerUnused = "SERVER_UNUSED", Notice,
+        "Correct its `--rack` or `--data-center`, add servers beside it, or change the replication";
+    ReplicasMisplaced = "REPLICAS_MISPLACED", AtRisk,
+        "Correct the servers' `--rack` or `--data-center`, or run the commands in the message";
 }
