@@ -34,7 +34,7 @@ class Mutation(NamedTuple):
     test: str
 
 
-SYNC = "let synced = dat.sync_data();"
+SYNC = ".sync(|| dat.sync_data());"
 SETTLE = "        let synced = self.sync(volume)"
 CRASHES = "model::a_crash_before_or_after_any_sync_loses_nothing_that_was_answered"
 SEQUENCE = "model::a_volume_agrees_with_the_reference_whatever_happens_to_its_disk"
