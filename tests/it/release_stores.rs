@@ -279,7 +279,11 @@ impl Expected {
     /// Stores a file and an object called `name`, and deletes a file of a coded volume.
     pub fn write(&mut self, server: &Server, name: &str) {
         let caller = Caller::new(server, &self.keys["root"]);
-        caller.put(&format!("/encrypted/{name}"), name.into());
+        // When the clock of a store that was off for days catches up, its open batch is sealed as abandoned.
+        let put =
+            || Some(caller.send(Method::PUT, &format!("/encrypted/{name}"), &[], name.into()));
+        let stored = eventually("an upload", LIMIT, || put().filter(|it| it.status != 503));
+        assert_eq!(stored.status, 200, "{}", stored.text());
         let fid = submit(&server.master_url(), name);
         assert_eq!(self.files.insert(fid, Some(name.to_owned())), None, "a fid is reused");
 

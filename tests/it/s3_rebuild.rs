@@ -66,13 +66,16 @@ fn every_object_returns_after_the_catalog_file_is_removed() {
 #[test]
 fn every_object_returns_after_an_old_master_directory_is_put_back() {
     let (mut server, caller) = start();
+    // The first batch of a run lasts for these few uploads, however long they take.
+    server.terminate();
+    server.restart();
     caller.put("/bucket/changed", b"old".to_vec());
     let (master, scratch) = (server.dir().join("master"), tempfile::tempdir().unwrap());
     // Frozen, not stopped, so that the copy has the batches that later uploads use.
     server.signal(rustix::process::Signal::STOP);
     assert!(run(Command::new("cp").arg("-r").arg(&master).arg(scratch.path())).status.success());
     server.signal(rustix::process::Signal::CONT);
-    put(&caller, 20..60);
+    put(&caller, 20..25);
     caller.put("/bucket/changed", b"new".to_vec());
     crate::s3_garbage::await_deleted(&server, 1);
     server.terminate();
@@ -81,18 +84,18 @@ fn every_object_returns_after_an_old_master_directory_is_put_back() {
     server.restart();
 
     eventually("the newer needles are in quarantine", LIMIT, || {
-        (s3(&server, &["purge"]).1.matches("quarantined: ").count() == 41).then_some(())
+        (s3(&server, &["purge"]).1.matches("quarantined: ").count() == 6).then_some(())
     });
     let (is_success, rebuilt) = s3(&server, &["rebuild"]);
     assert!(!is_success && rebuilt.contains("lack their data"), "{rebuilt}");
     assert!(
-        rebuilt.contains("40 objects were restored") && rebuilt.contains("bucket/changed"),
+        rebuilt.contains("5 objects were restored") && rebuilt.contains("bucket/changed"),
         "{rebuilt}"
     );
     assert!(!s3(&server, &["purge", "--yes"]).0, "the only copy is in quarantine");
     succeeds(&server, &["rebuild", "--replace"]);
     succeeds(&server, &["purge", "--yes"]);
-    assert_present(&server, 0..60);
+    assert_present(&server, 0..25);
     assert_eq!(caller.get("/bucket/changed").body, b"new");
     assert!(succeeds(&server, &["purge"]).contains("the quarantine is empty"));
 }

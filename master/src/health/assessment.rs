@@ -86,14 +86,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
         servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
-        let counts = examine_storage(
-            &mut report,
-            cluster_view,
-            marks,
-            &layouts,
-            &erasure_coding,
-            has_leader,
-        );
+        let coding = &erasure_coding;
+        let counts =
+            examine_storage(&mut report, cluster_view, marks, &layouts, coding, has_leader);
         if has_leader {
             let takes_uploads =
                 uploads::examine(&mut report, cluster, cluster_view, &served, vantage);

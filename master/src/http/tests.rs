@@ -813,7 +813,7 @@ async fn lookup_says_exactly_what_strict_clients_accept() {
     rig.cluster.tick();
     let problem = rig.fetch(&format!("/dir/lookup?volumeId={id}")).await.unwrap_err();
     assert_eq!(problem.code, Code::VolumeUnavailable, "its server is silent");
-    assert!(problem.message.contains("no server with a replica"), "{}", problem.message);
+    assert!(problem.message.contains("no server with a current replica"), "{}", problem.message);
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http,
-    needles::{assign, body, grow},
+    needles::{Assigned, assign, body, grow},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
@@ -39,12 +39,15 @@ impl Cluster {
         Self { master, servers, files: BTreeMap::new() }
     }
 
+    /// A fid of volume 1. The other servers get volumes of their own.
+    pub(super) fn assign(&self) -> Assigned {
+        std::iter::repeat_with(|| assign(&self.master)).find(|at| at.fid.starts_with("1,")).unwrap()
+    }
+
     /// Stores files of these sizes in volume 1, and returns their fids.
     pub(super) fn put(&mut self, sizes: impl IntoIterator<Item = usize>) -> Vec<String> {
         let put = |size| {
-            let assigned = std::iter::repeat_with(|| assign(&self.master))
-                .find(|at| at.fid.starts_with("1,"))
-                .unwrap();
+            let assigned = self.assign();
             let data = body(self.files.len() as u64, size);
             let answer = http::send(Method::PUT, &assigned.url, &[], data.clone());
             assert_eq!(answer.status, 201, "{}", answer.text());
