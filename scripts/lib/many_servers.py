@@ -140,6 +140,8 @@ class _Voice:
         reports = [self._report_of(volume) for volume in _ids(server, volumes)]
         self.brief = json.dumps(common | {"volumes": []})[:-1]
         self.full = json.dumps(common | {"volumes": reports})[:-1]
+        commits = [{"volume": volume, "epoch": 2, "position": [1, 1000, 1 << 60]} for volume in _ids(server, volumes)]
+        self.commits, self.facts = json.dumps({"commits": commits}), "{}"
 
     @staticmethod
     def _report_of(volume):
@@ -154,12 +156,13 @@ class _Voice:
     def report(self, connection):
         self.seq += 1
         said = self.brief if self.base else self.full
-        body = f'{said},"seq":{self.seq},"since":{self.base}}}'.encode()
-        head = f"POST /heartbeat HTTP/1.1\r\nHost: localhost\r\nDulse-Feature-Level: {self.level}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+        body = f'{{"facts":{self.facts},"report":{said},"seq":{self.seq},"since":{self.base}}}}}'.encode()
+        self.facts = "{}" if self.base else self.commits
+        head = f"POST /v2/heartbeat HTTP/1.1\r\nHost: localhost\r\nDulse-Feature-Level: {self.level}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
         connection.sendall(head.encode() + body)
         status, answer = _answer(connection)
         self.base = self.seq
-        if status != 200 or int(ACKNOWLEDGED.search(answer)[1]) != self.seq:
+        if status != 200 or not ACKNOWLEDGED.search(answer) or int(ACKNOWLEDGED.search(answer)[1]) != self.seq:
             self.base = 0
 
 

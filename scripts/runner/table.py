@@ -105,7 +105,7 @@ GROUPS = {
         **standalone(
             "model-deep", "Searches the large cases of the replication and erasure coding models", CARGO_TEST, "cargo"
         ),
-        "operator": Check("checks/operator/careless_operator.py", Small("--quick"), ISOLATED),
+        "operator": Check("checks/operator/careless_operator.py", Small("--quick"), f"{ISOLATED} strace"),
         "several-disks": Check(
             "checks/several_disks.py", Small("--objects 5 --replace 1 --refill-mib 0"), f"{LOOP_DEVICES} ip"
         ),
@@ -239,6 +239,9 @@ GROUPS = {
         **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
         **standalone("large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK),
         **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
+        "mark-cost": Check(
+            "bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK, only_measures=True
+        ),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
