@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http,
-    needles::{Assigned, assign, body, grow},
+    needles::{Assigned, body, grow, try_assign},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
@@ -39,9 +39,12 @@ impl Cluster {
         Self { master, servers, files: BTreeMap::new() }
     }
 
-    /// A fid of volume 1. The other servers get volumes of their own.
+    /// A fid of volume 1. Without a location, the empty servers would get volumes too.
     pub(super) fn assign(&self) -> Assigned {
-        std::iter::repeat_with(|| assign(&self.master)).find(|at| at.fid.starts_with("1,")).unwrap()
+        eventually("a fid of volume 1", LIMIT, || {
+            let query = self.replica_urls().first()?.replace("http://", "dataNode=");
+            try_assign(&self.master, &query).ok().filter(|at| at.fid.starts_with("1,"))
+        })
     }
 
     /// Stores files of these sizes in volume 1, and returns their fids.
