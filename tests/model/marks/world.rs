@@ -7,7 +7,7 @@ use crate::world::bit;
 
 pub(super) const SERVERS: usize = 3;
 /// Most messages in flight.
-const NET: usize = 16;
+const NET: usize = 24;
 
 /// Fields of type `u8` are sets of servers or of writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]

@@ -344,7 +344,9 @@ impl Replica {
         if is_repaired {
             self.set_was_stale(false);
         }
-        if !self.is_alone() || is_repaired {
+        // What the epoch commits is stored before it is acknowledged, in case the masters lose the epoch.
+        let has_tail = self.standing.is_some() && self.committed < self.log.end;
+        if !self.is_alone() || is_repaired || has_tail {
             self.fence(actions);
             if self.synced < self.log.end {
                 actions.push(Action::Sync);
