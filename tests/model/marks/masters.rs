@@ -112,8 +112,7 @@ impl Masters {
         let at = usize::from(index_of(server));
         let run = Incarnation(topology.runs[at].into());
         let is_stale = polls[at].is_some_and(|poll| poll.is_stale && poll.report.run == run);
-        let is_due = self.config.is_to_be_renewed(server, run)
-            || (topology.is_stuck && self.config.is_written_alone(server));
+        let is_due = self.config.is_to_be_renewed(server, run);
         (is_due && !is_stale && has(topology.with_replica & !topology.unreachable, at))
             .then(|| Command::RenewEpochs { server, run, volumes: vec![self.config.id] })
     }

@@ -140,6 +140,13 @@ impl Replica {
             || (is_repairing && config.members.contains(&self.me))
     }
 
+    /// An epoch opens with its mark at the members' common tip. A longer log has regained truncated records, by a
+    /// revert, and a later batch could seem to continue it. If it takes none, the primary asks for a new epoch.
+    fn exceeds_opening_mark(&self) -> bool {
+        let mark = self.mark().filter(|known| known.epoch == self.epoch);
+        mark.is_some_and(|known| known.mark.position.tip.end < self.log.end)
+    }
+
     /// A change takes a fence.
     fn set_was_stale(&mut self, was_stale: bool) {
         if let Some(Standing { stored, .. }) = &mut self.standing {
@@ -343,6 +350,9 @@ impl Replica {
         }
         if is_repaired {
             self.set_was_stale(false);
+        }
+        if self.role == Role::Follower && self.exceeds_opening_mark() {
+            self.role = Role::Idle;
         }
         // What the epoch commits is stored before it is acknowledged, in case the masters lose the epoch.
         let has_tail = self.standing.is_some() && self.committed < self.log.end;
@@ -608,6 +618,22 @@ mod tests {
         assert_eq!(step(&mut second, Event::Synced), [Action::Send { to, message }]);
         assert_eq!(second.reads(true), Reads::UnlessNewer);
         assert_eq!(second.reads(false), Reads::Refused);
+    }
+
+    #[test]
+    fn a_member_whose_log_is_longer_than_the_epoch_opened_with_takes_no_batch() {
+        let mut second = replica(2, &[1, 2]);
+        receive(&mut second, 1, 1, batch(0, 1));
+        let open = config(2, &[1, 2]);
+        second.learn_mark(VolumeMark {
+            volume: open.id,
+            epoch: open.epoch,
+            mark: Default::default(),
+        });
+        step(&mut second, Event::Configured(Box::new(open)));
+        let run = Segment { written: Epoch(2), first: LogIndex(1), count: 1 };
+        let batch = MessageBody::Batch { run, committed: LogIndex(0) };
+        assert_eq!(receive(&mut second, 1, 2, batch), []);
     }
 
     #[test]
