@@ -207,8 +207,8 @@ fn check_noncurrent(action: &Element) -> S3Result<()> {
 }
 
 fn check_date(date: &str) -> S3Result<()> {
-    match Timestamp::parse(date).and_then(Timestamp::unix_secs) {
-        Some(secs) if secs % 86_400 == 0 => Ok(()),
+    match Timestamp::parse(date).and_then(Timestamp::unix_ms) {
+        Some(ms) if ms % 86_400_000 == 0 => Ok(()),
         _ => Err(s3_error!(
             InvalidArgument,
             "a lifecycle rule's Date must be midnight UTC, and not before 1970"

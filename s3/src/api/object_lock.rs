@@ -121,10 +121,10 @@ pub(super) async fn legal_hold(cx: &Context) -> S3Result<Response> {
 /// In whole seconds, as responses show it.
 pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retention> {
     let is_compliance = is_compliance(mode)?;
-    let until = until.unix_secs().ok_or_else(|| {
+    let until_ms = until.unix_ms().ok_or_else(|| {
         s3_error!(InvalidArgument, "the object lock retain-until date must not be before 1970")
     })?;
-    Ok(Retention { until_ms: until * 1_000, is_compliance })
+    Ok(Retention { until_ms, is_compliance })
 }
 
 pub(super) fn parse_legal_hold(status: &str) -> S3Result<bool> {

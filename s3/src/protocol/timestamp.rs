@@ -18,9 +18,16 @@ impl Timestamp {
         Self::from_ms(ms - ms % 1_000)
     }
 
-    /// Reads RFC 3339.
+    /// Reads RFC 3339. It rounds up to a millisecond, so that no lock ends before the time that was sent.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        OffsetDateTime::parse(text, &Rfc3339).ok()?.checked_to_offset(UtcOffset::UTC).map(Self)
+        let time = OffsetDateTime::parse(text, &Rfc3339).ok()?.checked_to_offset(UtcOffset::UTC)?;
+        let late = time.saturating_add(Duration::MILLISECOND - Duration::NANOSECOND);
+        late.replace_millisecond(late.millisecond()).ok().map(Self)
+    }
+
+    /// None before 1970.
+    pub(crate) fn unix_ms(self) -> Option<u64> {
+        Some(self.unix_secs()? * 1_000 + u64::from(self.0.millisecond()))
     }
 
     /// None before 1970.

@@ -91,7 +91,11 @@ fn a_request_whose_encryption_cannot_be_honoured_stores_nothing() {
         (&SSE_C[..2], 400, "InvalidArgument"),
         (&[SSE_C[0], SSE_C[1], (SSE_C[2].0, "AAAA")], 400, "InvalidArgument"),
         (&[SSE_C, SSE_S3].concat(), 400, "InvalidArgument"),
-        (&[SSE_S3[0], ("x-amz-server-side-encryption-context", "e30=")], 501, "NotImplemented"),
+        (
+            &[SSE_S3[0], ("x-amz-server-side-encryption-context", "eyJhIjoiYiJ9")],
+            501,
+            "NotImplemented",
+        ),
     ];
     for (headers, status, code) in cases {
         for request in ["PUT /bucket/a", "POST /bucket/a?uploads"] {
@@ -163,4 +167,20 @@ fn nothing_is_decrypted_or_logged_by_accident() {
     refused(store.signed("PUT /bucket/b", &[(ALGORITHM, "")], "hello"), 400, "InvalidArgument");
     store.ok("PUT /bucket/c", SSE_C, "hello");
     assert!(!store.server.stderr().contains(SSE_C[1].1));
+}
+
+#[test]
+fn an_empty_context_and_no_blocked_type_ask_for_nothing() {
+    let (keys, _) = KeyFile::with(["default", "payroll"]);
+    let store = start_with(&keys);
+    let context = [("x-amz-server-side-encryption-context", "e30=")];
+    store.ok("PUT /bucket/a", &[SSE_KMS, &context].concat(), "hello");
+    assert_eq!(store.text("/bucket/a"), "hello");
+    for (blocked, status) in [("NONE", 200), ("SSE-C", 501)] {
+        let end = format!(
+            "<BlockedEncryptionTypes><EncryptionType>{blocked}</EncryptionType></BlockedEncryptionTypes></Rule>"
+        );
+        let document = default_of("<SSEAlgorithm>AES256</SSEAlgorithm>").replace("</Rule>", &end);
+        assert_eq!(store.signed("PUT /bucket?encryption", &[], &document).status, status);
+    }
 }

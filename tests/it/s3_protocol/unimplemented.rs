@@ -9,7 +9,7 @@ fn an_upload_with_an_unimplemented_header_is_refused() {
     for header @ (name, _) in [
         ("x-amz-checksum-sha512", "AAAA"),
         ("x-amz-meta-snowball-auto-extract", "true"),
-        ("x-amz-server-side-encryption-context", "e30="),
+        ("x-amz-server-side-encryption-context", "eyJhIjoiYiJ9"),
         ("x-amz-write-offset-bytes", "4"),
         ("x-amz-not-invented-yet", "1"),
         ("content-range", "bytes 0-2/4"),

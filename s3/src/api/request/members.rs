@@ -4,6 +4,7 @@
 
 use super::{
     head::{Head, METADATA_PREFIX},
+    neutral::is_neutral_header,
     operation::{Access, Operation},
     query::is_tracking,
 };
@@ -41,6 +42,11 @@ const REPEATED_HEADERS: &[&str] = &[
     "x-amz-checksum-algorithm",
     "x-amz-checksum-mode",
     "x-amz-checksum-type",
+    "x-amz-grant-full-control",
+    "x-amz-grant-read",
+    "x-amz-grant-read-acp",
+    "x-amz-grant-write",
+    "x-amz-grant-write-acp",
     "x-amz-metadata-directive",
     "x-amz-tagging",
     "x-amz-tagging-directive",
@@ -173,8 +179,9 @@ fn is_harmless_parameter(head: &Head, name: &str, value: &str, is_public_link: b
 }
 
 fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> {
-    // A switch that is off asks for nothing.
-    let is_off = value.eq_ignore_ascii_case("false");
+    if is_neutral_header(name, value) {
+        return Ok(());
+    }
     let is_accepted = match name {
         METADATA_PREFIX => {
             return Err(s3_error!(InvalidArgument, "a metadata name must not be empty"));
@@ -185,13 +192,9 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         {
             return Ok(());
         }
-        "x-amz-meta-snowball-auto-extract" => is_off,
-        "x-amz-server-side-encryption-bucket-key-enabled" => is_off || operation.takes_header(name),
+        "x-amz-bucket-namespace" | "x-amz-meta-snowball-auto-extract" => false,
         // On a delete it could be meant as the parameter versionId.
         "x-amz-version-id" => operation.takes_header(METADATA_PREFIX),
-        "x-amz-bucket-namespace" => value == "global",
-        "x-amz-confirm-remove-self-bucket-access" => is_off,
-        _ if name.starts_with("x-minio-") => is_off,
         _ => {
             operation.takes_header(name)
                 || name.starts_with(METADATA_PREFIX)

@@ -7,6 +7,7 @@ pub(super) mod copy_source;
 pub(super) mod form;
 pub(super) mod head;
 pub(super) mod members;
+mod neutral;
 pub(super) mod operation;
 pub(super) mod origin;
 pub(super) mod payload;

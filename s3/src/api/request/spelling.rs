@@ -7,7 +7,7 @@ use dulse_shared::net::conditional::parse_http_date;
 use http::{HeaderMap, HeaderValue};
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
-use super::query::Query;
+use super::{neutral::is_neutral_element, query::Query};
 use crate::metadata::xml::Element;
 
 /// Element names of older SDKs, each with the documented one.
@@ -21,6 +21,10 @@ const ALIASES: &[(&str, &str)] = &[
     ("ObjectLockLegalHold", "LegalHold"),
     ("ObjectLockRetention", "Retention"),
 ];
+
+/// s3cmd pages through multipart uploads with these.
+const PARAMETER_ALIASES: &[(&str, &str)] =
+    &[("KeyMarker", "key-marker"), ("UploadIdMarker", "upload-id-marker")];
 
 /// Parameters for which an empty value asks for the default.
 const OPTIONAL_PARAMETERS: &[&str] =
@@ -124,6 +128,9 @@ pub(super) fn normalize_headers(headers: &mut HeaderMap) {
 pub(super) fn normalize_query(query: &mut Query) {
     query.0.retain(|(name, value)| !value.is_empty() || !OPTIONAL_PARAMETERS.contains(&&**name));
     for (name, value) in &mut query.0 {
+        if let Some((_, documented)) = PARAMETER_ALIASES.iter().find(|(alias, _)| alias == name) {
+            *name = (*documented).to_owned();
+        }
         if let Some(respelled) = Kind::of(name).and_then(|kind| kind.respell(value).ok()) {
             *value = respelled;
         }
@@ -147,21 +154,8 @@ pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
         *text = kind.respell(text).map_err(|expected| format!("{name} must be {expected}"))?;
     }
     children.iter_mut().try_for_each(normalize_xml)?;
-    children.retain(|child| !asks_for_nothing(name, child));
+    children.retain(|child| !is_neutral_element(name, child));
     Ok(())
-}
-
-fn asks_for_nothing(parent: &str, element: &Element) -> bool {
-    element.children.is_empty()
-        && match (parent, &*element.name) {
-            // Some clients complete an upload with the parts that ListParts returned.
-            ("Part", "LastModified" | "Size") => true,
-            ("Part", name) => name.starts_with("Checksum") && element.text.is_empty(),
-            // MinIO's extensions, switched off.
-            ("Expiration", "ExpiredObjectAllVersions")
-            | ("VersioningConfiguration", "ExcludeFolders") => element.text == "false",
-            _ => false,
-        }
 }
 
 #[cfg(test)]

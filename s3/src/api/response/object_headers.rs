@@ -52,7 +52,7 @@ fn add_metadata(headers: &mut HeaderMap, metadata: &ObjectMetadata) -> Result<()
         insert(headers, "x-amz-tagging-count", metadata.tags.len())?;
     }
     if let Some(retention) = metadata.retention {
-        let date = Timestamp::in_whole_seconds(retention.until_ms).to_string();
+        let date = Timestamp::from_ms(retention.until_ms).to_string();
         insert(headers, "x-amz-object-lock-mode", retention.mode())?;
         insert(headers, "x-amz-object-lock-retain-until-date", date)?;
     }
@@ -122,7 +122,7 @@ mod tests {
             ("x-amz-mp-parts-count", "2"),
             ("x-amz-meta-note", "=?UTF-8?B?w6k=?="),
             ("x-amz-object-lock-mode", "COMPLIANCE"),
-            ("x-amz-object-lock-retain-until-date", "2030-03-17T17:46:40.000Z"),
+            ("x-amz-object-lock-retain-until-date", "2030-03-17T17:46:40.500Z"),
             ("x-amz-object-lock-legal-hold", "ON"),
             ("x-amz-checksum-crc64nvme", "AAAA-2"),
             ("x-amz-checksum-type", "COMPOSITE"),
