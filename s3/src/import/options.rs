@@ -33,6 +33,8 @@ pub struct ImportOptions {
     pub is_same_source: bool,
     /// Whether to copy versions that do not match their own ETag or checksums.
     pub ignores_checksums: bool,
+    /// Whether a source without buckets is no error.
+    pub accepts_empty_source: bool,
     /// Keys that are copied at once.
     pub concurrency: u16,
     /// Repetitions of a step after a transient error.
@@ -48,6 +50,7 @@ impl Default for ImportOptions {
             verifies: false,
             is_same_source: false,
             ignores_checksums: false,
+            accepts_empty_source: false,
             concurrency: 32,
             retries: 6,
         }

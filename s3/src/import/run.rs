@@ -85,7 +85,7 @@ impl Import {
         if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
             return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
         }
-        if buckets.is_empty() {
+        if buckets.is_empty() && !self.options.accepts_empty_source {
             return Err(Failure::Refused(
                 "the source lists no bucket for this access key".to_owned(),
             ));

@@ -133,6 +133,7 @@ impl ImportArgs {
     fn options(&self) -> ImportOptions {
         let mut options = ImportOptions::default();
         options.owner.clone_from(&self.owner);
+        options.accepts_empty_source = self.users;
         options.deletes = self.delete;
         options.max_delete = self.max_delete;
         options.verifies = self.verify;

@@ -57,3 +57,18 @@ fn a_changed_creation_date_has_to_be_accepted_once() {
         assert_eq!(stores.import(&[])["copied"], 1);
     }
 }
+
+#[test]
+fn a_source_without_buckets_is_an_error_only_if_no_users_are_copied() {
+    const EXPORT: &[u8] = include_bytes!("one_user.zip");
+    let respond = async |uri: axum::http::Uri| match uri.path() {
+        "/" => &b"<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>"[..],
+        _ => EXPORT,
+    };
+    let (mut stores, runtime) = (Stores::start(), tokio::runtime::Runtime::new().unwrap());
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    stores.url = format!("http://{}", listener.local_addr().unwrap());
+    runtime.spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
+    stores.expect(&[], 1, &["lists no bucket"]);
+    stores.expect(&["--users"], 0, &["user app: created"]);
+}
