@@ -15,8 +15,10 @@ use crate::{
         accounts::{self, Holder},
         admission,
         dry_run::{Described, DryRun},
+        dry_run_sts,
         entities::{self, Dependents},
         identities::{find_user, policy_of, user_of},
+        policy::action::Action,
         principals::{Credential, Principal, Session},
         registry,
     },
@@ -28,6 +30,7 @@ use crate::{
         identity::{self, Entity, IdentityKind::User},
         level::require_access_control,
         permissions::Permission,
+        root_keys,
         rows::Quota,
         store::Store,
         usage,
@@ -84,13 +87,13 @@ pub struct KeyInfo {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Question {
-    /// A user's name, an access key, or `role/NAME`. None asks about an anonymous request.
+    /// A user's name, an access key, `role/NAME`, or the issuer of a token. None asks about an anonymous request.
     pub caller: Option<String>,
     /// The policy of a session that the caller has opened.
     pub session_policy: Option<String>,
     /// As in a policy. `s3:` is optional.
     pub action: String,
-    /// `BUCKET`, `BUCKET/KEY`, for a listing `BUCKET/PREFIX`, or for an `iam` action a user's name.
+    /// `BUCKET`, `BUCKET/KEY`, for a listing `BUCKET/PREFIX`, or for an `iam` or `sts` action an identity's name.
     pub target: String,
     /// Condition keys and their values.
     pub context: Vec<(String, String)>,
@@ -264,28 +267,50 @@ impl AccessAdmin {
 
     /// Decides a request as a gateway would, with the stored tags and ACL of its object.
     pub async fn can_i(&self, question: &Question) -> Result<Verdict, Problem> {
-        let request = Described::parse(question.context.iter().map(|(key, it)| (&**key, &**it)))
-            .and_then(|keys| DryRun::parse(&question.action, &question.target, keys))
-            .map_err(|message| Problem::new(Code::BadRequest, message))?;
+        let Question { action, target, context, .. } = question;
+        let bad_request = |message| Problem::new(Code::BadRequest, message);
+        let keys = || {
+            Described::parse(context.iter().map(|(key, it)| (&**key, &**it))).map_err(bad_request)
+        };
+        let request = match Action::named(action) {
+            Some(Action::AssumeRoleWithWebIdentity) => {
+                let issuer = question.caller.as_deref().unwrap_or_default();
+                let (is_allowed, reason) =
+                    dry_run_sts::by_token(&self.0, issuer, target, context).await?;
+                return Ok(Verdict { is_allowed, reason });
+            }
+            Some(Action::AssumeRole) => None,
+            _ => Some(DryRun::parse(action, target, keys()?).map_err(bad_request)?),
+        };
         let Some(principal) = self.principal(question).await? else {
             let reason =
                 "denied: the access key is inactive or has expired, or its user is disabled"
                     .to_owned();
             return Ok(Verdict { is_allowed: false, reason });
         };
-        let (is_allowed, reason) = request.decide(&self.0, &principal).await?;
+        let (is_allowed, mut reason) = match request {
+            Some(request) => request.decide(&self.0, &principal).await?,
+            None => dry_run_sts::by_key(&self.0, &principal, target, keys()?).await?,
+        };
+        if let Some(root) = principal.root_service_account().and(principal.user_name())
+            && root_keys::is_recorded(self.0.catalog(), root).await?
+        {
+            reason += &format!("; the key works only on gateways whose root key is {root}");
+        }
         Ok(Verdict { is_allowed, reason })
     }
 
     /// None for a key that cannot authenticate.
     async fn principal(&self, question: &Question) -> Result<Option<Principal>> {
         let Some(name) = &question.caller else { return Ok(Some(Principal::Anonymous)) };
-        let key = access_keys::find(self.0.catalog(), name).await?;
+        let key = access_keys::find_effective(self.0.catalog(), name).await?;
         let user = match (find_user(&self.0, name).await?, &key) {
             (_, Some(key)) if key.user.as_ref() != Some(name) && !self.is_active(key) => {
                 return Ok(None);
             }
-            (None, Some(key)) => user_of(&self.0, name, key).await?,
+            (user, Some(key)) if user.is_none() || key.root.is_some() => {
+                user_of(&self.0, name, key).await?
+            }
             (user, _) => user,
         };
         let user = user.ok_or_else(|| registry::missing(User, name))?;
@@ -299,6 +324,7 @@ impl AccessAdmin {
         Ok(Some(Principal::Signed(Arc::new(Credential {
             access_key: name.clone(),
             secret_key: String::new(),
+            created_ms: None,
             expires_ms: None,
             user: Arc::new(user),
             key_policy: key.map(|key| policy_of(name, &key)).transpose()?.flatten(),

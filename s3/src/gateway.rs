@@ -144,6 +144,7 @@ impl Gateway {
         let has_started = self.has_started.clone();
         scheduler::spawn(
             self.storage.clone(),
+            self.identities.root_key().map(str::to_owned),
             self.has_unique_name,
             buckets,
             has_started,

@@ -12,6 +12,7 @@ use crate::{
         policy::arn::iam_arn,
         providers,
         registry::{self, invalid},
+        roles,
     },
     error::Result,
     import::{self, ImportSource},
@@ -43,6 +44,7 @@ impl AccessAdmin {
     async fn entities(&self, kind: IdentityKind) -> Result<Vec<(String, Value)>> {
         let users = registry::all::<Entity>(&self.0, IdentityKind::User).await?;
         let describe = |(name, entity): (String, Entity)| {
+            let notices = roles::notices(&entity);
             let Entity { policies, attached, tags, is_disabled, role, .. } = entity;
             let mut settings =
                 json!({"policies": policies, "managed_policies": attached, "tags": tags});
@@ -52,6 +54,9 @@ impl AccessAdmin {
                         (role.trust.into(), role.max_session_secs.into())
                 }
                 None => settings["is_disabled"] = is_disabled.into(),
+            }
+            if !notices.is_empty() {
+                settings["notices"] = notices.into();
             }
             if kind == IdentityKind::Group {
                 let members = users.iter().filter(|(_, user)| user.groups.contains(&name));

@@ -12,14 +12,15 @@ use crate::{
     auth::{
         authorize::{Resource, authorize, is_exempt_from_bucket_policy},
         bucket_rules::BucketRules,
-        decision::{Decision, NOT_FOR_SESSIONS, Source},
+        decision::{Decision, NO_SHARING, NOT_FOR_SESSIONS, Source},
         policy::{
             action::{AclNeed, Action},
             arn::ACCOUNT,
+            minio_actions::OnMinio,
             work::Abort,
         },
         principals::Principal,
-        requirements::{compares_etag, implied},
+        requirements::{compares_etag, for_sharing, implied},
     },
     error::{Error, Result},
     metadata::{
@@ -81,11 +82,11 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     };
     if reads_nothing
         && matches!(decide(cx, action, cx.resource(), None)?, Decision::NotAllowed)
-        && require(cx, Action::ListBucket, cx.resource()).is_ok()
+        && require(cx, Action::ListBucket, cx.resource().where_minio_asks(action)).is_ok()
     {
         return Ok(());
     }
-    require(cx, action, cx.resource())?;
+    require(cx, action, Resource { on_minio: cx.operation.on_minio, ..cx.resource() })?;
     require_implied(cx, action, cx.resource(), &RequestKeys::of(cx))
 }
 
@@ -120,6 +121,13 @@ async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S
         let mut keys = RequestKeys::of(cx);
         keys.version_id = version_id;
         let resource = Resource { object, ..cx.resource().with_key(key) };
+        let write = if cx.operation.access == Access::Delete {
+            Action::DeleteObject
+        } else {
+            Action::PutObject
+        };
+        // MinIO asks only for the write, which is already authorized.
+        let resource = Resource { on_minio: OnMinio::Asks(write), ..resource };
         require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)
     };
     if !cx.has_policies() && require_on(None).is_ok() {
@@ -143,7 +151,8 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
     match uploads::find(cx.store(), cx.path(), cx.upload_id()).await {
         Ok(upload) => {
             cx.grounds.upload_headers = upload.value.condition_headers;
-            if upload.value.initiator != cx.principal.user_name().unwrap_or_default() {
+            let caller = (cx.principal.user_name().unwrap_or_default(), cx.principal.generation());
+            if (&*upload.value.initiator, upload.value.initiator_generation) != caller {
                 return without_acl(cx);
             }
         }
@@ -243,6 +252,8 @@ fn require_deleting(
     let (resource, mut keys) = (cx.resource().with_key(key), RequestKeys::of(cx));
     (keys.version_id, keys.if_match) = (version_id, if_match);
     require_with(cx, Action::DeleteObject.on_version(version_id), resource, &keys)?;
+    // MinIO asks only where a lock is in the way.
+    let resource = version_id.map_or(resource.where_minio_asks(Action::DeleteObject), |_| resource);
     match is_on(cx, BYPASS) {
         true => require_with(cx, Action::BypassGovernanceRetention, resource, &keys),
         false => Ok(()),
@@ -293,15 +304,23 @@ pub(super) async fn find_readable(
     require_with(cx, action, resource, &keys)?;
     let metadata = &version.value.metadata;
     if operation == "CopyObject" && !cx.replaces_tags() && !metadata.tags.is_empty() {
-        require_with(cx, Action::GetObjectTagging.on_version(version_id), resource, &keys)?;
+        let source = resource.where_minio_asks(Action::GetObject);
+        require_with(cx, Action::GetObjectTagging.on_version(version_id), source, &keys)?;
         let tags: Vec<_> = metadata.tags.clone().into_iter().collect();
         let mut keys = RequestKeys::of(cx);
         keys.copied_tags = Some(&tags);
         require_with(cx, Action::PutObject, cx.resource(), &keys)?;
-        require_with(cx, Action::PutObjectTagging, cx.resource(), &keys)?;
+        require_with(
+            cx,
+            Action::PutObjectTagging,
+            cx.resource().where_minio_asks(Action::PutObject),
+            &keys,
+        )?;
     }
     if cx.operation.access == Access::Read {
         let is_hidden = |is_present: bool, action: Action| -> S3Result<bool> {
+            let asked = if action == Action::GetObjectTagging { Action::GetObject } else { action };
+            let resource = resource.where_minio_asks(asked);
             Ok(is_present && !decide(cx, action, resource, version_id)?.is_allowed())
         };
         let hides_tags = is_hidden(!metadata.tags.is_empty(), Action::GetObjectTagging)?;
@@ -333,7 +352,17 @@ async fn disclose(
     };
     let (resource, mut keys) = (Resource::bucket(path.bucket, &rules), RequestKeys::of(cx));
     (keys.prefix, keys.version_id) = (Some(path.key), version_id);
-    if require_with(cx, Action::ListBucket, resource, &keys).is_ok() {
+    let on_minio: &[Action] = match cx.operation.name {
+        "GetObjectAttributes" => {
+            &[Action::GetObject, Action::GetObjectAttributes, Action::ListBucket]
+        }
+        _ => &[Action::GetObject],
+    };
+    let may_list = |asked: &Action| {
+        let listed = Resource { on_minio: OnMinio::AsksOnKey(*asked, path.key), ..resource };
+        require_with(cx, Action::ListBucket, listed, &keys).is_ok()
+    };
+    if on_minio.iter().all(may_list) {
         return error.into();
     }
     let (action, resource) =
@@ -358,9 +387,18 @@ pub(super) fn decide<'a>(
 ) -> S3Result<Decision<'a>> {
     let mut keys = RequestKeys::of(cx);
     keys.version_id = version_id;
+    keys.lists_top_level = cx.operation.access == Access::Signed && cx.principal.is_from_minio();
     match authorize(&cx.principal, action.on_version(version_id), resource, &keys) {
         Decision::Aborted(cause) => Err(aborted(cause)),
         decision => Ok(decision),
+    }
+}
+
+/// Whether the ACL in the headers applies to what the request creates.
+pub(super) fn may_share(cx: &Context, action: Action, resource: Resource<'_>) -> S3Result<bool> {
+    match for_sharing(action, resource, &RequestKeys::of(cx)) {
+        Some((action, resource)) => Ok(decide(cx, action, resource, None)?.is_allowed()),
+        None => Ok(true),
     }
 }
 
@@ -414,6 +452,11 @@ pub(super) fn enforce(
         }
         Decision::Denied(Source::User(_), _) => "a user policy denies it".to_owned(),
         Decision::Denied(source, _) => format!("{source} denies it"),
+        Decision::NotAllowed | Decision::OutsideKey
+            if resource.on_minio == OnMinio::Never && caller.is_from_minio() =>
+        {
+            NO_SHARING.to_owned()
+        }
         Decision::OutsideSession => "the session policy does not allow it".to_owned(),
         Decision::OutsideKey => "the access key's policy does not allow it".to_owned(),
         Decision::NotForSessions => NOT_FOR_SESSIONS.to_owned(),

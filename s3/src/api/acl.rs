@@ -10,6 +10,7 @@ use super::{
     response::xml::{Xml, respond},
 };
 use crate::{
+    auth::policy::action::Action,
     error::Error,
     metadata::{
         acl::{Acl, Grantee},
@@ -20,6 +21,9 @@ use crate::{
 pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
     let authorized = &cx.grounds.rules.bucket;
     let acl = grants::in_request(cx, &authorized.owner, authorized).await?;
+    if acl != Acl::Private {
+        access::require(cx, Action::PutBucketAcl, cx.resource().to_be_shared())?;
+    }
     let change = |bucket: &mut rows::Bucket| {
         grants::check_permitted(&acl, bucket)?;
         bucket.acl = acl.clone();
@@ -38,6 +42,10 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
     let object_owner = bucket.owner_of(&cx.version()?.metadata);
     let acl = grants::in_request(cx, object_owner, bucket).await?;
+    if acl != Acl::Private {
+        let object = cx.resource().with_object(&cx.version()?.metadata).to_be_shared();
+        access::require(cx, Action::PutObjectAcl.on_version(cx.version_id()), object)?;
+    }
     grants::check_permitted(&acl, bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
         // The grants were written for that owner.
@@ -71,11 +79,13 @@ fn shown(acl: &Acl, owner: &str, bucket: &rows::Bucket) -> Response {
 }
 
 fn write_grantee(xml: &mut Xml, grantee: &Grantee) {
-    let kind = if matches!(grantee, Grantee::User(_)) { "CanonicalUser" } else { "Group" };
+    let kind = if grantee.user().is_some() { "CanonicalUser" } else { "Group" };
     let namespace = ("xmlns:xsi", "http://www.w3.org/2001/XMLSchema-instance");
     xml.open_with("Grantee", [namespace, ("xsi:type", kind)]);
     match grantee {
-        Grantee::User(name) => xml.text("ID", name).text("DisplayName", name),
+        Grantee::User(name) | Grantee::BoundUser(name, _) => {
+            xml.text("ID", name).text("DisplayName", name)
+        }
         Grantee::Authenticated => xml.text("URI", &format!("{GROUP_URI}AuthenticatedUsers")),
         Grantee::Everyone => xml.text("URI", &format!("{GROUP_URI}AllUsers")),
     };

@@ -36,20 +36,20 @@ const BLOCK: Schema = parent(
 pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response> {
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
     let text = text.map_err(Error::MalformedPolicy)?;
-    let policy = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
+    let (policy, row) = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
     require_access_control(cx.store().catalog()).await?;
     for name in policy.denied_users() {
         cx.gateway.identities.require_denied_user(cx.store(), name).await?;
     }
     let check = |bucket: &rows::Bucket| admission::check_public_access_block(&policy, bucket);
-    bucket_policies::set(cx.store(), &cx.head.bucket, Some(&text), check).await?;
+    bucket_policies::set(cx.store(), &cx.head.bucket, Some(&row), check).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(super) async fn policy(cx: &Context) -> S3Result<Response> {
-    let (_, text) = bucket_policies::find(cx.store(), &cx.head.bucket).await?;
-    let text = text.ok_or_else(|| s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
+    let (_, row) = bucket_policies::find(cx.store(), &cx.head.bucket).await?;
+    let row = row.ok_or_else(|| s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], row.text).into_response())
 }
 
 pub(super) async fn delete_policy(cx: &Context) -> S3Result<Response> {

@@ -4,10 +4,10 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 
 use super::{
-    access::{decide, require},
+    access::{decide, may_share, require},
     bucket_access::{apply_ownership, parse_ownership},
     context::Context,
-    errors::{S3Result, s3_error},
+    errors::{S3Error, S3Result, s3_error},
     grants,
     response::xml::respond,
     schema::{Schema, parent, text},
@@ -20,11 +20,14 @@ use crate::{
         authorize::Resource,
         bucket_rules::BucketRules,
         decision::{Decision, Grant},
-        policy::action::Action,
+        policy::{action::Action, arn::ACCOUNT},
+        principals::User,
     },
-    error::Error,
+    error::{Error, Result},
     metadata::{
-        buckets, keys,
+        buckets,
+        identity::Dialect,
+        keys,
         level::require_access_control,
         object_lock,
         rows::{Bucket, Versioning},
@@ -39,12 +42,15 @@ const VERSIONING: Schema = parent("VersioningConfiguration", &[text("Status"), t
 
 pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     let has_object_lock = cx.switch("x-amz-bucket-object-lock-enabled")?;
-    let mut bucket = Bucket {
-        created_ms: cx.store().now().await?.latest_ms(),
-        owner: cx.principal.user_name().unwrap_or_default().to_owned(),
-        ..Bucket::default()
-    };
-    bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
+    let rules = BucketRules::of_new_bucket(&cx.principal);
+    let mut bucket =
+        Bucket { created_ms: cx.store().now().await?.latest_ms(), ..rules.bucket.clone() };
+    if cx.principal.user().is_some_and(User::is_role) {
+        (bucket.owner, bucket.owner_generation) = (administrator(cx).await?, 0);
+    }
+    if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))? {
+        bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
+    }
     if let Some(name) = cx.member("x-amz-object-ownership") {
         apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
         match require_access_control(cx.store().catalog()).await {
@@ -58,17 +64,42 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     }
     let configuration = cx.document.as_ref();
     configuration.map_or(Ok(()), |configuration| configure(&mut bucket, configuration))?;
-    let is_new = buckets::create(cx.store(), &cx.head.bucket, &bucket).await?;
+    let is_new = match buckets::create(cx.store(), &cx.head.bucket, &bucket).await {
+        Err(Error::BucketAlreadyExists) if is_as_good_as_owned(cx).await? => {
+            return Err(already_owned(cx));
+        }
+        created => created?,
+    };
     // AWS lets an owner repeat the request only in its first region.
     let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
     if !is_new && !["", REGION].contains(&region) {
-        return Err(s3_error!(
-            BucketAlreadyOwnedByYou,
-            "cannot create bucket {}: you already own it",
-            cx.head.bucket
-        ));
+        return Err(already_owned(cx));
     }
     Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())
+}
+
+/// Who owns the buckets that a role's sessions create.
+async fn administrator(cx: &Context) -> Result<String> {
+    match cx.gateway.identities.administrator(cx.store()).await {
+        Err(Error::InvalidRequest(_)) => Ok(ACCOUNT.to_owned()),
+        found => found,
+    }
+}
+
+/// Applications create their bucket at each start, and go on if it is theirs. MinIO has no owners, and one that was
+/// created under the caller's name is as good, unless only ownership would give access to it.
+async fn is_as_good_as_owned(cx: &Context) -> Result<bool> {
+    let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
+    let is_namesake = |user: &User| user.name == owner && !user.has_own_buckets();
+    Ok(cx.principal.is_from_minio() || cx.principal.user().is_some_and(is_namesake))
+}
+
+fn already_owned(cx: &Context) -> S3Error {
+    s3_error!(
+        BucketAlreadyOwnedByYou,
+        "cannot create bucket {}: you already own it",
+        cx.head.bucket
+    )
 }
 
 /// Authorization has found the bucket.
@@ -127,6 +158,7 @@ pub(super) async fn list(cx: &Context) -> S3Result<Response> {
     };
     let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default(), None)? {
         Decision::NotAllowed | Decision::OutsideSession | Decision::OutsideKey => false,
+        Decision::Denied(_, statement) if statement.dialect == Dialect::Minio => false,
         _ => require(cx, Action::ListAllMyBuckets, Resource::default()).map(|()| true)?,
     };
     let prefix = cx.head.query.get("prefix");
@@ -165,7 +197,7 @@ pub(super) async fn list(cx: &Context) -> S3Result<Response> {
 
 pub(super) async fn put_versioning(cx: &Context) -> S3Result<Response> {
     let configuration = required_document(cx, &VERSIONING)?;
-    if configuration.text_of("MfaDelete").is_some_and(|it| it != "Disabled") {
+    if configuration.text_of("MfaDelete").is_some() {
         return Err(s3_error!(
             NotImplemented,
             "MFA delete is not implemented: use object lock to protect versions"

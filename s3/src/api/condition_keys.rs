@@ -7,6 +7,7 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
 use super::{
     context::Context,
+    minio_keys,
     request::{
         copy_source::CopySource,
         operation::Access,
@@ -21,6 +22,7 @@ use crate::{
         key::{self, Key},
         work::Work,
     },
+    metadata::rows::Tags,
     protocol::{
         headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL, TAGGING},
         timestamp::Timestamp,
@@ -41,6 +43,8 @@ pub(super) struct RequestKeys<'a> {
     pub(super) if_match: Option<&'a str>,
     /// The tags that a copy takes from its source.
     pub(super) copied_tags: Option<&'a [(String, String)]>,
+    /// MinIO's ListBuckets asks whether the caller may list the top level of each.
+    pub(super) lists_top_level: bool,
     /// Many statements test it, so it is formatted once.
     source_ip: OnceCell<Option<Cow<'a, str>>>,
 }
@@ -53,6 +57,7 @@ impl<'a> RequestKeys<'a> {
             prefix: None,
             if_match: None,
             copied_tags: None,
+            lists_top_level: false,
             source_ip: OnceCell::new(),
         }
     }
@@ -114,6 +119,8 @@ impl<'a> RequestKeys<'a> {
         match key {
             Key::VersionId => self.version_id.map(Cow::from),
             Key::Parameter("prefix") if self.prefix.is_some() => self.prefix.map(Cow::from),
+            Key::Parameter("prefix") if self.lists_top_level => Some("".into()),
+            Key::Parameter("delimiter") if self.lists_top_level => Some("/".into()),
             Key::Parameter(name) => {
                 grounds.work.spend(4 * head.query.0.len());
                 head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
@@ -156,6 +163,10 @@ impl key::Context for RequestKeys<'_> {
 
     fn request_tags(&self) -> &[(String, String)] {
         self.copied_tags.unwrap_or_else(|| self.cx.grounds.request_tags.get_or_init(|| self.tags()))
+    }
+
+    fn values_on_minio(&self, key: &Key, existing: Option<&Tags>) -> Option<Vec<String>> {
+        minio_keys::values(self.cx, self, key, existing)
     }
 
     fn work(&self) -> &Work {

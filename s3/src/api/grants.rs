@@ -1,11 +1,13 @@
 //! The ACL that a request states: as a canned name, as `x-amz-grant-*` headers, or as a document.
 
 use super::{
+    access::may_share,
     context::Context,
     errors::{S3Error, S3Result, s3_error},
     xml_body::malformed,
 };
 use crate::{
+    auth::{identities::find_user, policy::action::Action},
     error::{Error, Result},
     metadata::{
         acl::{Acl, AclPermission, Grantee, Ownership},
@@ -152,16 +154,19 @@ async fn validate(cx: &Context, grants: Grants, owner: &str, bucket: &Bucket) ->
     if grants.len() > MAX_GRANTS {
         return Err(s3_error!(MalformedACLError, "an ACL can have at most {MAX_GRANTS} grants"));
     }
-    let acl = Acl::of_grants(grants, owner);
-    if !acl.is_canned() {
-        require_access_control(cx.store().catalog()).await?;
-    }
-    for (grantee, _) in acl.stated() {
-        if let Grantee::User(name) = grantee
-            && ![owner, &bucket.owner].contains(&&**name)
-            && !cx.gateway.identities.user_exists(cx.store(), name).await?
-        {
-            return Err(invalid_grantee(name));
+    let mut acl = Acl::of_grants(grants, owner);
+    let Acl::Grants(grants) = &mut acl else { return Ok(acl) };
+    require_access_control(cx.store().catalog()).await?;
+    for (grantee, _) in grants {
+        let Grantee::User(name) = grantee else { continue };
+        let needs_no_row =
+            [owner, &bucket.owner].contains(&&**name) || cx.gateway.identities.is_configured(name);
+        match find_user(cx.store(), name).await? {
+            Some(user) if user.generation > 0 => {
+                *grantee = Grantee::BoundUser(user.name, user.generation)
+            }
+            None if !needs_no_row => return Err(invalid_grantee(name)),
+            _ => {}
         }
     }
     Ok(acl)
@@ -190,10 +195,17 @@ pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(Strin
         Some(Ownership::BucketOwnerPreferred) => !is_handed_over,
         Some(Ownership::BucketOwnerEnforced) | None => false,
     };
-    let owner = cx.principal.user().filter(|user| writer_owns && user.name != bucket.owner);
+    let owner = cx
+        .principal
+        .user()
+        .filter(|user| writer_owns && user.name != bucket.owner && user.may_own_objects());
+    let stored_owner = owner.map(|user| (user.name.clone(), user.id));
+    if cx.principal.is_from_minio() && !may_share(cx, Action::PutObject, cx.resource())? {
+        return Ok((Acl::Private, stored_owner));
+    }
     let acl = in_headers(cx, owner.map_or(&bucket.owner, |user| &user.name), bucket).await?;
     if (canned.is_some() && !is_handed_over) || acl != Acl::Private {
         check_permitted(&acl, bucket)?;
     }
-    Ok((acl, owner.map(|user| (user.name.clone(), user.id))))
+    Ok((acl, stored_owner))
 }

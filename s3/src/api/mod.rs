@@ -30,6 +30,7 @@ mod lifecycle;
 mod listen;
 mod listing;
 mod minio_admin;
+mod minio_keys;
 mod multipart;
 mod notifications;
 mod object_lock;

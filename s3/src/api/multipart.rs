@@ -75,7 +75,13 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
         preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
     }
-    let mut upload = Upload { initiator, metadata, checksum, ..Upload::default() };
+    let mut upload = Upload {
+        initiator,
+        initiator_generation: cx.principal.generation(),
+        metadata,
+        checksum,
+        ..Upload::default()
+    };
     if cx.store().has_level(FeatureLevel::ACCESS_CONTROL) {
         upload.condition_headers = upload_headers(cx);
     }

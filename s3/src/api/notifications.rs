@@ -3,6 +3,7 @@
 use axum::response::Response;
 
 use super::{
+    access::decide,
     context::Context,
     errors::{S3Result, s3_error},
     request::head::Head,
@@ -13,7 +14,7 @@ use super::{
     xml_body::{malformed, text_of},
 };
 use crate::{
-    auth::principals::User,
+    auth::{authorize::Resource, policy::action::Action, principals::User},
     metadata::{
         events::{
             entry::Requester,
@@ -87,8 +88,10 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
         rule.id = format!("{:016x}", cx.store().random());
     }
     // A session's policy may confine an administrator's credentials to a tenant's bucket.
-    let is_administrator =
-        cx.principal.user().is_some_and(User::is_administrator) && !cx.principal.is_narrowed();
+    // Whoever may give any user any policy is an administrator too.
+    let is_administrator = (cx.principal.user().is_some_and(User::is_administrator)
+        && !cx.principal.is_narrowed())
+        || decide(cx, Action::PutUserPolicy, Resource::user("*"), None)?.is_allowed();
     subscriptions::configure(cx.store(), &cx.head.bucket, &rules, is_administrator).await?;
     Ok(Response::default())
 }

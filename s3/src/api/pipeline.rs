@@ -14,14 +14,14 @@ use super::{
     listen::listen,
     minio_admin, notifications,
     post::Success,
-    quota, replication,
+    put, quota, replication,
     request::{
         body::{RequestBody, in_time},
         budget::Budget,
         form::{Form, is_form},
         head::Head,
         members,
-        operation::Operation,
+        operation::{BodyKind, Operation},
         origin::Origin,
         payload::{Content, Data},
         post_policy,
@@ -66,9 +66,8 @@ impl Pipeline {
         body: &RequestBody,
         entry: &mut Entry,
     ) -> S3Result<Response> {
-        // A change that was stored as an object would seem to have succeeded.
         if minio_admin::has_route(&head)
-            && (!head.method.is_safe() || Box::pin(minio_admin::owns_paths(&self.gateway)).await?)
+            && Box::pin(minio_admin::is_meant(&self.gateway, &head)).await?
         {
             let origin = self.origin(entry);
             return Box::pin(minio_admin::serve(&self.gateway, head, body, origin, entry)).await;
@@ -177,6 +176,9 @@ impl Pipeline {
             document: None,
             additions: Arc::default(),
         };
+        if operation.body == BodyKind::Copied {
+            Box::pin(put::resolve_plus_in_source(&mut context)).await?;
+        }
         if !operation.is_authorized_with_body() {
             authorize(&mut context).await?;
         }

@@ -43,7 +43,7 @@ pub(super) async fn respond(
     let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
     if is_minio_api(path)
         && !minio_admin::has_route(head)
-        && minio_admin::owns_paths(gateway).await == Ok(true)
+        && minio_admin::is_meant(gateway, head).await == Ok(true)
     {
         return Some(match path.starts_with("/minio/admin/v4/") {
             // Clients then use version 3.

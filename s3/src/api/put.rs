@@ -28,12 +28,14 @@ use crate::{
         ingest::{Payload, VersionHook},
         write,
     },
+    error::Error,
     metadata::{
         encryption::{
             bucket_default,
             envelope::{DataKey, Sse},
         },
         keys::ObjectPath,
+        objects,
         rows::{Object, ObjectMetadata},
     },
     protocol::headers::REDIRECT,
@@ -184,6 +186,35 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
         &preconditions(&cx.head),
     )
     .await?)
+}
+
+/// Java's and Go's encoders write a space in the source as `+`, and other clients send a plus as it is. It is a
+/// space if only that object exists. Whoever may not copy that object learns nothing of it.
+pub(super) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result<()> {
+    let Some(sent) = cx.member(SOURCE).filter(|it| it.contains('+')).map(str::to_owned) else {
+        return Ok(());
+    };
+    let respelled = sent.replace('+', "%20");
+    let (Ok(literal), Ok(spaced)) = (CopySource::parse(&sent), CopySource::parse(&respelled))
+    else {
+        return Ok(());
+    };
+    match objects::find(cx.store(), literal.path(), literal.version_id.as_deref()).await {
+        Err(error) if error.is_absence() => {}
+        Err(error @ Error::Cluster(_)) => return Err(error.into()),
+        _ => return Ok(()),
+    }
+    cx.head.headers.insert(SOURCE, respelled.try_into().map_err(Error::internal)?);
+    let attempt = async {
+        access::check(cx).await?;
+        access::find_readable(cx, spaced.path(), spaced.version_id.as_deref()).await
+    };
+    match attempt.await {
+        Ok(_) => {}
+        Err(error) if error.code().status().is_server_error() => return Err(error),
+        Err(_) => _ = cx.head.headers.insert(SOURCE, sent.try_into().map_err(Error::internal)?),
+    }
+    Ok(())
 }
 
 pub(super) fn named_source(cx: &Context) -> S3Result<CopySource> {

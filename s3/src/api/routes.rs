@@ -234,8 +234,10 @@ pub(super) const ON_BUCKET: &[Route] = &[
     )
     .xml(|cx| object_lock::put_configuration(cx).boxed()),
     operation("GetBucketAccelerateConfiguration", "GET", "accelerate", Bucket(Action::ListBucket))
+        .where_minio_asks(Action::GetBucketPolicy)
         .plain(|_| absent_settings::acceleration().boxed()),
     operation("GetBucketLogging", "GET", "logging", Bucket(Action::ListBucket))
+        .where_minio_asks(Action::GetBucketPolicy)
         .plain(|_| absent_settings::logging().boxed()),
     operation(
         "GetBucketNotificationConfiguration",
@@ -282,8 +284,10 @@ pub(super) const ON_BUCKET: &[Route] = &[
     )
     .plain(|cx| replication::delete(cx).boxed()),
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket))
+        .where_minio_asks(Action::GetBucketPolicy)
         .plain(|_| absent_settings::request_payment().boxed()),
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket))
+        .where_minio_asks(Action::GetBucketPolicy)
         .plain(|_| absent_settings::website().boxed()),
     operation("DeleteObjects", "POST", "delete", Delete)
         .headers(&[BYPASS])

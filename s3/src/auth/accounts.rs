@@ -15,9 +15,10 @@ use crate::{
     metadata::{
         access_keys::{self, AccessKey, Keys},
         codec::Stored,
+        generations,
         identity::{Entity, IdentityKind::User},
         keys::{self, Table},
-        level::require_access_control,
+        level::{has_bound_principals, require_access_control},
         permissions::Rights,
         rows::Bucket,
         store::Store,
@@ -70,16 +71,21 @@ pub(crate) async fn check_new_user(
         let message = format!("a user or access key named {name} already exists");
         return fault(AccountFault::Exists, message);
     }
-    refuse_former_owner(store, name).await
+    match has_bound_principals(store.catalog()).await? {
+        true => Ok(()),
+        false => refuse_former_owner(store, name).await,
+    }
 }
 
-/// A new user must not inherit the buckets of a deleted one.
+/// Without generations, a new user would inherit the buckets of a deleted one.
 async fn refuse_former_owner(store: &Store, name: &str) -> Result<()> {
     let mut buckets = store.walk(Table::Buckets.prefix());
     while let Some(bucket) = buckets.next::<Bucket>().await? {
         if bucket.value.owner == name {
             let bucket = keys::name_of(&bucket.key);
-            let message = format!("the name {name} is taken by the owner of bucket {bucket}");
+            let message = format!(
+                "the name {name} is taken by the owner of bucket {bucket}, until you run `dulse cluster finalize-upgrade`"
+            );
             return fault(AccountFault::Exists, message);
         }
     }
@@ -102,6 +108,7 @@ pub(crate) async fn delete_user(store: &Store, name: &str, dependents: Dependent
         }
         keys.iter()
             .for_each(|(access_key, _)| txn.writes.delete(Table::AccessKeys.key(access_key)));
+        generations::stage_next(&mut txn, name).await?;
         txn.writes.delete(user.key);
         if txn.commit().await? {
             return Ok(());
@@ -146,8 +153,8 @@ pub(crate) async fn create_key(
             Holder::User(name) => key.user = Some(stage_member(store, &mut txn, name).await?),
             Holder::SuccessorOf(old, grace) => {
                 let retired = stage_retirement(store, &mut txn, old, grace, lifetime).await?;
-                let AccessKey { user, policy, name, description, .. } = retired;
-                key = AccessKey { user, policy, name, description, ..key };
+                let AccessKey { user, root, rights, policy, name, description, .. } = retired;
+                key = AccessKey { user, root, rights, policy, name, description, ..key };
             }
         }
         txn.require_absent(Table::AccessKeys.key(&access_key));
@@ -169,11 +176,11 @@ pub(crate) async fn stage_member(
     let keys = keys_of(store, name).await?;
     if keys.len() >= MAX_KEYS_PER_USER {
         let mut expired = keys.iter().filter(|(_, key)| key.has_expired(now_ms(store)));
-        let Some((access_key, _)) = expired.next() else {
+        let Some((access_key, key)) = expired.next() else {
             let message = format!("a user can have at most {MAX_KEYS_PER_USER} access keys");
             return fault(AccountFault::OverLimit, message);
         };
-        txn.writes.delete(Table::AccessKeys.key(access_key));
+        access_keys::stage_deletion(txn, access_key, key).await?;
     }
     Ok(name.to_owned())
 }
@@ -194,9 +201,12 @@ async fn stage_retirement(
         );
         return fault(AccountFault::InvalidInput, message);
     }
-    let user = stage_member(store, txn, value.user.as_deref().unwrap_or(access_key)).await?;
     let expires_ms = Some(end_ms(store, grace)?.min(value.expires_ms.unwrap_or(u64::MAX)));
-    let retired = AccessKey { user: Some(user), rights: Rights::new(), expires_ms, ..value };
+    let mut retired = AccessKey { expires_ms, ..value };
+    if retired.user.is_some() || retired.root.is_none() {
+        retired.user = Some(stage_member(store, txn, retired.holder(access_key)).await?);
+        retired.rights.clear();
+    }
     txn.writes.put(key, &retired)?;
     Ok(retired)
 }
@@ -227,7 +237,7 @@ pub(crate) async fn change_key(
             KeyChange::Deactivate => {
                 txn.writes.put(key, &AccessKey { is_inactive: true, ..value })?
             }
-            KeyChange::Delete => txn.writes.delete(key),
+            KeyChange::Delete => access_keys::stage_deletion(&mut txn, access_key, &value).await?,
         }
         if txn.commit().await? {
             return Ok(());

@@ -8,7 +8,10 @@ use super::policy::{
 };
 use crate::{
     error::{Error, Result},
-    metadata::{identity::Dialect, level::require_identities, rows::Bucket, store::Store},
+    metadata::{
+        bucket_policies::PolicyRow, generations::Bindings, identity::Dialect,
+        level::require_identities, rows::Bucket, store::Store,
+    },
 };
 
 /// An inline policy, or that of a session.
@@ -21,8 +24,16 @@ pub(crate) async fn in_dialect(store: &Store, text: &str, dialect: Dialect) -> R
     admit(store, Policy::in_dialect(text, dialect).map_err(Error::MalformedPolicy)?).await
 }
 
-pub(crate) async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<Policy> {
-    admit(store, Policy::for_bucket(text, bucket).map_err(Error::MalformedPolicy)?).await
+/// Also returns the row to store.
+pub(crate) async fn for_bucket(
+    store: &Store,
+    text: &str,
+    bucket: &str,
+) -> Result<(Policy, PolicyRow)> {
+    let policy =
+        admit(store, Policy::for_bucket(text, bucket).map_err(Error::MalformedPolicy)?).await?;
+    let bindings = Bindings::read(store.catalog(), policy.principals()).await?;
+    Ok((policy, PolicyRow { text: text.to_owned(), bindings }))
 }
 
 pub(crate) fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()> {

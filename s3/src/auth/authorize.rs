@@ -8,6 +8,7 @@ use super::{
         arn::{S3_ARN, iam_arn},
         document::Policy,
         key::Context,
+        minio_actions::OnMinio,
         query::Query,
         statement::{Effect, Statement},
     },
@@ -35,6 +36,7 @@ pub(crate) struct Resource<'a> {
     pub(crate) object: Option<&'a ObjectMetadata>,
     /// Replaces what the action usually needs of an ACL.
     pub(crate) acl_need: Option<AclNeed>,
+    pub(crate) on_minio: OnMinio<'a>,
 }
 
 impl<'a> Resource<'a> {
@@ -62,6 +64,15 @@ impl<'a> Resource<'a> {
         Self { object: Some(object), ..self }
     }
 
+    pub(crate) fn where_minio_asks(self, action: Action) -> Self {
+        Self { on_minio: OnMinio::Asks(action), ..self }
+    }
+
+    /// For the permission to set an ACL that grants something to others than the owners.
+    pub(crate) fn to_be_shared(self) -> Self {
+        Self { on_minio: OnMinio::Never, ..self }
+    }
+
     pub(crate) fn arn(&self) -> String {
         match (self.identity, self.bucket, self.key) {
             _ if self.is_cluster => "*".to_owned(),
@@ -84,6 +95,13 @@ pub(crate) fn authorize<'a>(
     if is_derived && (action.changes_identities() || action == Action::ManageCluster) {
         return Decision::NotForSessions;
     }
+    // Without a policy, such a key has all that MinIO can grant.
+    if resource.on_minio == OnMinio::Never
+        && principal.root_service_account().is_some()
+        && principal.key_policy().is_none()
+    {
+        return Decision::NotAllowed;
+    }
     let rules = resource.rules.filter(|_| action.is_s3());
     let bucket_policy = rules
         .filter(|rules| !is_exempt_from_bucket_policy(principal, action, &rules.bucket))
@@ -92,9 +110,12 @@ pub(crate) fn authorize<'a>(
     if bucket_policy.is_some() || principal.has_policies() {
         let query = Query {
             user: principal.user_name(),
+            generation: principal.generation(),
+            service_account: principal.root_service_account(),
             is_session: principal.is_session(),
             role_session: principal.role_session(),
             action,
+            on_minio: resource.on_minio,
             arn: &resource.arn(),
             existing_tags: resource.object.map(|object| &object.tags),
             request,
@@ -125,7 +146,7 @@ pub(crate) fn is_exempt_from_bucket_policy(
 }
 
 fn controls(user: &User, bucket: &Bucket) -> bool {
-    user.has_own_buckets() && user.name == bucket.owner
+    user.has_own_buckets() && user.owns(bucket)
 }
 
 fn by_policies<'a>(
@@ -178,33 +199,34 @@ fn by_ownership_or_acl(
     bucket: &Bucket,
     resource: Resource<'_>,
 ) -> Option<Grant<'static>> {
-    let user = caller.map(|user| &*user.name);
     if caller.is_some_and(|user| controls(user, bucket)) {
         return Some(Grant::BucketOwner);
     }
-    let grants = |acl: &Acl, needed| {
-        let includes = |grantee: &Grantee| match grantee {
+    let grants = |acl: &Acl, needed, writer: Option<&str>| {
+        let includes = |grantee: &Grantee| match grantee.user() {
             // Every ACL that a client reads has a grant to the owner, and is written back with it.
-            Grantee::User(name) => user == Some(name) && *name != bucket.owner,
-            _ if bucket.blocks().ignore_public_acls => false,
-            Grantee::Authenticated => user.is_some(),
-            Grantee::Everyone => true,
+            Some((name, _)) if name == bucket.owner || Some(name) == writer => false,
+            Some(named) => caller.is_some_and(|user| named == (&*user.name, user.generation)),
+            None if bucket.blocks().ignore_public_acls => false,
+            None => caller.is_some() || *grantee == Grantee::Everyone,
         };
         let suffices = |granted| granted == needed || granted == AclPermission::FullControl;
         acl.stated().iter().any(|(grantee, granted)| suffices(*granted) && includes(grantee))
     };
     let is_caller = |(name, id): &(String, u64)| {
-        caller.is_some_and(|user| user.name == *name && user.id == *id)
+        caller.is_some_and(|user| user.name == *name && user.id == *id && user.may_own_objects())
     };
     match resource.acl_need.unwrap_or(action.acl_need()) {
         _ if !bucket.has_acls() => None,
         AclNeed::Never => None,
-        AclNeed::Bucket(needed) => grants(&bucket.acl, needed).then_some(Grant::BucketAcl),
+        AclNeed::Bucket(needed) => grants(&bucket.acl, needed, None).then_some(Grant::BucketAcl),
         AclNeed::Object(_) if bucket.writer_of(resource.object?).is_some_and(is_caller) => {
             Some(Grant::ObjectOwner)
         }
         AclNeed::Object(needed) => {
-            grants(&resource.object?.acl, needed).then_some(Grant::ObjectAcl)
+            let ObjectMetadata { acl, owner, .. } = resource.object?;
+            let writer = owner.as_ref().filter(|writer| !is_caller(writer));
+            grants(acl, needed, writer.map(|(name, _)| &**name)).then_some(Grant::ObjectAcl)
         }
     }
 }

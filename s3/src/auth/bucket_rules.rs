@@ -22,7 +22,10 @@ impl BucketRules {
     /// Of a bucket that the principal is about to create.
     pub(crate) fn of_new_bucket(creator: &Principal) -> Self {
         let owner = creator.user_name().unwrap_or_default().to_owned();
-        Self { bucket: Bucket { owner, ..Bucket::default() }, policy: None }
+        Self {
+            bucket: Bucket { owner, owner_generation: creator.generation(), ..Bucket::default() },
+            policy: None,
+        }
     }
 }
 
@@ -51,8 +54,12 @@ impl PolicyCache {
     }
 
     async fn load(&self, store: &Store, name: &str) -> Result<BucketRules> {
-        let (bucket, text) = bucket_policies::find(store, name).await?;
-        let policy = text.map(|text| Policy::for_bucket(&text, name).map(Arc::new)).transpose();
+        let (bucket, row) = bucket_policies::find(store, name).await?;
+        let policy = row
+            .map(|row| {
+                Policy::for_bucket(&row.text, name).map(|it| Arc::new(it.bound_to(row.bindings)))
+            })
+            .transpose();
         let policy = policy
             .map_err(|cause| Error::Corrupt(format!("invalid policy of bucket {name}: {cause}")))?;
         if let Some(entry) = bucket.policy_digest.clone().zip(policy.clone()) {

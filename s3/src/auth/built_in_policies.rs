@@ -28,6 +28,11 @@ pub(crate) fn find(name: &str) -> Option<ManagedPolicy> {
         .map(|(_, dialect, allows)| policy(*dialect, allows))
 }
 
+/// What an import calls a policy that differs from the built-in one of its name.
+pub(crate) fn name_of_edited(name: &str) -> String {
+    format!("minio-{name}")
+}
+
 pub(crate) fn all() -> impl Iterator<Item = (String, ManagedPolicy)> {
     POLICIES.iter().map(|(name, dialect, allows)| ((*name).to_owned(), policy(*dialect, allows)))
 }

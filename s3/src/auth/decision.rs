@@ -7,6 +7,8 @@ use crate::metadata::permissions::Permission;
 
 pub(crate) const NOT_FOR_SESSIONS: &str = "temporary credentials cannot change users, keys or policies, except those of a role; nor can a key that has a policy";
 
+pub(crate) const NO_SHARING: &str = "as on MinIO, its permissions let no ACL share anything: use a bucket policy, or a policy that names the action without a wildcard";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Decision<'a> {
     Allowed(Grant<'a>),

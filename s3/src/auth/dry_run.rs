@@ -8,14 +8,17 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::{
     authorize::{Resource, authorize, is_exempt_from_bucket_policy},
     bucket_rules::{BucketRules, PolicyCache},
+    decision::NO_SHARING,
+    hints,
     policy::{
         action::{Action, Target},
         arn::S3_ARN,
         key::{Context, Key},
+        minio_actions::OnMinio,
         work::Work,
     },
     principals::Principal,
-    requirements::{Requirement, compares_etag, implied},
+    requirements::{Requirement, compares_etag, for_sharing, implied},
 };
 use crate::{
     error::{Error, Result},
@@ -178,15 +181,33 @@ impl<'a> DryRun<'a> {
                 && self.keys.request_tags.is_empty()
             {
                 self.keys.request_tags.extend(object.tags.clone());
-                needed.push((Action::GetObjectTagging, source));
+                needed.push((Action::GetObjectTagging, source.where_minio_asks(Action::GetObject)));
             }
         }
         needed.extend(implied(action, resource, &self.keys));
         if !action.is_read() && self.keys.given(&Key::Header("if-match")).is_some_and(compares_etag)
         {
-            needed.push((Action::GetObject.on_version(self.keys.given(&Key::VersionId)), existing));
+            let on_minio = OnMinio::Usual.action_for(action).unwrap_or(action);
+            needed.push((
+                Action::GetObject.on_version(self.keys.given(&Key::VersionId)),
+                existing.where_minio_asks(on_minio),
+            ));
         }
-        Ok(self.explain(principal, needed))
+        let sets_acl = matches!(
+            action,
+            Action::PutBucketAcl | Action::PutObjectAcl | Action::PutObjectVersionAcl
+        );
+        if sets_acl && self.keys.given(&Key::Header("x-amz-acl")) != Some("private") {
+            needed.insert(0, (action, resource.to_be_shared()));
+        }
+        let (is_allowed, mut reason) = self.explain(principal, needed);
+        if let Some((action, resource)) = for_sharing(action, resource, &self.keys)
+            && is_allowed
+            && !authorize(principal, action, resource, &self.keys).is_allowed()
+        {
+            reason += &format!(", but what it creates stays private: {NO_SHARING}");
+        }
+        Ok((is_allowed, reason))
     }
 
     /// A bucket that does not exist is judged by the caller's own permissions.
@@ -224,7 +245,11 @@ impl<'a> DryRun<'a> {
         let verdicts = needed.into_iter().map(|(action, resource)| {
             let decision = authorize(principal, action, resource, &self.keys);
             let arn = resource.arn();
-            (decision.is_allowed(), format!("{action} on {} is {decision}", arn.escape_debug()))
+            let mut reasons = vec![format!("{action} on {} is {decision}", arn.escape_debug())];
+            if !decision.is_allowed() {
+                reasons.extend(hints::for_denial(principal, action, resource));
+            }
+            (decision.is_allowed(), reasons.join("; "))
         });
         let verdict = verdicts.min_by_key(|(is_allowed, _)| *is_allowed);
         let (is_allowed, mut reason) = verdict.unwrap_or_default();

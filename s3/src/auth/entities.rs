@@ -1,7 +1,8 @@
 //! The changes that users, groups and roles share: inline policies, attachments, tags, and their deletion.
 
 use super::{
-    admission, built_in_policies,
+    admission, built_in_policies, group_mapping,
+    policy::arn::principal_name,
     registry::{self, check_name, check_tags, in_use, over_limit},
 };
 use crate::{
@@ -9,6 +10,7 @@ use crate::{
     metadata::{
         access_keys::AccessKey,
         codec::{RowValue, Stored},
+        generations,
         identity::{self, Entity, IdentityKind, ManagedPolicy},
         keys::Table,
         level::require_access_control,
@@ -48,6 +50,11 @@ pub(super) async fn read_user(
     let key = key.decode::<AccessKey>()?.filter(|key| key.value.user.is_none());
     let Stored { key, mut value, .. } =
         key.ok_or_else(|| registry::missing(IdentityKind::User, name))?;
+    if value.root.is_some() {
+        return Err(registry::invalid(format!(
+            "{name} is a service account of the root key, and no user: use `mc admin accesskey edit`, or create a user"
+        )));
+    }
     let rights = Some(std::mem::take(&mut value.rights));
     txn.writes.put(key, &AccessKey { user: Some(name.to_owned()), ..value })?;
     Ok(Entity { created_ms: registry::now_ms(store), rights, ..Entity::default() })
@@ -81,7 +88,7 @@ pub(crate) async fn stage(
     entity: &Entity,
 ) -> Result<()> {
     check_limits(kind, entity)?;
-    if kind != IdentityKind::User || entity.format() == identity::FORMAT {
+    if kind != IdentityKind::User || entity.format() >= identity::FORMAT {
         registry::serialize(txn).await?;
     }
     for policy in entity.attached.difference(&before.attached) {
@@ -92,7 +99,16 @@ pub(crate) async fn stage(
     for group in entity.groups.difference(&before.groups) {
         registry::read::<Entity>(txn, IdentityKind::Group, group).await?;
     }
-    txn.writes.put(kind.key(name), entity)
+    let mut entity = entity.clone();
+    group_mapping::stage(txn, before, &mut entity).await?;
+    // A key that gets a user's row stays the same principal.
+    if kind != IdentityKind::Group
+        && entity.id != 0
+        && txn.get::<Entity>(kind.key(name)).await?.is_none()
+    {
+        entity.generation = generations::of_new(txn, &principal_name(kind, name)).await?;
+    }
+    txn.writes.put(kind.key(name), &entity)
 }
 
 pub(crate) async fn create_group(store: &Store, name: &str, group: &Entity) -> Result<()> {
@@ -238,6 +254,7 @@ pub(crate) async fn delete(
         }
         if kind == IdentityKind::Role {
             registry::mark_role_deleted(&mut txn, name)?;
+            generations::stage_next(&mut txn, &principal_name(kind, name)).await?;
         }
         txn.writes.delete(kind.key(name));
         if txn.commit().await? {

@@ -10,14 +10,14 @@ use super::{
     policy::{arn::split_principal, document::Policy},
     principals::{Credential, User},
     role_sessions::RoleClaims,
-    sessions::{self, Claims},
+    sessions::{self, Claims, is_parent},
 };
 use crate::{
     error::{Error, Result},
     metadata::{
         access_keys::{self, AccessKey, Identity, Keys},
         identity::{Dialect, IdentityKind},
-        session_salt,
+        root_keys, session_salt,
         store::Store,
     },
 };
@@ -46,6 +46,7 @@ impl Identities {
             Arc::new(Credential {
                 access_key,
                 secret_key,
+                created_ms: None,
                 expires_ms: None,
                 user,
                 key_policy: None,
@@ -56,8 +57,12 @@ impl Identities {
         Self { configured, by_access_key, by_token, changed_at }
     }
 
+    pub(crate) fn root_key(&self) -> Option<&str> {
+        self.configured.as_ref().map(|root| &*root.access_key)
+    }
+
     pub(crate) fn is_configured(&self, name: &str) -> bool {
-        self.configured.as_ref().is_some_and(|root| root.access_key == name)
+        self.root_key() == Some(name)
     }
 
     pub(crate) async fn user_exists(&self, store: &Store, name: &str) -> Result<bool> {
@@ -84,6 +89,7 @@ impl Identities {
                 && user.is_administrator()
                 && !user.is_disabled
                 && row.policy.is_none()
+                && row.root.is_none()
             {
                 administrators.push(user);
             }
@@ -130,11 +136,15 @@ impl Identities {
         access_key: &str,
         now: BootTime,
     ) -> Result<Option<(BootTime, Arc<Credential>)>> {
-        let row = access_keys::find(store.catalog(), access_key).await?;
+        let row = access_keys::find_effective(store.catalog(), access_key).await?;
         let Some(row) = row.filter(|row| !row.is_inactive) else { return Ok(None) };
         let user = user_of(store, access_key, &row).await?;
         let Some(user) = user.filter(|user| !user.is_disabled) else { return Ok(None) };
-        if self.is_configured(&user.name) {
+        if let Some(root) = &row.root {
+            if !self.is_configured(root) && root_keys::is_recorded(store.catalog(), root).await? {
+                return Ok(None);
+            }
+        } else if self.is_configured(&user.name) {
             return Err(Error::InvalidRequest(
                 "the key's user has the name of this gateway's root key, whose buckets it would own",
             ));
@@ -142,6 +152,7 @@ impl Identities {
         let credential = Credential {
             access_key: access_key.to_owned(),
             secret_key: row.secret(&store.keyring, access_key)?,
+            created_ms: row.created_ms,
             expires_ms: row.expires_ms,
             user: Arc::new(user),
             key_policy: policy_of(access_key, &row)?,
@@ -166,6 +177,9 @@ impl Identities {
         let Some((read_at, parent)) = self.find_with_age(store, &claims.parent).await? else {
             return Ok(None);
         };
+        if !is_parent(claims.parent_id, &parent) {
+            return Ok(None);
+        }
         let Some(salt) = session_salt::find(store).await? else { return Ok(None) };
         let credential = claims.into_credential(&parent, &salt, token).ok();
         Ok(credential.map(|credential| insert(&self.by_token, token, read_at, credential).1))
@@ -182,6 +196,9 @@ impl Identities {
             let Some((key_read_at, key)) = self.find_with_age(store, name).await? else {
                 return Ok(None);
             };
+            if !is_parent(claims.parent_id, &key) {
+                return Ok(None);
+            }
             claims.expires_ms = claims.expires_ms.min(key.expires_ms.unwrap_or(u64::MAX));
             (read_at, parent) = (key_read_at, Some(key));
         }
@@ -221,10 +238,15 @@ pub(crate) async fn user_of(
     access_key: &str,
     row: &AccessKey,
 ) -> Result<Option<User>> {
-    let Some(name) = &row.user else {
-        return Ok(Some(User::of_key(access_key, row.rights.clone())));
+    let user = match &row.user {
+        Some(name) => load(store, IdentityKind::User, name, &Memberships::new()).await?,
+        None => Some(User::of_key(access_key, row.rights.clone())),
     };
-    load(store, IdentityKind::User, name, &Memberships::new()).await
+    // What denies the root key also denies its service accounts.
+    Ok(user.map(|user| match &row.root {
+        Some(root) => User { name: root.clone(), service_account: Some(user.name), ..user },
+        None => user,
+    }))
 }
 
 /// A policy that cannot be read is an error: the key would have all of its user's permissions.

@@ -125,11 +125,10 @@ impl Snapshot {
             let label = format!("the managed policy {policy}");
             documents.extend(row.map(|row| (label, row.document, row.dialect, may_grant)));
         }
-        let name =
-            if kind == IdentityKind::User { name.to_owned() } else { principal_name(kind, name) };
-        let Entity { id, rights, is_disabled, .. } = own;
+        let name = principal_name(kind, name);
+        let Entity { id, generation, rights, is_disabled, .. } = own;
         Ok(Some(Flattened {
-            user: User { name, id, rights, policies: Vec::new(), is_disabled },
+            user: User { name, id, generation, rights, is_disabled, ..User::default() },
             documents,
         }))
     }

@@ -2,12 +2,16 @@
 
 pub(crate) mod accounts;
 pub(crate) mod admission;
+pub(crate) mod assumption;
 pub(crate) mod authorize;
 pub(crate) mod bucket_rules;
 pub(crate) mod built_in_policies;
 pub(crate) mod decision;
 pub(crate) mod dry_run;
+pub(crate) mod dry_run_sts;
 pub(crate) mod entities;
+pub(crate) mod group_mapping;
+mod hints;
 pub(crate) mod identities;
 pub(crate) mod loading;
 pub(crate) mod managed_policies;

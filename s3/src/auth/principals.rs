@@ -3,7 +3,11 @@
 use std::{fmt, sync::Arc};
 
 use super::policy::{arn::split_principal, document::Policy, query::RoleSession};
-use crate::metadata::permissions::{ALL_BUCKETS, Permission, Rights};
+use crate::metadata::{
+    identity::{Dialect, IdentityKind},
+    permissions::{ALL_BUCKETS, Permission, Rights},
+    rows::Bucket,
+};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Principal {
@@ -16,6 +20,8 @@ pub(crate) enum Principal {
 pub(crate) struct Credential {
     pub(crate) access_key: String,
     pub(crate) secret_key: String,
+    /// Of a stored key, if it is known.
+    pub(crate) created_ms: Option<u64>,
     pub(crate) expires_ms: Option<u64>,
     pub(crate) user: Arc<User>,
     /// Limits the user's permissions. A session has that of the key that asked for it.
@@ -31,11 +37,14 @@ pub(crate) struct Session {
 }
 
 /// A user, or a role with the name `role/NAME`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct User {
     pub(crate) name: String,
     /// As in its row.
     pub(crate) id: u64,
+    pub(crate) generation: u64,
+    /// For the root key: its service account that is calling, if one is.
+    pub(crate) service_account: Option<String>,
     pub(crate) rights: Option<Rights>,
     /// Its own and those of its groups, inline and managed.
     pub(crate) policies: Vec<HeldPolicy>,
@@ -71,6 +80,23 @@ impl Principal {
         self.user().map(|user| &*user.name)
     }
 
+    pub(crate) fn generation(&self) -> u64 {
+        self.user().map_or(0, |user| user.generation)
+    }
+
+    /// The access key, if it is a service account of the root key or a session of one.
+    pub(crate) fn root_service_account(&self) -> Option<&str> {
+        self.user()?.service_account.as_deref()
+    }
+
+    /// Whether it expects MinIO's responses. That grants nothing.
+    pub(crate) fn is_from_minio(&self) -> bool {
+        let mut policies = self.user().into_iter().flat_map(|user| &user.policies);
+        self.root_service_account().is_some()
+            || self.key_policy().is_some()
+            || policies.any(|held| held.policy.dialect == Dialect::Minio)
+    }
+
     pub(crate) fn is_session(&self) -> bool {
         self.credential().is_some_and(|credential| credential.session.is_some())
     }
@@ -101,7 +127,9 @@ impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.credential() {
             None => f.write_str("an anonymous request"),
-            Some(it) if it.access_key == it.user.name => write!(f, "access key {}", it.access_key),
+            Some(it) if it.access_key == it.user.name || it.user.service_account.is_some() => {
+                write!(f, "access key {}", it.access_key)
+            }
             Some(it) => {
                 let (kind, name) = split_principal(&it.user.name);
                 write!(f, "{kind} {name}")
@@ -114,7 +142,26 @@ impl User {
     /// An access key that is its own user.
     pub(crate) fn of_key(access_key: &str, rights: Rights) -> Self {
         let name = access_key.to_owned();
-        Self { name, id: 0, rights: Some(rights), policies: Vec::new(), is_disabled: false }
+        Self { name, rights: Some(rights), ..Self::default() }
+    }
+
+    pub(crate) fn is_role(&self) -> bool {
+        split_principal(&self.name).0 == IdentityKind::Role
+    }
+
+    /// Whether owning an object gives it access. Many people share a role, MinIO has no owners, and whoever has lost
+    /// every permission must keep none.
+    pub(crate) fn may_own_objects(&self) -> bool {
+        let allows = |held: &HeldPolicy| {
+            held.may_grant && held.policy.dialect == Dialect::Aws && held.policy.has_allow()
+        };
+        !self.is_role()
+            && self.service_account.is_none()
+            && (self.rights.is_some() || self.policies.iter().any(allows))
+    }
+
+    pub(crate) fn owns(&self, bucket: &Bucket) -> bool {
+        self.name == bucket.owner && self.generation == bucket.owner_generation
     }
 
     /// The built-in permission that includes `needed` on a bucket, with the bucket that it names.

@@ -2,11 +2,13 @@
 
 use super::{
     oidc::{discovery::secure_url, key_set::KeySet},
+    policy::arn::principal_name,
     registry::{self, CONSOLE_TAGS, check_tags, check_text, invalid, over_limit},
 };
 use crate::{
     error::Result,
     metadata::{
+        generations,
         identity::{IdentityKind, MAX_NAME_BYTES, Provider},
         store::Store,
     },
@@ -76,13 +78,25 @@ pub(crate) fn check(provider: &Provider) -> Result<()> {
         .map_or(Ok(()), |keys| KeySet::parse(keys.as_bytes()).map(drop).map_err(invalid))
 }
 
+/// Kubernetes clusters have the same issuer by default. A second one's keys would lock the first out, and give its
+/// roles to the second.
+pub(crate) fn check_rotation(before: &Provider, provider: &Provider) -> Result<()> {
+    let keys = |it: &Provider| KeySet::parse(it.keys.as_ref()?.as_bytes()).ok();
+    match keys(before).zip(keys(provider)) {
+Some((old, new)) if !old.overlaps(&new) => Err(invalid("the file has none of the provider's present keys. If it is another cluster's, give that its own issuer. \
+             To replace all keys, first remove them with `dulse s3 provider set URL --keys-file /dev/null`".to_owned())),
+_ => Ok(()),
+}
+}
+
 pub(crate) async fn create(store: &Store, provider: &Provider) -> Result<()> {
     let name = name_of(&provider.url)?;
     check(provider)?;
     let mut txn = store.begin();
     loop {
         registry::reserve(store, &mut txn, KIND, name).await?;
-        txn.writes.put(KIND.key(name), provider)?;
+        let generation = generations::of_new(&mut txn, &principal_name(KIND, name)).await?;
+        txn.writes.put(KIND.key(name), &Provider { generation, ..provider.clone() })?;
         if txn.commit().await? {
             return Ok(());
         }
@@ -102,12 +116,13 @@ pub(crate) async fn edit(store: &Store, name: &str, change: impl Fn(&mut Provide
     }
 }
 
-/// That ends its sessions. Trust policies that name it stay.
+/// That ends its sessions. Trust policies that name it stay, and admit no successor.
 pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
     let mut txn = store.begin();
     loop {
         registry::read::<Provider>(&mut txn, KIND, name).await?;
         registry::serialize(&mut txn).await?;
+        generations::stage_next(&mut txn, &principal_name(KIND, name)).await?;
         txn.writes.delete(KIND.key(name));
         if txn.commit().await? {
             return Ok(());

@@ -6,7 +6,7 @@
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        codec::{self, RowValue},
+        codec::RowValue,
         identity::{self, IdentityKind, LastChange},
         keys::{self, Table},
         level::require_identities,
@@ -16,11 +16,15 @@ use crate::{
     },
 };
 
-/// A role's sessions join the groups that this claim names.
+/// The claim that lists a token's groups.
 pub(crate) const GROUPS_CLAIM_TAG: &str = "dulse:groups-claim";
+/// Followed by one of the provider's groups. The value is the group that its members join here.
+pub(crate) const MAPPING_TAG: &str = "dulse:group:";
 /// The console offers to sign in with a provider that has both.
 pub(crate) const CONSOLE_TAGS: [&str; 2] = ["dulse:console-client-id", "dulse:console-role"];
 const MAX_TAGS: usize = 20;
+/// Besides the other tags.
+const MAX_MAPPINGS: usize = 50;
 const MAX_TAG_KEY_BYTES: usize = 128;
 const MAX_TAG_VALUE_BYTES: usize = 256;
 const MAX_DESCRIPTION_BYTES: usize = 1_000;
@@ -77,6 +81,16 @@ pub(crate) fn check_description(text: &str) -> Result<()> {
 }
 
 pub(crate) fn check_tags(kind: IdentityKind, tags: &Tags) -> Result<()> {
+    let (mappings, tags): (Vec<_>, Vec<_>) = tags.iter().partition(|(key, _)| {
+        kind == IdentityKind::Role && key.starts_with(MAPPING_TAG) && *key != MAPPING_TAG
+    });
+    if mappings.len() > MAX_MAPPINGS {
+        return Err(over_limit(format!("a role can map at most {MAX_MAPPINGS} groups")));
+    }
+    for (key, group) in mappings {
+        check_text("a provider's group", &key[MAPPING_TAG.len()..], identity::MAX_NAME_BYTES)?;
+        check_name(IdentityKind::Group, group)?;
+    }
     if tags.len() > MAX_TAGS {
         return Err(over_limit(format!("a {kind} can have at most {MAX_TAGS} tags")));
     }
@@ -107,14 +121,6 @@ pub(crate) async fn serialize(txn: &mut Transaction<'_>) -> Result<()> {
 /// Remembers the name, which AssumeRole would otherwise take for a placeholder.
 pub(crate) fn mark_role_deleted(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     txn.writes.put(Table::IdentityChanges.key(name), &LastChange { nonce: 0 })
-}
-
-pub(crate) async fn was_role_deleted(store: &Store, name: &str) -> Result<bool> {
-    if check_name(IdentityKind::Role, name).is_err() {
-        return Ok(false);
-    }
-    let marker = codec::get::<LastChange>(store.catalog(), Table::IdentityChanges.key(name));
-    Ok(marker.await?.is_some())
 }
 
 /// Fails unless there is room for a group, role, policy or provider of this name.

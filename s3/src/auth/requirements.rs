@@ -37,14 +37,36 @@ pub(crate) fn implied<'a>(
         Action::GetObjectVersionAttributes => vec![(true, Action::GetObjectVersion)],
         _ => Vec::new(),
     };
-    let requirement = |(_, action)| match action {
-        // As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
-        Action::PutObjectAcl => {
-            (action, Resource { acl_need: Some(AclNeed::Bucket(AclPermission::Write)), ..resource })
-        }
-        _ => (action, resource),
+    let requirement = |(_, further)| match further {
+        Action::PutObjectAcl => (further, of_new_object(resource).where_minio_asks(action)),
+        // MinIO asks for these under their own names, and for none of the others.
+        Action::PutObjectRetention
+        | Action::PutObjectLegalHold
+        | Action::GetObject
+        | Action::GetObjectVersion => (further, resource.where_minio_asks(further)),
+        _ => (further, resource.where_minio_asks(action)),
     };
     needed.into_iter().filter(|(is_needed, _)| *is_needed).map(requirement).collect()
+}
+
+/// What a request needs for its ACL to take effect, if that shares what it creates. Whoever has only the [`implied`]
+/// permissions has them from a policy for MinIO, where such a request succeeds and shares nothing.
+pub(crate) fn for_sharing<'a>(
+    action: Action,
+    resource: Resource<'a>,
+    request: &dyn Context,
+) -> Option<Requirement<'a>> {
+    match action {
+        _ if !shares_access(request) => None,
+        Action::CreateBucket => Some((Action::PutBucketAcl, resource.to_be_shared())),
+        Action::PutObject => Some((Action::PutObjectAcl, of_new_object(resource).to_be_shared())),
+        _ => None,
+    }
+}
+
+/// As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
+fn of_new_object(resource: Resource<'_>) -> Resource<'_> {
+    Resource { acl_need: Some(AclNeed::Bucket(AclPermission::Write)), ..resource }
 }
 
 /// Whether a conditional header of a write compares an ETag. That reveals whether the object has a guessed

@@ -13,7 +13,7 @@ use super::{
     principals::{Credential, Session},
     registry::{self, over_limit},
     roles::settings_of,
-    sessions::{self, MAX_TOKEN_BYTES},
+    sessions::{self, MAX_TOKEN_BYTES, ParentId},
 };
 use crate::{
     error::Result,
@@ -40,6 +40,8 @@ pub(crate) struct RoleClaims {
     /// The access key that asked for the session, if one did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parent_id: Option<ParentId>,
     /// Otherwise the name and the id of the provider whose token did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) provider: Option<(String, u64)>,
@@ -111,6 +113,7 @@ impl RoleClaims {
         Ok(Some(Credential {
             access_key: self.access_key,
             secret_key: sessions::secret_key(&salt, &secret, token),
+            created_ms: None,
             expires_ms: Some(self.expires_ms),
             user: Arc::new(user),
             key_policy: None,

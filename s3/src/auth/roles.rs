@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::{
-    entities,
+    entities, group_mapping,
     policy::trust::TrustPolicy,
     registry::{self, check_description, check_name, invalid},
 };
@@ -11,6 +11,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         encryption::secret_keys::{Owner, StoredSecret},
+        generations::Bindings,
         identity::{Entity, IdentityKind::Role, RoleSettings},
         store::Store,
     },
@@ -29,7 +30,7 @@ pub(crate) struct RoleChange<'a> {
 
 impl RoleChange<'_> {
     pub(crate) fn check(self) -> Result<()> {
-        self.trust.map(TrustPolicy::parse).transpose().map_err(Error::MalformedPolicy)?;
+        self.trust.map(TrustPolicy::parse_new).transpose().map_err(Error::MalformedPolicy)?;
         if self.max_session_secs.is_some_and(|secs| !MAX_SESSION_SECS.contains(&secs)) {
             return Err(invalid(
                 "a role's longest session must be between 1 and 12 hours".to_owned(),
@@ -38,9 +39,18 @@ impl RoleChange<'_> {
         check_description(self.description.unwrap_or_default())
     }
 
-    pub(crate) fn apply(self, settings: &mut RoleSettings) {
+    /// Of the new trust policy.
+    pub(crate) async fn bindings(self, store: &Store) -> Result<Bindings> {
+        let trust =
+            self.trust.map(TrustPolicy::parse).transpose().map_err(Error::MalformedPolicy)?;
+        Bindings::read(store.catalog(), trust.iter().flat_map(TrustPolicy::principals).collect())
+            .await
+    }
+
+    pub(crate) fn apply(self, settings: &mut RoleSettings, bindings: &Bindings) {
         if let Some(trust) = self.trust {
             trust.clone_into(&mut settings.trust);
+            settings.bindings.clone_from(bindings);
         }
         if let Some(description) = self.description {
             description.clone_into(&mut settings.description);
@@ -51,6 +61,19 @@ impl RoleChange<'_> {
 
 pub(crate) fn settings_of<'a>(name: &str, role: &'a Entity) -> Result<&'a RoleSettings> {
     role.role.as_ref().ok_or_else(|| Error::Corrupt(format!("the role {name} has no trust policy")))
+}
+
+pub(crate) fn trust_policy(name: &str, role: &Entity) -> Result<TrustPolicy> {
+    let RoleSettings { trust, bindings, .. } = settings_of(name, role)?;
+    let policy = TrustPolicy::parse(trust).map(|policy| policy.bound_to(bindings.clone()));
+    policy.map_err(|cause| Error::Corrupt(format!("invalid trust policy of role {name}: {cause}")))
+}
+
+/// What an administrator should change about a stored role.
+pub(crate) fn notices(role: &Entity) -> Vec<String> {
+    let fault = role.role.as_ref().and_then(|it| TrustPolicy::parse_new(&it.trust).err());
+    let of_trust = fault.map(|cause| format!("replace its trust policy: {cause}"));
+    of_trust.into_iter().chain(group_mapping::notice(role).map(str::to_owned)).collect()
 }
 
 /// Completes `role` with its settings, and returns it.
@@ -73,10 +96,13 @@ pub(crate) async fn create(
             max_session_secs: settings.max_session_secs.unwrap_or(*MAX_SESSION_SECS.start()),
             description: settings.description.unwrap_or_default().to_owned(),
             secret: StoredSecret::new(&mut txn, &store.keyring, Owner::Role(name), &secret).await?,
+            bindings: settings.bindings(store).await?,
+            maps_groups: false,
         });
         entities::stage(&mut txn, (Role, name), &Entity::default(), &role).await?;
+        let staged = txn.writes.staged(&Role.key(name))?;
         if txn.commit().await? {
-            return Ok(role);
+            return Ok(staged.unwrap_or(role));
         }
     }
 }
@@ -84,8 +110,9 @@ pub(crate) async fn create(
 /// Returns the changed role.
 pub(crate) async fn update(store: &Store, name: &str, change: RoleChange<'_>) -> Result<Entity> {
     change.check()?;
+    let bindings = change.bindings(store).await?;
     let apply = |role: &mut Entity| {
-        role.role.iter_mut().for_each(|settings| change.apply(settings));
+        role.role.iter_mut().for_each(|settings| change.apply(settings, &bindings));
         Ok(role.clone())
     };
     entities::edit(store, Role, name, apply).await

@@ -138,8 +138,8 @@ pub(crate) async fn edit(
         let found = found
             .filter(|key| key.holder(access_key) == holder)
             .ok_or_else(|| no_such_key(access_key))?;
-        match change(found) {
-            None => txn.writes.delete(row_key.clone()),
+        match change(found.clone()) {
+            None => access_keys::stage_deletion(&mut txn, access_key, &found).await?,
             Some(key) => {
                 check_settings(store, &key).await?;
                 match secret_key.map(str::to_owned) {
@@ -163,6 +163,21 @@ pub(crate) async fn edit(
 pub(crate) enum Existing {
     Refuse,
     Update,
+}
+
+/// A new secret makes a working key. The same one must not undo a revocation, because set-up scripts are repeated.
+fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> Result<AccessKey> {
+    let is_new = !key.secret(&store.keyring, name).is_ok_and(|old| old == secret_key);
+    let key = AccessKey { secret_key: secret_key.to_owned(), ..key };
+    if is_new {
+        return Ok(AccessKey { expires_ms: None, is_inactive: false, ..key });
+    }
+    match key.is_inactive || key.has_expired(registry::now_ms(store)) {
+        true => Err(invalid(format!(
+            "the access key {name} has expired or was deactivated: give it a new secret key"
+        ))),
+        false => Ok(key),
+    }
 }
 
 /// Creates or updates a user and the key of the same name, in one commit.
@@ -197,7 +212,7 @@ pub(crate) async fn put_user(
         change(&mut user);
         entities::stage(&mut txn, (User, name), &before, &user).await?;
         let key = key.unwrap_or_else(|| draft(store, name, false, String::new()));
-        let key = AccessKey { secret_key: secret_key.clone(), ..key };
+        let key = with_secret(store, name, key, secret_key)?;
         access_keys::stage_with_secret(&mut txn, &store.keyring, name, key).await?;
         if txn.commit().await? {
             return Ok(());

@@ -26,10 +26,28 @@ pub(super) const MAX_TOKEN_BYTES: usize = 8 << 10;
 pub(crate) struct Claims {
     /// The access key that asked for the session.
     pub(crate) parent: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parent_id: Option<ParentId>,
     pub(crate) access_key: String,
     expires_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     policy: Option<String>,
+}
+
+/// Tells a key from a later one with the same name and secret: its user's id, and when it was created. Tokens have it
+/// from feature level 5 on.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParentId(u64, Option<u64>);
+
+impl ParentId {
+    pub(crate) fn of(key: &Credential) -> Self {
+        Self(key.user.id, key.created_ms)
+    }
+}
+
+/// Whether this is the key that asked for a session.
+pub(super) fn is_parent(claimed: Option<ParentId>, key: &Credential) -> bool {
+    claimed.map_or(key.user.generation == 0, |id| id == ParentId::of(key))
 }
 
 pub(crate) fn is_temporary(access_key: &str) -> bool {
@@ -39,6 +57,7 @@ pub(crate) fn is_temporary(access_key: &str) -> bool {
 /// A new session and its token. It ends no later than its parent does.
 pub(crate) fn issue(
     parent: &Credential,
+    parent_id: Option<ParentId>,
     salt: &str,
     expires_ms: u64,
     policy: Option<&str>,
@@ -46,6 +65,7 @@ pub(crate) fn issue(
 ) -> Result<(Credential, String)> {
     let claims = Claims {
         parent: parent.access_key.clone(),
+        parent_id,
         access_key: access_key(random),
         expires_ms,
         policy: policy.map(str::to_owned),
@@ -93,6 +113,7 @@ impl Claims {
         Ok(Credential {
             access_key: self.access_key,
             secret_key: secret_key(salt, &parent.secret_key, token),
+            created_ms: None,
             expires_ms: Some(self.expires_ms.min(parent.expires_ms.unwrap_or(u64::MAX))),
             user: parent.user.clone(),
             key_policy: parent.key_policy.clone(),

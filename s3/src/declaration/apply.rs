@@ -114,7 +114,13 @@ pub(crate) async fn apply(
         if !is_dry_run && !changes.is_empty() {
             entry.apply(store, &identities).await.map_err(about(kind, name))?;
         }
-        report(summary(kind, name, &changes, &notes));
+        let mut line = summary(kind, name, &changes, &notes);
+        if let Entry::Role(role) = entry {
+            line.extend(
+                role.notices(store).await?.iter().map(|notice| format!(" (notice: {notice})")),
+            );
+        }
+        report(line);
     }
     Ok(())
 }

@@ -30,8 +30,10 @@ pub(super) async fn plan(
         Err(Error::NoSuchBucket) => (true, Default::default()),
         found => (false, found?),
     };
+    let mut wanted_policy = None;
     if let Some(text) = policy_of(declared) {
-        let policy = admission::for_bucket(store, text, &declared.name).await?;
+        let (policy, row) = admission::for_bucket(store, text, &declared.name).await?;
+        wanted_policy = Some(row);
         admission::check_public_access_block(&policy, &stored)?;
         for name in policy.denied_users() {
             let is_role = |role: &String| split_principal(name) == (IdentityKind::Role, role);
@@ -49,7 +51,7 @@ pub(super) async fn plan(
         (wanted.versioning != stored.versioning, "set versioning"),
         (wanted.settings != stored.settings, "enable object lock"),
         (declared.quota.is_some() && quota_of(declared, stored.quota) != stored.quota, "set quota"),
-        (declared.policy.is_some() && policy_of(declared) != policy.as_deref(), "set policy"),
+        (declared.policy.is_some() && wanted_policy != policy, "set policy"),
     ];
     let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
     let undeclared = (declared.policy.is_none() && policy.is_some()).then(|| "policy".to_owned());
@@ -83,9 +85,9 @@ pub(super) async fn apply(
         None => Ok(()),
         Some("") => bucket_policies::set(store, name, None, |_| Ok(())).await,
         Some(text) => {
-            let policy = admission::for_bucket(store, text, name).await?;
+            let (policy, row) = admission::for_bucket(store, text, name).await?;
             let check = |bucket: &Bucket| admission::check_public_access_block(&policy, bucket);
-            bucket_policies::set(store, name, Some(text), check).await
+            bucket_policies::set(store, name, Some(&row), check).await
         }
     }
 }

@@ -93,8 +93,10 @@ pub struct DeclaredRole {
     pub trust: Option<String>,
     /// Its longest session, from 1 to 12 hours.
     pub max_session: Option<Duration>,
-    /// The claim of an identity token that names the groups of its session. An empty text removes it.
+    /// The claim of an identity token that lists its groups. An empty text removes it.
     pub groups_claim: Option<String>,
+    /// All of the provider's groups that count, each with the group that its members' sessions join.
+    pub group_mapping: Option<BTreeMap<String, String>>,
     /// All of its inline policies, by name.
     pub policies: Option<BTreeMap<String, String>>,
     /// The names of all of its managed policies.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     auth::{
-        entities,
+        entities, group_mapping,
         identities::Identities,
         managed_policies,
         policy::trust::TrustPolicy,
@@ -16,6 +16,7 @@ use crate::{
     },
     error::{Error, Result},
     metadata::{
+        generations::Bindings,
         identity::{
             self, Entity, IdentityKind,
             IdentityKind::{Group, Role},
@@ -93,10 +94,11 @@ impl DeclaredRole {
         RoleChange { trust: self.trust.as_deref(), max_session_secs, description: None }
     }
 
-    fn set(&self, role: &mut Entity) {
+    fn set(&self, role: &mut Entity, bindings: &Bindings) {
         self.access().set(role);
         set_tag(&mut role.tags, GROUPS_CLAIM_TAG, self.groups_claim.as_ref());
-        role.role.iter_mut().for_each(|settings| self.settings().apply(settings));
+        self.group_mapping.iter().for_each(|mapping| group_mapping::replace(role, mapping));
+        role.role.iter_mut().for_each(|settings| self.settings().apply(settings, bindings));
     }
 
     pub(super) async fn plan(
@@ -117,10 +119,21 @@ impl DeclaredRole {
         }
         let found = identity::find::<Entity>(store.catalog(), Role, &self.name).await?;
         let stored = found.clone().unwrap_or_default();
-        let (mut changes, undeclared) = self.access().plan(store, all, Role, &stored).await?;
+        let (mut changes, mut undeclared) = self.access().plan(store, all, Role, &stored).await?;
         let mut wanted = stored.clone();
-        self.set(&mut wanted);
+        self.set(&mut wanted, &self.settings().bindings(store).await?);
         registry::check_tags(Role, &wanted.tags)?;
+        if let Some(mapping) = &self.group_mapping {
+            group_mapping::require_level(store.catalog()).await?;
+            for name in
+                mapping.values().filter(|name| all.groups.iter().all(|it| it.name != **name))
+            {
+                registry::require::<Entity>(store, Group, name).await?;
+            }
+        } else if !group_mapping::of(&stored).is_empty() {
+            undeclared.push("group mapping".to_owned());
+        }
+
         if found.is_none() {
             return self
                 .trust
@@ -130,23 +143,33 @@ impl DeclaredRole {
         }
         let settings = [
             (wanted.role != stored.role, "set trust or sessions"),
-            (wanted.tags != stored.tags, "set groups claim"),
+            (
+                wanted.tags.get(GROUPS_CLAIM_TAG) != stored.tags.get(GROUPS_CLAIM_TAG),
+                "set groups claim",
+            ),
+            (group_mapping::of(&wanted) != group_mapping::of(&stored), "set group mapping"),
         ];
         changes.extend(those_that_hold(settings));
         Ok((changes, undeclared))
     }
 
     pub(super) async fn apply(&self, store: &Store) -> Result<()> {
+        let bindings = self.settings().bindings(store).await?;
         if identity::find::<Entity>(store.catalog(), Role, &self.name).await?.is_none() {
             let mut role = entities::blank(store);
-            self.set(&mut role);
+            self.set(&mut role, &bindings);
             return roles::create(store, &self.name, role, self.settings()).await.map(drop);
         }
         let set = |role: &mut Entity| {
-            self.set(role);
+            self.set(role, &bindings);
             Ok(())
         };
         entities::edit(store, Role, &self.name, set).await
+    }
+
+    pub(super) async fn notices(&self, store: &Store) -> Result<Vec<String>> {
+        let stored = identity::find::<Entity>(store.catalog(), Role, &self.name).await?;
+        Ok(stored.as_ref().map(roles::notices).unwrap_or_default())
     }
 }
 
@@ -195,6 +218,7 @@ impl DeclaredProvider {
             _ => {}
         }
         let Some(stored) = stored else { return Ok(creation()) };
+        providers::check_rotation(&stored, &wanted)?;
         Ok((those_that_hold([(wanted != stored, "update")]).collect(), Vec::new()))
     }
 

@@ -8,7 +8,11 @@ use super::{
 };
 use crate::{
     api::check_bucket_name,
-    auth::{accounts, entities, registry::invalid, service_accounts::check_access_key},
+    auth::{
+        accounts, entities,
+        registry::{invalid, now_ms},
+        service_accounts::check_access_key,
+    },
     error::{AccountFault, Error, Result},
     metadata::{
         access_keys::{self, AccessKey, Keys},
@@ -60,6 +64,15 @@ pub(super) async fn plan(
     undeclared
         .extend((permissions.is_none() && stored.rights.is_some()).then(|| "permissions".into()));
     undeclared.extend(undeclared_access);
+    for (id, key) in declared_keys {
+        let state = match key.expires_ms {
+            _ if key.has_expired(now_ms(store)) => "has expired",
+            _ if key.is_inactive => "is deactivated",
+            Some(_) => "will expire",
+            None => continue,
+        };
+        undeclared.push(format!("key {id} {state}; declare another access key to replace it"));
+    }
     Ok((changes, undeclared))
 }
 

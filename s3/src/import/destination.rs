@@ -55,8 +55,13 @@ async fn find_or_create(
             Some(owner) => owner.clone(),
             None => identities.administrator(store).await?,
         };
-        let mut bucket =
-            Bucket { created_ms: store.now().await?.latest_ms(), owner, ..Bucket::default() };
+        let owner_generation = find_user(store, &owner).await?.map_or(0, |user| user.generation);
+        let mut bucket = Bucket {
+            created_ms: store.now().await?.latest_ms(),
+            owner,
+            owner_generation,
+            ..Bucket::default()
+        };
         settings.check_essentials(&bucket)?;
         settings.apply(&mut bucket);
         buckets::create(store, job.bucket, &bucket).await?;

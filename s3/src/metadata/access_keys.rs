@@ -13,7 +13,7 @@ use super::{
         keyring::Keyring,
         secret_keys::{self, SealedSecret},
     },
-    identity,
+    generations, identity,
     keys::{self, Table},
     permissions::{ALL_BUCKETS, Permission, Rights},
     transaction::Transaction,
@@ -115,6 +115,12 @@ impl AccessKey {
         self.user.as_deref().or(self.root.as_deref()).unwrap_or(access_key)
     }
 
+    /// Release 0.1.1 gave further keys to a service account of the root key, by making it a user with every
+    /// permission. Only the account's own row has its limits.
+    fn limited_by(self, account: &Self) -> Self {
+        Self { root: account.root.clone(), policy: self.policy.or(account.policy.clone()), ..self }
+    }
+
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
@@ -150,6 +156,22 @@ pub(crate) async fn find(catalog: &dyn Catalog, access_key: &str) -> Result<Opti
     Ok(codec::get(catalog, Table::AccessKeys.key(access_key)).await?.map(|row| row.value))
 }
 
+/// Like [`find`], with all the limits that apply to the key.
+pub(crate) async fn find_effective(
+    catalog: &dyn Catalog,
+    access_key: &str,
+) -> Result<Option<AccessKey>> {
+    let Some(row) = find(catalog, access_key).await? else { return Ok(None) };
+    let namesake = match &row.user {
+        Some(user) if user != access_key => find(catalog, user).await?,
+        _ => None,
+    };
+    Ok(Some(match namesake.filter(|it| it.root.is_some()) {
+        Some(account) => row.limited_by(&account),
+        None => row,
+    }))
+}
+
 /// Adds a row whose `secret_key` is plaintext to a commit, and seals that if a master key is active.
 pub(crate) async fn stage_with_secret(
     txn: &mut Transaction<'_>,
@@ -163,6 +185,25 @@ pub(crate) async fn stage_with_secret(
         row.sealed_secret = Some(SealedSecret::new(keyring, version, access_key, &secret_key)?);
     }
     txn.writes.put(Table::AccessKeys.key(access_key), &row)
+}
+
+pub(crate) async fn stage_deletion(
+    txn: &mut Transaction<'_>,
+    access_key: &str,
+    row: &AccessKey,
+) -> Result<()> {
+    if row.user.is_none() {
+        generations::stage_next(txn, access_key).await?;
+    } else if row.root.is_some() {
+        for other in Walk::new(txn.catalog, Table::AccessKeys.prefix()).all::<AccessKey>().await? {
+            if other.value.user.as_deref() == Some(access_key) {
+                txn.require(&other);
+                txn.writes.put(other.key, &other.value.limited_by(row))?;
+            }
+        }
+    }
+    txn.writes.delete(Table::AccessKeys.key(access_key));
+    Ok(())
 }
 
 /// Creates a key with every permission if the catalog has no key at all.
@@ -222,7 +263,7 @@ pub async fn put_access_key(
 pub async fn delete_access_key(catalog: &dyn Catalog, access_key: &str) -> Result<bool, Problem> {
     let mut txn = Transaction::new(catalog);
     while let Some(row) = txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await? {
-        txn.writes.delete(row.key);
+        stage_deletion(&mut txn, access_key, &row.value).await?;
         if txn.commit().await? {
             return Ok(true);
         }

@@ -20,7 +20,10 @@ pub(crate) enum Acl {
 pub(crate) enum Grantee {
     Everyone,
     Authenticated,
+    /// One of generation 0.
     User(String),
+    /// With its generation. Format 5.
+    BoundUser(String, u64),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -81,6 +84,10 @@ impl Acl {
         }
     }
 
+    pub(super) fn has_generations(&self) -> bool {
+        self.stated().iter().any(|(grantee, _)| matches!(grantee, Grantee::BoundUser(..)))
+    }
+
     pub(crate) fn is_canned(&self) -> bool {
         !matches!(self, Self::Grants(_))
     }
@@ -92,7 +99,16 @@ impl Acl {
 
 impl Grantee {
     pub(crate) fn is_public(&self) -> bool {
-        !matches!(self, Self::User(_))
+        self.user().is_none()
+    }
+
+    /// Its name and generation.
+    pub(crate) fn user(&self) -> Option<(&str, u64)> {
+        match self {
+            Self::User(name) => Some((name, 0)),
+            Self::BoundUser(name, generation) => Some((name, *generation)),
+            Self::Everyone | Self::Authenticated => None,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     codec::{self, RowValue},
+    generations::{self, Bindings},
     keys::{self, Table},
     rows::Bucket,
     store::Store,
@@ -14,27 +15,40 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PolicyRow {
+pub(crate) struct PolicyRow {
     /// As it was sent.
-    text: String,
+    pub(crate) text: String,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
+    pub(crate) bindings: Bindings,
 }
 
-impl RowValue for PolicyRow {}
+impl RowValue for PolicyRow {
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
-fn digest(text: &str) -> String {
-    hex_simd::encode_to_string(&Sha256::digest(text)[..16], hex_simd::AsciiCase::Lower)
+    fn format(&self) -> u32 {
+        if self.bindings.is_empty() { 1 } else { generations::FORMAT }
+    }
+}
+
+fn digest(row: &PolicyRow) -> String {
+    let mut hash = Sha256::new_with_prefix(&row.text);
+    for (name, generation) in &row.bindings.0 {
+        hash.update(format!("\0{name}\0{generation}"));
+    }
+    hex_simd::encode_to_string(&hash.finalize()[..16], hex_simd::AsciiCase::Lower)
 }
 
 /// A bucket and its policy, from one state. A lost policy is an error: it may have denied requests.
-pub(crate) async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<String>)> {
+pub(crate) async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<PolicyRow>)> {
     let keys = [keys::bucket(name), Table::BucketPolicies.key(name)];
     let [bucket, policy] = codec::lookup(store.catalog(), keys).await?;
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let Some(expected) = &bucket.policy_digest else { return Ok((bucket, None)) };
-    match policy.decode::<PolicyRow>()?.map(|row| row.value.text) {
-        Some(text) if digest(&text) == *expected => Ok((bucket, Some(text))),
+    match policy.decode::<PolicyRow>()?.map(|row| row.value) {
+        Some(row) if digest(&row) == *expected => Ok((bucket, Some(row))),
         _ => Err(Error::Corrupt(format!(
             "the policy of bucket {name} is lost: its owner must set it again, or delete it"
         ))),
@@ -44,14 +58,14 @@ pub(crate) async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<St
 /// The digest of a policy whose row has outlived its bucket's.
 pub(crate) async fn surviving(txn: &mut Transaction<'_>, name: &str) -> Result<Option<String>> {
     let row = txn.get::<PolicyRow>(Table::BucketPolicies.key(name)).await?;
-    Ok(row.map(|row| digest(&row.value.text)))
+    Ok(row.map(|row| digest(&row.value)))
 }
 
 /// Replaces or deletes the policy, if `check` accepts the bucket.
 pub(crate) async fn set(
     store: &Store,
     name: &str,
-    text: Option<&str>,
+    policy: Option<&PolicyRow>,
     check: impl Fn(&Bucket) -> Result<()>,
 ) -> Result<()> {
     let mut txn = store.begin().anchored();
@@ -59,11 +73,12 @@ pub(crate) async fn set(
         let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
         check(&stored.value)?;
         let key = Table::BucketPolicies.key(name);
-        match text {
-            Some(text) => txn.writes.put(key, &PolicyRow { text: text.to_owned() })?,
+        match policy {
+            Some(row) => txn.writes.put(key, row)?,
             None => txn.writes.delete(key),
         }
-        txn.writes.put(stored.key, &Bucket { policy_digest: text.map(digest), ..stored.value })?;
+        txn.writes
+            .put(stored.key, &Bucket { policy_digest: policy.map(digest), ..stored.value })?;
         if txn.commit().await? {
             return Ok(());
         }

@@ -48,7 +48,7 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
             return Ok(true);
         }
     };
-    if existing.owner != bucket.owner {
+    if existing.owner != bucket.owner || existing.owner_generation != bucket.owner_generation {
         return Err(Error::BucketAlreadyExists);
     }
     let lacks_lock = object_lock::is_enabled(bucket) && !object_lock::is_enabled(&existing);

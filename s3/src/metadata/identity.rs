@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::{
     codec::{self, RowValue},
     encryption::secret_keys::StoredSecret,
+    generations::{self, Bindings},
     keys::Table,
     permissions::Rights,
-    rows::Tags,
+    rows::{Tags, is_default},
 };
 use crate::error::Result;
 
@@ -98,6 +99,9 @@ pub(crate) struct Entity {
     pub(crate) is_disabled: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) role: Option<RoleSettings>,
+    /// Of a user or a role. Format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) generation: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -109,12 +113,23 @@ pub(crate) struct RoleSettings {
     pub(crate) description: String,
     /// The secret keys of its sessions derive from it.
     pub(crate) secret: StoredSecret,
+    /// Of the trust policy. Format 5, like the following field.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bindings: Bindings,
+    /// Whether its sessions join only the groups that it maps. Otherwise they join every group that their claim names.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) maps_groups: bool,
 }
 
 impl RowValue for Entity {
-    const NEWEST_FORMAT: u32 = FORMAT;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
     fn format(&self) -> u32 {
+        if self.generation > 0
+            || self.role.as_ref().is_some_and(|role| role.maps_groups || !role.bindings.is_empty())
+        {
+            return generations::FORMAT;
+        }
         let has_lists =
             !(self.attached.is_empty() && self.groups.is_empty() && self.tags.is_empty());
         if has_lists || self.is_disabled || self.role.is_some() { FORMAT } else { 1 }
@@ -165,10 +180,17 @@ pub(crate) struct Provider {
     /// A JWK set. With it, the provider is never contacted.
     pub(crate) keys: Option<String>,
     pub(crate) tags: Tags,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) generation: u64,
 }
 
 impl RowValue for Provider {
-    const NEWEST_FORMAT: u32 = FORMAT;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
+
+    fn format(&self) -> u32 {
+        if self.generation > 0 { generations::FORMAT } else { FORMAT }
+    }
 }
 
 /// The row that serializes the changes of these rows, and the marker of a deleted role. Its value has no meaning.

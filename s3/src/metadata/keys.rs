@@ -21,6 +21,8 @@ pub(crate) enum Table {
     Usage = dulse_catalog::counter::PREFIX,
     Groups = b'G',
     IdentityChanges = b'I',
+    RootKeys = b'K',
+    Generations = b'N',
     Providers = b'O',
     ManagedPolicies = b'P',
     Roles = b'R',

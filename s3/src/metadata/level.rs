@@ -36,3 +36,8 @@ pub(crate) async fn require_identities(catalog: &dyn Catalog) -> Result<()> {
         )),
     }
 }
+
+/// For generations, mappings of groups, and the record of root keys.
+pub(crate) async fn has_bound_principals(catalog: &dyn Catalog) -> Result<bool> {
+    Ok(catalog.feature_level().await? >= FeatureLevel::BOUND_PRINCIPALS)
+}

@@ -13,7 +13,7 @@ use super::{
         secret::Blob,
     },
     events::rules::Rule,
-    keys,
+    generations, keys,
     replication::rules::Replication,
 };
 use crate::error::{Error, Result};
@@ -34,6 +34,9 @@ pub(crate) struct Bucket {
     pub(crate) created_ms: u64,
     /// The user who created it.
     pub(crate) owner: String,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) owner_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) acl: Acl,
     /// None if versioning was never enabled; the bucket then has no version rows.
@@ -234,6 +237,9 @@ pub(crate) struct Upload {
     pub(crate) initiated_ms: u64,
     #[serde(rename = "by")]
     pub(crate) initiator: String,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) initiator_generation: u64,
     #[serde(rename = "about")]
     pub(crate) metadata: ObjectMetadata,
     /// The checksum algorithm, and whether the object's checksum is composite.
@@ -268,9 +274,12 @@ pub(crate) struct Part {
 }
 
 impl RowValue for Bucket {
-    const NEWEST_FORMAT: u32 = 4;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
     fn format(&self) -> u32 {
+        if self.owner_generation > 0 || self.acl.has_generations() {
+            return generations::FORMAT;
+        }
         if self.accepted_source_ms.is_some() {
             return 4;
         }
@@ -289,9 +298,12 @@ impl RowValue for Bucket {
 }
 
 impl RowValue for Upload {
-    const NEWEST_FORMAT: u32 = 2;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
     fn format(&self) -> u32 {
+        if self.initiator_generation > 0 || self.metadata.acl.has_generations() {
+            return generations::FORMAT;
+        }
         let is_plain = self.condition_headers.is_empty() && self.encryption.is_none();
         if is_plain { self.metadata.format() } else { 2 }
     }
@@ -306,9 +318,12 @@ impl RowValue for Part {
 }
 
 impl RowValue for Object {
-    const NEWEST_FORMAT: u32 = 3;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
     fn format(&self) -> u32 {
+        if self.metadata.acl.has_generations() {
+            return generations::FORMAT;
+        }
         if self.amendment.is_some() || self.origin.is_some() || self.replication.is_some() {
             return 3;
         }
@@ -402,6 +417,6 @@ pub(crate) fn fids(data: &[Piece]) -> Vec<Fid> {
     data.iter().map(|piece| piece.fid).collect()
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -247,10 +247,15 @@ pub fn access_key_range() -> (String, String) {
     range(Table::AccessKeys)
 }
 
-/// The half-open key ranges of all users, groups, roles, managed policies and providers. Each comes before those
-/// that it refers to.
+/// The half-open key ranges of all users, groups, roles, managed policies and providers, and of their names.
+/// Each comes before those that it refers to.
 pub fn identity_ranges() -> Vec<(String, String)> {
-    IdentityKind::ALL.iter().map(|kind| range(kind.table())).collect()
+    IdentityKind::ALL
+        .iter()
+        .map(|kind| kind.table())
+        .chain([Table::Generations])
+        .map(range)
+        .collect()
 }
 
 /// The half-open key range of all buckets.

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     data::storage::Storage,
     error::{Error, Result},
-    metadata::{access_keys, lease, outdated, restore},
+    metadata::{access_keys, lease, outdated, restore, root_keys},
 };
 
 /// A tick is an eighth of the grace period, but at most this.
@@ -51,11 +51,12 @@ enum Worker {
     Lifecycle,
     Recount,
     SecretKeys,
+    RootKey,
     BucketMetrics,
 }
 
 /// Each worker, its name, and the ticks between two of its passes.
-const WORKERS: [(Worker, &str, u32); 10] = [
+const WORKERS: [(Worker, &str, u32); 11] = [
     (Worker::Lease, "lease", 1),
     (Worker::Downloads, "downloads", 1),
     (Worker::Batches, "batches", 1),
@@ -65,11 +66,14 @@ const WORKERS: [(Worker, &str, u32); 10] = [
     (Worker::Lifecycle, "lifecycle", 720),
     (Worker::Recount, "recount", 12),
     (Worker::SecretKeys, "secret_keys", 6),
+    (Worker::RootKey, "root_key", 6),
     (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
 
 struct Scheduler {
     storage: Arc<Storage>,
+    /// The access key of the gateway's own configuration.
+    root_key: Option<String>,
     collector: Collector,
     metrics: WorkerMetrics,
     event_metrics: EventMetrics,
@@ -88,6 +92,7 @@ struct State {
 /// Starts all workers. They end when `tasks` stop. `has_started` is set once requests find the keys in place.
 pub(crate) fn spawn(
     storage: Arc<Storage>,
+    root_key: Option<String>,
     has_unique_name: bool,
     bucket_metrics: Option<BucketMetrics>,
     has_started: watch::Sender<bool>,
@@ -104,6 +109,7 @@ pub(crate) fn spawn(
     drop(metrics.errors_of(MASTER_KEYS));
     let scheduler = Arc::new(Scheduler {
         storage,
+        root_key,
         collector,
         event_metrics: EventMetrics::register(registry, metrics.errors_of(EVENTS)),
         metrics,
@@ -226,6 +232,7 @@ impl Scheduler {
         match worker {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
             Worker::BucketMetrics => true,
+            Worker::RootKey => !state.is_restoring,
             _ if !state.has_lease || state.is_restoring => false,
             Worker::Sealing | Worker::Recount | Worker::SecretKeys => true,
             Worker::Collector | Worker::Lifecycle => {
@@ -241,6 +248,10 @@ impl Scheduler {
         let (storage, store, state) = (&*self.storage, &self.storage.store, *self.state.lock());
         match worker {
             Worker::Lease => self.renew_lease().await,
+            Worker::RootKey => match &self.root_key {
+                Some(access_key) => root_keys::record(store.catalog(), access_key).await,
+                None => Ok(()),
+            },
             Worker::Downloads => storage.downloads.renew_hold(store, storage.fids.run).await,
             Worker::Batches => storage.fids.maintain(store).await,
             Worker::Collector => {

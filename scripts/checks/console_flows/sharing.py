@@ -72,7 +72,7 @@ def lifetimes(page: Page, gateway: Gateway) -> None:
 
 
 def assume_role(gateway: Gateway, seconds: int) -> list[str]:
-    role = {"RoleArn": "arn:aws:iam::000000000000:role/console", "RoleSessionName": "console"}
+    role = {"RoleArn": "arn:aws:iam::123456789012:role/console", "RoleSessionName": "console"}
     session = gateway.iam("AssumeRole", DurationSeconds=str(seconds), **role)
     return [texts(session, name)[0] for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")]
 

@@ -108,7 +108,7 @@ users: []
 policies: []
 # name, policies, managed-policies.
 groups: []
-# name, trust, policies, managed-policies, max-session, groups-claim.
+# name, trust, policies, managed-policies, max-session, groups-claim, group-mapping.
 roles: []
 # url, audiences, console-client-id, console-role, and as text a ca (PEM) or keys (JWKS).
 providers: []

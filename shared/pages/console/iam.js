@@ -37,8 +37,10 @@ function textOfPolicy(policy) {
   return text;
 }
 
+const MAPPING_TAG = 'dulse:group:';
+
 function identityOf(kind, xml) {
-  const groupsTag = [...xml.querySelectorAll('Tags > member')].find(tag => textOf(tag, 'Key') === 'dulse:groups-claim');
+  const tags = [...xml.querySelectorAll('Tags > member')].map(tag => [textOf(tag, 'Key'), textOf(tag, 'Value')]);
   return {
     kind,
     name: textOf(xml, `${kind}Name`),
@@ -47,7 +49,8 @@ function identityOf(kind, xml) {
     permissions: textOf(xml, 'Permissions'),
     description: textOf(xml, 'Description'),
     trust: documentOf(xml, 'AssumeRolePolicyDocument'),
-    groupsClaim: textOf(groupsTag, 'Value'),
+    groupMapping: tags.filter(([key]) => key.startsWith(MAPPING_TAG)).map(([key, group]) => [key.slice(MAPPING_TAG.length), group]),
+    notices: [...xml.querySelectorAll('Notice')].map(notice => notice.textContent),
   };
 }
 

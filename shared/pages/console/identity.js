@@ -10,12 +10,13 @@ import { formatPolicy, parsePolicy } from './policies.js';
 import { CHANGED, showInlinePolicies } from './policy-lists.js';
 import { identityHref } from './routes.js';
 
-function describe({ created, isDisabled, permissions, description, groupsClaim }) {
+function describe({ created, isDisabled, permissions, description, groupMapping, notices }) {
   const facts = [
     `Created ${dateOf(created)}.`,
     isDisabled && 'Disabled.',
     permissions && `Built-in permissions: ${permissions}`,
-    groupsClaim && `Its sessions join the groups that the claim "${groupsClaim}" names.`,
+    ...groupMapping.map(([theirs, ours]) => `The provider's group "${theirs}" joins ${ours}.`),
+    ...notices.map(notice => `Notice: ${notice}.`),
     description,
   ];
   return facts.filter(Boolean).join(' ');

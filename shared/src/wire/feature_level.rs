@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub const IDENTITIES: Self = Self(4);
     /// Each volume has a mark, by which a replica is known to be stale.
     pub const MARKS: Self = Self(5);
+    /// S3 tells the successive holders of a name apart, and roles map their providers' groups.
+    pub const BOUND_PRINCIPALS: Self = Self(5);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::MARKS;
 

@@ -102,6 +102,7 @@ struct RoleEntry {
     trust: Option<Value>,
     max_session: Option<String>,
     groups_claim: Option<String>,
+    group_mapping: Option<BTreeMap<String, String>>,
     policies: Option<BTreeMap<String, Value>>,
     managed_policies: Option<BTreeSet<String>>,
 }
@@ -193,6 +194,7 @@ fn role(entry: RoleEntry) -> Result<DeclaredRole, String> {
     (role.name, role.managed_policies) = (entry.name, entry.managed_policies);
     (role.trust, role.policies) = (entry.trust.map(policy_text), entry.policies.map(policy_texts));
     role.groups_claim = entry.groups_claim;
+    role.group_mapping = entry.group_mapping;
     role.max_session = entry.max_session.as_deref().map(parse_interval).transpose()?;
     Ok(role)
 }

@@ -1,6 +1,7 @@
 //! The commands for groups, roles, managed policies and identity providers.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -110,9 +111,12 @@ pub(crate) struct SetRoleArgs {
     /// Its longest session, from 1h to 12h [default for a new role: 1h].
     #[arg(long, value_name = "TIME", value_parser = parse_interval)]
     max_session: Option<Duration>,
-    /// The claim of an identity token that names the groups of its session; '' for none.
+    /// The claim of an identity token that lists its groups; '' for the default, groups.
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
+    /// The members of the provider's group THEIRS join the group OURS; repeat it for each, or pass '' for none.
+    #[arg(long, value_name = "THEIRS=OURS")]
+    map_group: Vec<String>,
     #[command(flatten)]
     key_file: KeyFileArgs,
     #[command(flatten)]
@@ -200,6 +204,7 @@ impl RoleCommand {
                 let mut role = DeclaredRole::default();
                 (role.name, role.trust) = (args.name, read_optional(args.trust.as_deref())?);
                 (role.max_session, role.groups_claim) = (args.max_session, args.groups_claim);
+                role.group_mapping = group_mapping(&args.map_group)?;
                 declare(connect(&args.admin)?.with_key_file(args.key_file.read()?), |all| {
                     all.roles.push(role)
                 })
@@ -244,6 +249,20 @@ impl ProviderCommand {
             Self::Delete(args) => args.delete(Provider).await,
         }
     }
+}
+
+/// The provider's name may contain `=`, as one from LDAP does.
+fn group_mapping(pairs: &[String]) -> Result<Option<BTreeMap<String, String>>, Exit> {
+    let mut mapping = BTreeMap::new();
+    for pair in pairs.iter().filter(|pair| !pair.is_empty()) {
+        let (theirs, ours) = pair
+            .rsplit_once('=')
+            .ok_or_else(|| Exit::Usage(format!("--map-group takes THEIRS=OURS, not {pair:?}")))?;
+        if mapping.insert(theirs.to_owned(), ours.to_owned()).is_some() {
+            return Err(Exit::Usage(format!("--map-group names {theirs:?} twice")));
+        }
+    }
+    Ok((!pairs.is_empty()).then_some(mapping))
 }
 
 fn read_optional(path: Option<&Path>) -> Result<Option<String>, Exit> {
@@ -327,5 +346,7 @@ fn summary(identity: &Value) -> String {
     columns.extend(
         marks.iter().filter(|(flag, _)| identity[flag] == true).map(|(_, mark)| (*mark).to_owned()),
     );
+    let notices = identity["notices"].as_array().into_iter().flatten();
+    columns.extend(notices.filter_map(Value::as_str).map(|notice| format!("(notice: {notice})")));
     columns.join("  ")
 }

@@ -105,10 +105,10 @@ pub(crate) struct DeletePolicyArgs {
 pub(crate) struct CanIArgs {
     /// An action as in a policy.
     action: String,
-    /// BUCKET, BUCKET/KEY, or for a listing BUCKET/PREFIX; for an iam action, a user's name.
+    /// BUCKET, BUCKET/KEY, or for a listing BUCKET/PREFIX; for an iam or sts action, an identity's name.
     #[arg(default_value = "", hide_default_value = true)]
     resource: String,
-    /// A user's name, a stored access key or role/NAME [default: an anonymous request].
+    /// A user's name, a stored access key, role/NAME or a token's issuer [default: an anonymous request].
     #[arg(long, value_name = "NAME", visible_alias = "key")]
     user: Option<String>,
     /// A condition key of the request. The user's, the time and the object's tags are known.

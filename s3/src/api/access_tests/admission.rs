@@ -55,7 +55,14 @@ async fn a_stored_policy_that_would_now_be_refused_still_applies() {
     let cluster = Cluster::new().await;
     cluster.as_root("PUT /bucket/a", "text").await;
     let text = policy(&["Deny to * s3:GetObject,s3:ListBucket bucket"]);
-    bucket_policies::set(cluster.gateway.store(), "bucket", Some(&text), |_| Ok(())).await.unwrap();
+    bucket_policies::set(
+        cluster.gateway.store(),
+        "bucket",
+        Some(&bucket_policies::PolicyRow { text, bindings: Default::default() }),
+        |_| Ok(()),
+    )
+    .await
+    .unwrap();
     cluster.plain(&cluster.root, "GET /bucket").await.denied();
     cluster.as_root("GET /bucket/a", "").await;
 }

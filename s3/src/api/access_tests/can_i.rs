@@ -125,3 +125,18 @@ async fn can_i_knows_that_a_session_changes_no_user() {
         assert_eq!(cluster.admin.can_i(&question).await.unwrap().is_allowed, is_allowed);
     }
 }
+
+impl Cluster {
+    /// Why `can-i` denies a request.
+    pub(super) async fn denial(
+        &self,
+        user: &str,
+        action: &str,
+        target: &str,
+        context: Pairs<'_>,
+    ) -> String {
+        let verdict = self.admin.can_i(&question(user, action, target, context)).await.unwrap();
+        assert!(!verdict.is_allowed, "{}", verdict.reason);
+        verdict.reason
+    }
+}

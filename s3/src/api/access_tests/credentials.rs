@@ -4,8 +4,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use dulse_catalog::FeatureLevel;
 
-use super::cluster::{Cluster, caller, policy};
+use super::{
+    cluster::{Cluster, caller, policy},
+    interposed::at_level,
+};
 use crate::Permission;
 
 #[tokio::test]
@@ -116,8 +120,9 @@ async fn a_user_may_manage_its_own_keys_and_no_others() {
 }
 
 #[tokio::test]
-async fn a_new_user_cannot_take_the_name_of_an_owner() {
+async fn below_level_5_a_new_user_cannot_take_the_name_of_an_owner() {
     let cluster = Cluster::new().await;
+    let cluster = cluster.gateway_through(at_level(&cluster.catalog, FeatureLevel::IDENTITIES));
     let bob = cluster.user("bob", &["Allow s3:CreateBucket bobs"]).await;
     cluster.plain(&bob, "PUT /bobs").await.ok();
     cluster.plain(&bob, "PUT /other").await.denied();

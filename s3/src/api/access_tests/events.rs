@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// No worker runs here, so nothing is sent to it.
-    async fn set_target(&self, name: &str, change: impl FnOnce(&mut TargetSettings)) {
+    pub(super) async fn set_target(&self, name: &str, change: impl FnOnce(&mut TargetSettings)) {
         let mut settings =
             TargetSettings::new(TargetEndpoint::Webhook { url: "http://hook.invalid/".to_owned() });
         change(&mut settings);

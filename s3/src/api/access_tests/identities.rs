@@ -12,7 +12,7 @@ use super::{
     cluster::{Cluster, policy, trusting},
     interposed::{Call, Interposed},
 };
-use crate::{AccessAdmin, IdentityKind};
+use crate::{AccessAdmin, Declaration, DeclaredUser, IdentityKind, Keys};
 
 #[tokio::test]
 async fn a_user_has_the_policies_of_its_groups_and_a_disabled_group_still_denies() {
@@ -134,12 +134,12 @@ async fn a_policy_that_cannot_be_read_fails_the_request() {
 }
 
 #[tokio::test]
-async fn the_listings_that_were_empty_still_need_no_new_action() {
+async fn reading_a_user_includes_its_groups() {
     let cluster = Cluster::new().await;
     let tool =
         cluster.user("tool", &["Allow iam:GetUser,iam:ListUsers arn:aws:iam::*:user/*"]).await;
     cluster.call(&tool, "ListGroupsForUser", &[("UserName", "tool")]).await.ok();
-    cluster.call(&tool, "ListRoles", &[]).await.ok();
+
     cluster.call(&tool, "GetGroup", &[("GroupName", "any")]).await.denied();
 }
 
@@ -158,4 +158,27 @@ async fn managing_the_cluster_needs_its_own_action_or_everything() {
             cluster.admin.can_i(&crate::Question { caller, action, ..Default::default() }).await;
         assert_eq!(verdict.unwrap().is_allowed, is_allowed, "{statement}");
     }
+}
+
+#[tokio::test]
+async fn each_listing_needs_its_own_action() {
+    let cluster = Cluster::new().await;
+    let user = cluster.user("bob", &["Allow iam:ListUsers *"]).await;
+    cluster.call(&user, "ListUsers", &[]).await.ok();
+    for action in ["ListRoles", "ListGroups", "ListPolicies", "ListOpenIDConnectProviders"] {
+        cluster.call(&user, action, &[]).await.denied();
+    }
+}
+
+#[tokio::test]
+async fn a_declaration_says_that_its_key_has_expired() {
+    let cluster = Cluster::new().await;
+    let key = Keys { access_key: "app-key".to_owned(), secret_key: "password".to_owned() };
+    let user = DeclaredUser { name: "app".to_owned(), key: Some(key), ..DeclaredUser::default() };
+    let (declaration, mut report) =
+        (Declaration { users: vec![user], ..Declaration::default() }, String::new());
+    cluster.admin.apply(&declaration, false, drop).await.unwrap();
+    cluster.admin.rotate_key("app-key", std::time::Duration::ZERO, None).await.unwrap();
+    cluster.admin.apply(&declaration, false, |line| report += &line).await.unwrap();
+    assert!(report.contains("key app-key has expired"), "{report}");
 }

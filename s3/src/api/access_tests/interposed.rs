@@ -16,12 +16,19 @@ pub(super) enum Call<'a> {
 pub(super) struct Interposed<F> {
     catalog: Arc<MemoryCatalog>,
     before: F,
+    level: FeatureLevel,
 }
 
 impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()>> Interposed<F> {
     pub(super) fn new(catalog: &Arc<MemoryCatalog>, before: F) -> Arc<Self> {
-        Arc::new(Self { catalog: catalog.clone(), before })
+        Arc::new(Self { catalog: catalog.clone(), before, level: FeatureLevel::HIGHEST })
     }
+}
+
+/// The same rows, before an upgrade is finalized.
+pub(super) fn at_level(catalog: &Arc<MemoryCatalog>, level: FeatureLevel) -> Arc<dyn Catalog> {
+    let before = |_: Call<'_>| async {}.boxed();
+    Arc::new(Interposed { catalog: catalog.clone(), before, level })
 }
 
 impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()> + Send + Sync> Catalog for Interposed<F> {
@@ -42,6 +49,6 @@ impl<F: Fn(Call<'_>) -> BoxFuture<'static, ()> + Send + Sync> Catalog for Interp
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        self.catalog.feature_level()
+        async { Ok(self.level) }.boxed()
     }
 }

@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// A user with one managed policy of its own name.
-    async fn minio_user(&self, name: &str, document: Value) -> Caller {
+    pub(super) async fn minio_user(&self, name: &str, document: Value) -> Caller {
         self.mc_ok(&format!("PUT add-canned-policy?name={name}"), document).await;
         let user = json!({"secretKey": "password", "status": "enabled"});
         self.mc_ok(&format!("PUT add-user?accessKey={name}"), user).await;
@@ -54,7 +54,7 @@ impl Cluster {
     }
 }
 
-fn document(statements: &[&str]) -> Value {
+pub(super) fn document(statements: &[&str]) -> Value {
     serde_json::from_str(&policy(statements)).unwrap()
 }
 
@@ -280,10 +280,41 @@ async fn a_deny_covers_the_buckets_of_a_pattern_and_their_acls() {
 }
 
 #[tokio::test]
-async fn a_bucket_named_minio_does_not_store_a_change_as_an_object() {
+async fn a_bucket_named_minio_does_not_affect_administration() {
     let cluster = Cluster::new().await;
     let app = cluster.minio_user("app", document(&["Allow s3:ListBucket bucket"])).await;
     cluster.as_root("PUT /minio", "").await;
+    cluster.as_root("PUT /minio/admin/v3/groups", r#"["forged"]"#).await;
+    assert_eq!(cluster.mc_ok("GET groups", Value::Null).await, json!([]));
+    let agent = [("user-agent", "MinIO (linux; amd64) madmin-go/4.0.0")];
+    assert_eq!(
+        cluster.send(&cluster.root, "GET /minio/admin/v4/groups", &agent, "").await.status,
+        426
+    );
     cluster.mc_ok("PUT set-user-status?accessKey=app&status=disabled", Value::Null).await;
     assert_eq!(cluster.plain(&app, "GET /bucket").await.status, 403);
+}
+
+#[tokio::test]
+async fn a_new_secret_replaces_an_expired_key_and_the_old_one_does_not_revive_it() {
+    let cluster = Cluster::new().await;
+    cluster.minio_user("app", document(&["Allow s3:* *"])).await;
+    cluster.admin.rotate_key("app", std::time::Duration::ZERO, None).await.unwrap();
+    cluster.clock.advance(std::time::Duration::from_secs(600));
+    let user = |secret| json!({"secretKey": secret, "status": "enabled"});
+    assert_eq!(
+        cluster.mc(&cluster.root, "PUT add-user?accessKey=app", &user("password")).await.0,
+        400
+    );
+    cluster.mc_ok("PUT add-user?accessKey=app", user("another one")).await;
+    cluster.plain(&caller("app", "another one", None), "GET /bucket").await.ok();
+}
+
+#[tokio::test]
+async fn detaching_a_policy_that_the_import_renamed_is_an_error() {
+    let cluster = Cluster::new().await;
+    cluster.minio_user("minio-readonly", document(&["Allow s3:GetObject *"])).await;
+    let request = json!({"user": "minio-readonly", "policies": ["readonly"]});
+    let (_, refusal) = cluster.mc(&cluster.root, "POST idp/builtin/policy/detach", &request).await;
+    assert_eq!(refusal["Code"], "XMinioAdminInvalidArgument");
 }

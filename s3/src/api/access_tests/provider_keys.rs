@@ -12,6 +12,7 @@ use super::{
     cluster::Cluster,
     issuer::{Issuer, federated},
 };
+use crate::{Declaration, DeclaredProvider};
 
 #[derive(Default)]
 struct Site {
@@ -111,4 +112,42 @@ async fn a_redirect_another_issuer_plain_http_and_a_huge_document_are_refused() 
             .await
             .refused(400, "ValidationError");
     }
+}
+
+#[tokio::test]
+async fn a_set_without_a_usable_key_withdraws_the_earlier_ones() {
+    for keys in [vec![], vec![json!({"kty": "OKP", "crv": "Ed25519", "x": "AA"})]] {
+        let (cluster, issuer, site) = start().await;
+        cluster.exchange(&issuer.token(&cluster, Value::Null)).await.ok();
+        site.lock().keys = keys;
+        cluster.clock.advance(Duration::from_secs(600));
+        cluster
+            .exchange(&issuer.token(&cluster, Value::Null))
+            .await
+            .refused(400, "InvalidIdentityToken");
+    }
+}
+
+#[tokio::test]
+async fn a_new_key_may_have_the_id_of_the_old_one() {
+    let (cluster, old, site) = start().await;
+    cluster.exchange(&old.token(&cluster, Value::Null)).await.ok();
+    let new = Issuer::new(&old.url, "ES256", "first");
+    site.lock().keys = vec![new.jwk()];
+    cluster.clock.advance(Duration::from_secs(10));
+    cluster.exchange(&new.token(&cluster, Value::Null)).await.ok();
+}
+
+#[tokio::test]
+async fn pinned_keys_are_rotated_but_not_replaced_by_those_of_another_cluster() {
+    let (cluster, first) = Cluster::with_issuer(&[]).await;
+    let second = Issuer::new(&first.url, "ES256", "second");
+    let keys = Some(json!({"keys": [second.jwk()]}).to_string());
+    let provider = DeclaredProvider { url: first.url.clone(), keys, ..Default::default() };
+    let declaration = Declaration { providers: vec![provider], ..Declaration::default() };
+    let refusal = cluster.admin.apply(&declaration, false, drop).await.unwrap_err();
+    assert!(refusal.message.contains("its own issuer"));
+    cluster.register(&first.url, Some(vec![first.jwk(), second.jwk()])).await;
+    cluster.admin.apply(&declaration, false, drop).await.unwrap();
+    cluster.exchange(&second.token(&cluster, Value::Null)).await.ok();
 }

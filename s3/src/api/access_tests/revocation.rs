@@ -139,8 +139,8 @@ pub(super) async fn scene() -> (Cluster, [Caller; 4]) {
     cluster.iam("AttachRolePolicy", &[("RoleName", "app"), ("PolicyArn", POLICY)]).await;
     let tag = [
         ("RoleName", "web"),
-        ("Tags.member.1.Key", "dulse:groups-claim"),
-        ("Tags.member.1.Value", "groups"),
+        ("Tags.member.1.Key", "dulse:group:staff"),
+        ("Tags.member.1.Value", "staff"),
     ];
     cluster.iam("TagRole", &tag).await;
     let sessions =

@@ -150,7 +150,7 @@ async fn only_a_trust_policy_that_tests_a_claim_of_the_provider_admits_a_token()
 }
 
 #[tokio::test]
-async fn a_session_joins_the_groups_that_its_claim_names_and_has_its_claims_as_variables() {
+async fn a_session_joins_the_groups_that_its_role_maps_and_has_its_claims_as_variables() {
     let own = "Allow s3:PutObject bucket/${jwt:preferred_username}/*,bucket/${jwt:email}/*,bucket/${aws:username}/*";
     let (cluster, issuer) = Cluster::with_issuer(&[own]).await;
     cluster.group("staff", &["Allow s3:ListBucket bucket"], &[]).await;
@@ -159,8 +159,8 @@ async fn a_session_joins_the_groups_that_its_claim_names_and_has_its_claims_as_v
     let before = cluster.exchange(&token).await.session();
     let tag = [
         ("RoleName", "web"),
-        ("Tags.member.1.Key", "dulse:groups-claim"),
-        ("Tags.member.1.Value", "groups"),
+        ("Tags.member.1.Key", "dulse:group:/staff"),
+        ("Tags.member.1.Value", "staff"),
     ];
     cluster.iam("TagRole", &tag).await;
     let member = cluster.exchange(&token).await.session();

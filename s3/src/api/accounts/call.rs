@@ -152,6 +152,17 @@ impl Call<'_> {
         authorize(&self.principal, action, resource, self)
     }
 
+    pub(in crate::api) fn require_unless_unmentioned(
+        &self,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> S3Result<()> {
+        match self.decide(action, resource) {
+            Decision::NotAllowed => Ok(()),
+            decision => enforce(decision, &self.principal, action, resource),
+        }
+    }
+
     pub(in crate::api) fn require(&self, action: Action, resource: Resource<'_>) -> S3Result<()> {
         enforce(self.decide(action, resource), &self.principal, action, resource)
     }

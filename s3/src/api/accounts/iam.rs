@@ -58,19 +58,15 @@ fn subject<'a>(call: &'a Call<'_>, action: Action, kind: IdentityKind) -> S3Resu
     }
 }
 
-/// Tools call some listings before they delete a user. The actions that allowed those while they were always empty
-/// still do.
+/// `iam:GetUser` includes a user's groups, tags and attachments, as in `mc admin user info`.
 fn authorize(call: &Call<'_>, action: Action, resource: Resource<'_>) -> S3Result<()> {
-    let former = match action {
-        Action::ListGroupsForUser | Action::ListUserTags | Action::ListAttachedUserPolicies => {
-            Some((Action::GetUser, resource))
-        }
-        _ if action.lists_identities() => Some((Action::ListUsers, Resource::user("*"))),
-        _ => None,
-    };
-    match (call.decide(action, resource), former) {
-        (Decision::NotAllowed | Decision::OutsideSession, Some((former, on)))
-            if call.decide(former, on).is_allowed() =>
+    let describes_user = matches!(
+        action,
+        Action::ListGroupsForUser | Action::ListUserTags | Action::ListAttachedUserPolicies
+    );
+    match call.decide(action, resource) {
+        Decision::NotAllowed | Decision::OutsideSession
+            if describes_user && call.decide(Action::GetUser, resource).is_allowed() =>
         {
             Ok(())
         }

@@ -64,6 +64,7 @@ async fn change<'a>(call: &'a Call<'_>, trust: Option<&'a str>) -> S3Result<Role
     Ok(RoleChange { trust, max_session_secs, description: call.optional("Description") })
 }
 
+/// `Notice` is dulse's own.
 fn describe(name: &str, role: &Entity) -> Xml {
     let mut xml = Xml::default();
     xml.text("Path", "/")
@@ -75,6 +76,9 @@ fn describe(name: &str, role: &Entity) -> Xml {
         xml.append(&document("AssumeRolePolicyDocument", &settings.trust))
             .optional("Description", Some(&settings.description).filter(|text| !text.is_empty()))
             .value("MaxSessionDuration", settings.max_session_secs);
+    }
+    for notice in roles::notices(role) {
+        xml.text("Notice", &notice);
     }
     xml
 }

@@ -2,8 +2,6 @@
 //!
 //! As in MinIO, AssumeRole needs no role: if `RoleArn` names none, the session has its caller's permissions.
 
-use std::borrow::Cow;
-
 use super::call::{Call, invalid};
 use crate::{
     api::{
@@ -13,29 +11,27 @@ use crate::{
     },
     auth::{
         admission,
+        assumption::{Requested, find_role, refusal_of_token, trust_in_key},
         authorize::Resource,
-        decision::Decision,
         oidc::web_identity::WebIdentity,
         policy::{
             action::Action,
-            arn::{ACCOUNT, iam_arn, name_in_arn, principal_name, split_principal, user_arn},
-            key::{Context, Key},
-            query::Query,
-            trust::{Trust, TrustPolicy},
-            work::Work,
+            arn::{ACCOUNT, iam_arn, split_principal, user_arn},
+            trust::Trust,
         },
         principals::Credential,
-        registry::{check_name, was_role_deleted},
+        registry::check_name,
         role_sessions::RoleClaims,
-        roles::settings_of,
-        sessions,
+        roles::{self, settings_of},
+        sessions::{self, ParentId},
     },
-    error::{Error, Result},
+    error::Result,
     metadata::{
         identity::{
-            self, Entity,
+            Entity,
             IdentityKind::{self, Role},
         },
+        level::has_bound_principals,
         session_salt,
     },
 };
@@ -52,19 +48,18 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
             "access denied: temporary credentials cannot ask for further ones"
         ));
     };
-    let name = call.optional("RoleArn").and_then(|arn| name_in_arn(Role, arn)).unwrap_or_default();
-    let Some(role) = identity::find::<Entity>(call.store().catalog(), Role, name).await? else {
-        // Its callers want the role's permissions, which may be far fewer than their own.
-        if was_role_deleted(call.store(), name).await? {
-            return Err(s3_error!(AccessDenied, "access denied: the role {name} was deleted"));
-        }
-        return assume_own_permissions(call, parent).await;
+    let (name, role) = match find_role(call.store(), call.optional("RoleArn").unwrap_or_default())
+        .await?
+    {
+        Requested::Role(name, role) => (name, role),
+        Requested::Placeholder => return assume_own_permissions(call, parent).await,
+        Requested::Missing(cause) => return Err(s3_error!(AccessDenied, "access denied: {cause}")),
     };
-    let resource = Resource::identity(Role, name);
-    match trust(name, &role, Action::AssumeRole, call.caller(), call)? {
-        Trust::Named => require_unless_unmentioned(call, resource)?,
+    let resource = Resource::identity(Role, &name);
+    match trust_in_key(&name, &role, &call.principal, call)? {
+        Trust::Named => call.require_unless_unmentioned(Action::AssumeRole, resource)?,
         Trust::Account => call.require(Action::AssumeRole, resource)?,
-        Trust::Refused => {
+        Trust::Refused(_) => {
             let caller = &call.principal;
             return Err(s3_error!(
                 AccessDenied,
@@ -72,25 +67,28 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
             ));
         }
     }
-    let mut claims = claims(call, name, &role).await?;
+    let mut claims = claims(call, &name, &role).await?;
     claims.expires_ms = claims.expires_ms.min(parent.expires_ms.unwrap_or(u64::MAX));
     claims.parent = Some(parent.access_key.clone());
+    claims.parent_id = parent_id(call, parent).await?;
     Ok(result(claims.issue(call.store(), Some(parent)).await?))
 }
 
-fn require_unless_unmentioned(call: &Call<'_>, resource: Resource<'_>) -> S3Result<()> {
-    match call.decide(Action::AssumeRole, resource) {
-        Decision::NotAllowed => Ok(()),
-        _ => call.require(Action::AssumeRole, resource),
-    }
+/// Older gateways would refuse a token that has it.
+async fn parent_id(call: &Call<'_>, parent: &Credential) -> Result<Option<ParentId>> {
+    let is_understood =
+        parent.user.generation > 0 || has_bound_principals(call.store().catalog()).await?;
+    Ok(is_understood.then(|| ParentId::of(parent)))
 }
 
 /// Such a session gains nothing, so every key may ask for one unless a policy denies it.
 async fn assume_own_permissions(call: &Call<'_>, parent: &Credential) -> S3Result<Xml> {
-    require_unless_unmentioned(call, Resource::user(call.caller()))?;
+    call.require_unless_unmentioned(Action::AssumeRole, Resource::user(call.caller()))?;
     let (expires_ms, policy) = (expires_ms(call, MAX_DURATION_SECS)?, call.optional("Policy"));
     let salt = session_salt::ensure(call.store()).await?;
-    let session = sessions::issue(parent, &salt, expires_ms, policy, call.store().random())?;
+    let parent_id = parent_id(call, parent).await?;
+    let session =
+        sessions::issue(parent, parent_id, &salt, expires_ms, policy, call.store().random())?;
     admit_policy(call).await?;
     Ok(result(session))
 }
@@ -99,33 +97,32 @@ pub(super) async fn assume_role_with_web_identity(
     call: &Call<'_>,
     entry: &mut Entry,
 ) -> S3Result<Xml> {
-    let (store, name) = (call.store(), call.named_by("RoleArn", Role)?);
+    let (store, asked) = (call.store(), call.named_by("RoleArn", Role)?);
     let identity =
         WebIdentity::verify(store, &call.gateway.provider_keys, call.required("WebIdentityToken")?)
             .await?;
     let session_claims = identity.session_claims()?;
     let WebIdentity { provider_name, provider, token } = &identity;
     entry.subject = Some(token.subject.clone());
-    let caller = principal_name(IdentityKind::Provider, provider_name);
-    let request = WithClaims { call, claims: &token.claims };
-    let role = match identity::find::<Entity>(store.catalog(), Role, name).await? {
-        Some(role)
-            if trust(name, &role, Action::AssumeRoleWithWebIdentity, &caller, &request)?
-                == Trust::Named =>
-        {
-            role
-        }
-        other => return Err(refusal(name, other.as_ref(), &identity)?),
+    let Requested::Role(name, role) = find_role(store, call.required("RoleArn")?).await? else {
+        return Err(refusal(asked, &identity, "it does not exist"));
     };
+    if let Some(cause) = refusal_of_token(&name, &role, &identity, call)? {
+        return Err(refusal(asked, &identity, &cause));
+    }
+    for notice in roles::notices(&role) {
+        tracing::warn!("S3: role {name}: {notice}");
+    }
     let claims = RoleClaims {
         provider: Some((provider_name.clone(), provider.id)),
         groups: identity.groups(store, &role).await?,
         claims: session_claims,
-        ..claims(call, name, &role).await?
+        ..claims(call, &name, &role).await?
     };
+    let groups = identity.describe_groups(&role, &claims.groups);
     let session = claims.issue(store, None).await?;
     tracing::info!(
-        "S3: the subject {:?} of {} has assumed the role {name}, with access key {}",
+        "S3: the subject {:?} of {} has assumed the role {name}, with access key {}{groups}",
         token.subject,
         provider.url,
         session.0.access_key
@@ -140,70 +137,15 @@ pub(super) async fn assume_role_with_web_identity(
 }
 
 /// Only the log has the cause, so that a token's holder learns nothing about the roles.
-fn refusal(name: &str, role: Option<&Entity>, identity: &WebIdentity) -> Result<S3Error> {
+fn refusal(name: &str, identity: &WebIdentity, cause: &str) -> S3Error {
     let WebIdentity { provider, token, .. } = identity;
     let caller = format!("the subject {:?} of {}", token.subject, provider.url);
-    let cause = match role {
-        Some(role) => {
-            let claims = trust_policy(name, role)?.tested_claims(&token.claims);
-            format!("its trust policy does not admit the claims {claims}")
-        }
-        None => "it does not exist".to_owned(),
-    };
     tracing::info!("S3: {caller} cannot assume the role {name:?}: {cause}");
-    Ok(s3_error!(
+    s3_error!(
         AccessDenied,
         "access denied: the role {name:?} does not exist, or its trust policy does not admit {caller}. \
          The gateway's log has the cause"
-    ))
-}
-
-/// A request as a trust policy sees it.
-struct WithClaims<'a> {
-    call: &'a Call<'a>,
-    claims: &'a [(String, String)],
-}
-
-impl Context for WithClaims<'_> {
-    fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
-        self.call.value(key)
-    }
-
-    fn request_tags(&self) -> &[(String, String)] {
-        &[]
-    }
-
-    fn claims(&self) -> &[(String, String)] {
-        self.claims
-    }
-
-    fn work(&self) -> &Work {
-        self.call.work()
-    }
-}
-
-fn trust_policy(name: &str, role: &Entity) -> Result<TrustPolicy> {
-    TrustPolicy::parse(&settings_of(name, role)?.trust)
-        .map_err(|cause| Error::Corrupt(format!("invalid trust policy of role {name}: {cause}")))
-}
-
-fn trust(
-    name: &str,
-    role: &Entity,
-    action: Action,
-    caller: &str,
-    request: &dyn Context,
-) -> Result<Trust> {
-    Ok(trust_policy(name, role)?.decide(&Query {
-        user: Some(caller),
-        is_session: false,
-        role_session: None,
-        action,
-        arn: &iam_arn(Role, name),
-        existing_tags: None,
-        request,
-        work: request.work(),
-    }))
+    )
 }
 
 /// What the request asks of a role's session.

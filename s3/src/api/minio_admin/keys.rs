@@ -19,6 +19,7 @@ use crate::{
     metadata::{
         access_keys::{self, AccessKey, Keys},
         identity::{Entity, IdentityKind::User, MAX_NAME_BYTES},
+        root_keys,
     },
 };
 
@@ -69,8 +70,7 @@ fn future_expiry(request: &Request<'_>, text: &str) -> Result<Option<u64>> {
 pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     // Only the body names the user.
     let caller = request.call.caller();
-    let require = |user| request.require(Action::CreateAccessKey, User, user);
-    require("*").or_else(|_| require(caller))?;
+    request.require_for_some(Action::CreateAccessKey, User)?;
     let new: NewKey = request.decrypted().await?;
     let holder = new.target_user.as_deref().unwrap_or(caller);
     request.require(Action::CreateAccessKey, User, holder)?;
@@ -84,6 +84,7 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     // Such a key is an administrator's.
     if identities.is_configured(holder) {
         request.require(Action::PutUserPolicy, User, holder)?;
+        root_keys::record(request.store().catalog(), holder).await?;
     }
     let key = AccessKey {
         is_inactive: new.status == Some(Status::Disabled),

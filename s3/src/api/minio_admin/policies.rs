@@ -11,12 +11,15 @@ use crate::{
         errors::{S3Error, S3Result, s3_error},
         request::origin::format_time,
     },
-    auth::{entities, managed_policies, policy::action::Action, registry},
+    auth::{built_in_policies, entities, managed_policies, policy::action::Action, registry},
     error::{AccountFault, Error, Result},
-    metadata::identity::{
-        Dialect, Entity,
-        IdentityKind::{self, Group, Policy, User},
-        ManagedPolicy,
+    metadata::{
+        identity,
+        identity::{
+            Dialect, Entity,
+            IdentityKind::{self, Group, Policy, User},
+            ManagedPolicy,
+        },
     },
 };
 
@@ -116,7 +119,9 @@ async fn associate(
     attaches: bool,
 ) -> S3Result<Reply> {
     // Only the body names the holder.
-    request.require(on_user, User, "*").or_else(|_| request.require(on_group, Group, "*"))?;
+    request
+        .require_for_some(on_user, User)
+        .or_else(|_| request.require_for_some(on_group, Group))?;
     let Association { policies, user, group } = request.decrypted().await?;
     let (action, kind, name) = match (user, group) {
         (Some(name), None) => (on_user, User, name),
@@ -124,6 +129,9 @@ async fn associate(
         _ => return Err(s3_error!(ValidationError, "either a user or a group is required")),
     };
     request.require(action, kind, &name)?;
+    if !attaches {
+        refuse_former_names(request, (kind, &name), &policies).await?;
+    }
     let change = |attached: &mut BTreeSet<String>| {
         let is_changed = |policy: &&String| {
             if attaches { attached.insert((*policy).clone()) } else { attached.remove(*policy) }
@@ -139,6 +147,26 @@ async fn associate(
     Ok(Reply::Encrypted(
         json!({list: changed, "updatedAt": format_time(registry::now_ms(request.store()))}),
     ))
+}
+
+/// `mc` reports success for a policy that is not attached, although the import may have attached it under another name.
+async fn refuse_former_names(
+    request: &Request<'_>,
+    (kind, name): (IdentityKind, &str),
+    detached: &BTreeSet<String>,
+) -> S3Result<()> {
+    let holder = identity::find::<Entity>(request.store().catalog(), kind, name).await?;
+    let attached = holder.unwrap_or_default().attached;
+    for policy in detached.iter().filter(|it| built_in_policies::find(it).is_some()) {
+        let edited = built_in_policies::name_of_edited(policy);
+        if attached.contains(&edited) && !detached.contains(&edited) {
+            return Err(s3_error!(
+                ValidationError,
+                "the {kind} {name} has {edited}, as an import calls an edited {policy}: detach that too"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// `mc admin policy set` of earlier clients, which replaces all attachments.

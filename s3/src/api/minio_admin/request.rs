@@ -95,6 +95,20 @@ impl Request<'_> {
         self.call.require(action, Resource::identity(kind, name))
     }
 
+    /// Before a body is decrypted that names the subject: refuses a caller who may do this to nobody.
+    pub(super) fn require_for_some(&self, action: Action, kind: IdentityKind) -> S3Result<()> {
+        let mut policies = self.call.principal.user().into_iter().flat_map(|user| &user.policies);
+        match policies.any(|held| held.may_grant && held.policy.may_allow(action)) {
+            true => Ok(()),
+            false => self.require(action, kind, "*"),
+        }
+    }
+
+    /// For what a command does besides its main action. That needs no Allow of its own, but a Deny applies.
+    pub(super) fn refuse_denied(&self, action: Action, user: &str) -> S3Result<()> {
+        self.call.require_unless_unmentioned(action, Resource::user(user))
+    }
+
     /// For filters, which match nothing if they name no user.
     pub(super) async fn find_user(&self, name: &str) -> S3Result<Option<Entity>> {
         match self.call.entity(IdentityKind::User, name).await {

@@ -28,8 +28,15 @@ use crate::{
     metadata::buckets,
 };
 
-/// Whether paths below `/minio/` are MinIO's APIs. They are objects if there is a bucket of that name.
-pub(in crate::api) async fn owns_paths(gateway: &Gateway) -> Result<bool> {
+/// Whether a request for a path of MinIO's APIs means those. Any tenant can create a bucket named `minio`, so that
+/// gets only the requests which cannot be an administrator's.
+pub(in crate::api) async fn is_meant(gateway: &Gateway, head: &Head) -> Result<bool> {
+    let is_download_link = head.method.is_safe() && !head.headers.contains_key("authorization");
+    if (routes::has_route(head) && !is_download_link)
+        || head.header("user-agent").is_some_and(|agent| agent.contains("madmin"))
+    {
+        return Ok(true);
+    }
     match buckets::find(gateway.store(), "minio").await {
         Err(Error::NoSuchBucket) => Ok(true),
         found => found.map(|_| false),

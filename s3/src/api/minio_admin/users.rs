@@ -42,11 +42,16 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     if !policy.is_empty() {
         request.require(Action::AttachUserPolicy, User, name)?;
     }
+    request.refuse_denied(Action::CreateAccessKey, name)?;
+    let is_disabled = status == Status::Disabled;
+    if request.find_user(name).await?.is_some_and(|user| user.is_disabled != is_disabled) {
+        request.require(Action::UpdateUser, User, name)?;
+    }
     // Whoever replaces a secret key can act as that user.
     let may_replace = request.require(Action::CreateAccessKey, User, name).is_ok();
     let existing = if may_replace { Existing::Update } else { Existing::Refuse };
     let change = |user: &mut Entity| {
-        user.is_disabled = status == Status::Disabled;
+        user.is_disabled = is_disabled;
         user.attached.extend(split(&policy));
     };
     let keys = Keys { access_key: name.to_owned(), secret_key };

@@ -6,7 +6,7 @@ use super::{
     copy_source::SOURCE,
     head::{Head, METADATA_PREFIX},
 };
-use crate::auth::policy::action::Action;
+use crate::auth::policy::{action::Action, minio_actions::OnMinio};
 
 pub(crate) type Names = &'static [&'static str];
 
@@ -16,6 +16,8 @@ pub(crate) struct Operation {
     /// The query parameter that selects it; empty for the plain verb.
     pub(crate) subresource: &'static str,
     pub(crate) access: Access,
+    /// What MinIO's handler asks for, if that is not the counterpart of the action.
+    pub(crate) on_minio: OnMinio<'static>,
     pub(crate) body: BodyKind,
     pub(crate) parameters: Names,
     headers: &'static [Names],
@@ -63,6 +65,7 @@ pub(crate) const fn operation(
         method,
         subresource,
         access,
+        on_minio: OnMinio::Usual,
         body: BodyKind::None,
         parameters: &[],
         headers: &[],
@@ -72,6 +75,10 @@ pub(crate) const fn operation(
 impl Operation {
     pub(crate) const fn body(self, body: BodyKind) -> Self {
         Self { body, ..self }
+    }
+
+    pub(crate) const fn where_minio_asks(self, action: Action) -> Self {
+        Self { on_minio: OnMinio::Asks(action), ..self }
     }
 
     pub(crate) const fn parameters(self, parameters: Names) -> Self {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dulse_shared::net::address::is_loopback;
 use http::{Request, StatusCode, header};
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::time::timeout;
 use url::Url;
 
@@ -56,7 +57,18 @@ async fn discover(provider: &Provider) -> Result<KeySet, String> {
     if url.scheme() == "https" && keys_url.scheme() != "https" {
         return Err("invalid jwks_uri: it must begin with https://".to_owned());
     }
-    KeySet::parse(&get(provider, &keys_url).await?)
+    let json = get(provider, &keys_url).await?;
+    KeySet::parse(&json).or_else(|cause| {
+        // Anything else may be a proxy's error page, which withdraws no key.
+        if !serde_json::from_slice::<Value>(&json).is_ok_and(|it| it.get("keys").is_some()) {
+            return Err(cause);
+        }
+        tracing::warn!(
+            "the identity provider {} has no usable key, so its tokens are refused: {cause}",
+            provider.url
+        );
+        Ok(KeySet::default())
+    })
 }
 
 /// It follows no redirect.

@@ -6,7 +6,7 @@ use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{discovery::fetch_keys, key_set::KeySet};
+use super::{discovery::fetch_keys, key_set::KeySet, token::Token};
 use crate::{
     error::{Error, Result, TokenFault},
     metadata::identity::Provider,
@@ -52,21 +52,24 @@ impl State {
 }
 
 impl KeyCache {
-    /// The keys for a token with this key id. They lack that key only if the provider does too.
+    /// The keys for a token. They lack its key only if the provider does too.
     pub(crate) async fn keys(
         &self,
         provider: &Provider,
-        key_id: Option<&str>,
+        token: &Token<'_>,
         clock: &Clock,
     ) -> Result<Arc<KeySet>> {
         if let Some(pinned) = &provider.keys {
             return KeySet::parse(pinned.as_bytes()).map(Arc::new).map_err(Error::Corrupt);
         }
-        let entry = self.entry(provider);
+        let (entry, key_id) = (self.entry(provider), token.key_id.as_deref());
         let cached = |max_age| entry.state.lock().with_key(key_id, clock.boot(), max_age);
         // A provider that hangs delays one request, and those that have no other way.
         let is_busy = entry.fetching.available_permits() == 0;
-        if let Some(keys) = cached(if is_busy { KEEP_FOR } else { REFRESH_AFTER }) {
+        // Some providers give a new key the id of the old one.
+        if let Some(keys) = cached(if is_busy { KEEP_FOR } else { REFRESH_AFTER })
+            && token.is_signed_by(&keys)
+        {
             return Ok(keys);
         }
         entry.refresh(provider, clock).await?;

@@ -1,6 +1,7 @@
 //! A provider's public keys, from a JWK set (RFC 7517), and the signatures that they verify. Pure.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use p521::ecdsa::{self, signature::Verifier};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 use serde_json::Value;
@@ -16,9 +17,10 @@ pub(crate) enum Algorithm {
     Rs512,
     Es256,
     Es384,
+    Es512,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct KeySet(Vec<Key>);
 
 #[derive(Debug)]
@@ -64,13 +66,19 @@ impl KeySet {
         match keys.len() {
             1..=MAX_KEYS => Ok(Self(keys)),
             _ => Err(format!(
-                "a JWK set must have 1 to {MAX_KEYS} RSA, P-256 or P-384 keys for signatures"
+                "a JWK set must have 1 to {MAX_KEYS} RSA, P-256, P-384 or P-521 keys for signatures"
             )),
         }
     }
 
     fn candidates(&self, id: Option<&str>) -> impl Iterator<Item = &Key> {
         self.0.iter().filter(move |key| id.is_none() || key.id.as_deref() == id)
+    }
+
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.0
+            .iter()
+            .any(|key| other.0.iter().any(|it| it.material.bytes() == key.material.bytes()))
     }
 
     pub(crate) fn has(&self, id: Option<&str>) -> bool {
@@ -103,13 +111,28 @@ impl Jwk {
             }
             ("EC", Some("P-256")) => Material::Ec(point()?, Algorithm::Es256),
             ("EC", Some("P-384")) => Material::Ec(point()?, Algorithm::Es384),
+            ("EC", Some("P-521")) => Material::Ec(point()?, Algorithm::Es512),
             _ => return None,
         };
         Some(Key { id: self.kid, algorithm: self.alg, material })
     }
 }
 
+/// `ring` lacks this curve.
+fn verify_p521(point: &[u8], message: &[u8], signed: &[u8]) -> Result<(), ecdsa::Error> {
+    ecdsa::VerifyingKey::from_sec1_bytes(point)?
+        .verify(message, &ecdsa::Signature::from_slice(signed)?)
+}
+
 impl Material {
+    /// The modulus or the point.
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Rsa(key) => &key.n,
+            Self::Ec(point, _) => point,
+        }
+    }
+
     fn verifies(&self, algorithm: Algorithm, message: &[u8], signed: &[u8]) -> bool {
         let by_rsa =
             |key: &RsaPublicKeyComponents<_>, parameters| key.verify(parameters, message, signed);
@@ -130,6 +153,9 @@ impl Material {
             }
             (Self::Ec(point, Algorithm::Es384), Algorithm::Es384) => {
                 by_ec(point, &signature::ECDSA_P384_SHA384_FIXED)
+            }
+            (Self::Ec(point, Algorithm::Es512), Algorithm::Es512) => {
+                return verify_p521(point, message, signed).is_ok();
             }
             _ => return false,
         }

@@ -1,10 +1,13 @@
-//! An identity token (RFC 7519), and the rules for its claims. Pure.
+//! An identity token (RFC 7519): its signature and its lifetime. Pure.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::key_set::{Algorithm, KeySet};
+use super::{
+    claims::{NO_IDENTITY, Verified, invalid},
+    key_set::{Algorithm, KeySet},
+};
 use crate::{
     error::{Error, Result, TokenFault},
     metadata::identity::Provider,
@@ -24,19 +27,6 @@ pub(crate) struct Token<'a> {
     claims: Map<String, Value>,
 }
 
-/// What a provider has said about a caller.
-pub(crate) struct Verified {
-    pub(crate) subject: String,
-    /// The first one that is registered.
-    pub(crate) audience: String,
-    /// The top-level claims as text, with an entry for each item of a list. `aud` has only [`Self::audience`].
-    pub(crate) claims: Vec<(String, String)>,
-}
-
-pub(crate) fn invalid(rule: impl std::fmt::Display) -> Error {
-    Error::WebIdentity(TokenFault::Invalid, format!("invalid identity token: {rule}"))
-}
-
 impl<'a> Token<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self> {
         if text.len() > MAX_BYTES {
@@ -54,14 +44,28 @@ impl<'a> Token<'a> {
             .get("alg")
             .filter(|it| it.is_string())
             .and_then(|it| Algorithm::deserialize(it).ok());
-        let algorithm =
-            algorithm.ok_or_else(|| invalid("alg must be RS256, RS384, RS512, ES256 or ES384"))?;
+        let algorithm = algorithm
+            .ok_or_else(|| invalid("alg must be RS256, RS384, RS512, ES256, ES384 or ES512"))?;
         if header.contains_key("crit") {
             return Err(invalid("it has critical extensions (crit), which are not implemented"));
+        }
+        let kind =
+            header.get("typ").and_then(Value::as_str).unwrap_or_default().to_ascii_lowercase();
+        if kind.ends_with("logout+jwt") || kind.ends_with("secevent+jwt") {
+            return Err(invalid(NO_IDENTITY));
         }
         let key_id = header.get("kid").and_then(Value::as_str).map(str::to_owned);
         let signature = BASE64.decode(signature).map_err(|_| malformed())?;
         Ok(Self { algorithm, key_id, signed_text, signature, claims })
+    }
+
+    pub(crate) fn is_signed_by(&self, keys: &KeySet) -> bool {
+        keys.verifies(
+            self.key_id.as_deref(),
+            self.algorithm,
+            self.signed_text.as_bytes(),
+            &self.signature,
+        )
     }
 
     pub(crate) fn issuer(&self) -> Result<&str> {
@@ -91,7 +95,7 @@ impl<'a> Token<'a> {
         if !keys.has(key_id) {
             return Err(invalid("its key id (kid) is not among the provider's keys"));
         }
-        if !keys.verifies(key_id, self.algorithm, self.signed_text.as_bytes(), &self.signature) {
+        if !self.is_signed_by(keys) {
             return Err(invalid("its signature is wrong, or its RSA key has fewer than 2048 bits"));
         }
         let now_secs = now_secs as f64;
@@ -106,36 +110,6 @@ impl<'a> Token<'a> {
                 "it is not valid yet (nbf): compare the clocks of the provider and the gateway",
             ));
         }
-        let subject = self.text("sub")?.to_owned();
-        let mut claims = flatten(self.claims);
-        let audience =
-            claims.iter().find(|(name, value)| name == "aud" && provider.audiences.contains(value));
-        let audience = audience.cloned().ok_or_else(|| {
-            invalid("aud contains none of the provider's audiences: if this is an access token, send the ID token")
-        })?;
-        claims.retain(|(name, _)| name != "aud");
-        claims.push(audience.clone());
-        Ok(Verified { subject, audience: audience.1, claims })
-    }
-}
-
-fn flatten(claims: Map<String, Value>) -> Vec<(String, String)> {
-    let mut entries = Vec::new();
-    for (name, value) in claims {
-        let items = if let Value::Array(items) = value { items } else { vec![value] };
-        for item in items {
-            match item {
-                Value::String(text) => entries.push((name.clone(), text)),
-                Value::Bool(_) | Value::Number(_) => entries.push((name.clone(), item.to_string())),
-                Value::Null | Value::Array(_) | Value::Object(_) => {}
-            }
-        }
-    }
-    entries
-}
-
-impl Verified {
-    pub(crate) fn values<'a>(&'a self, claim: &'a str) -> impl Iterator<Item = &'a str> {
-        self.claims.iter().filter(move |(name, _)| name == claim).map(|(_, value)| &**value)
+        Verified::new(self.text("sub")?, &self.claims, provider)
     }
 }

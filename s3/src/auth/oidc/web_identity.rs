@@ -1,18 +1,16 @@
 //! From an identity token to what a role's session keeps of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
+    claims::{Verified, invalid},
     key_cache::KeyCache,
-    token::{Token, Verified, invalid},
+    token::Token,
 };
 use crate::{
     auth::{
-        entities::MAX_GROUPS,
-        loading::Memberships,
-        policy::key::SESSION_CLAIMS,
+        entities::MAX_GROUPS, group_mapping, loading::Memberships, policy::key::SESSION_CLAIMS,
         providers,
-        registry::{GROUPS_CLAIM_TAG, check_name},
     },
     error::Result,
     metadata::{
@@ -46,17 +44,17 @@ impl WebIdentity {
             identity::find::<Provider>(store.catalog(), IdentityKind::Provider, &provider_name)
                 .await?;
         let provider = provider.filter(|provider| provider.url == issuer).ok_or_else(unknown)?;
-        let keys = cache.keys(&provider, token.key_id.as_deref(), &store.clock).await?;
+        let keys = cache.keys(&provider, &token, &store.clock).await?;
         let token = token.verify(&provider, &keys, store.clock.wall_secs())?;
         Ok(Self { provider_name, provider, token })
     }
 
     /// The values of the condition keys `jwt:NAME`.
     pub(crate) fn session_claims(&self) -> Result<BTreeMap<String, String>> {
-        // Many providers let their users enter any address.
-        let is_unverified = self.token.values("email_verified").any(|value| value != "true");
         let mut claims = BTreeMap::new();
-        for name in SESSION_CLAIMS.into_iter().filter(|name| *name != "email" || !is_unverified) {
+        for name in
+            SESSION_CLAIMS.into_iter().filter(|name| !self.token.unusable.contains_key(*name))
+        {
             let Some(value) = self.token.values(name).next().filter(|value| !value.is_empty())
             else {
                 continue;
@@ -75,13 +73,22 @@ impl WebIdentity {
         Ok(claims)
     }
 
-    /// The existing groups that the role's claim names.
+    /// For the log, where an administrator finds the names to map. Empty if the role makes no use of groups.
+    pub(crate) fn describe_groups(&self, role: &Entity, joined: &Memberships) -> String {
+        let Some(claim) = group_mapping::claim(role) else { return String::new() };
+        let (theirs, ours) =
+            (Vec::from_iter(self.token.values(claim)), Vec::from_iter(joined.keys()));
+        format!("; its claim {claim:?} has {theirs:?}, so it joins the groups {ours:?}")
+    }
+
+    /// The existing groups that the role maps the token's to.
     pub(crate) async fn groups(&self, store: &Store, role: &Entity) -> Result<Memberships> {
-        let Some(claim) = role.tags.get(GROUPS_CLAIM_TAG) else { return Ok(Memberships::new()) };
-        // Keycloak sends paths by default.
-        let names = self.token.values(claim).map(|name| name.strip_prefix('/').unwrap_or(name));
-        let names: BTreeSet<&str> =
-            names.filter(|name| check_name(IdentityKind::Group, name).is_ok()).collect();
+        let Some(claim) = group_mapping::claim(role) else { return Ok(Memberships::new()) };
+        // One of them may deny.
+        if let Some(cause) = self.token.unusable.get(claim) {
+            return Err(invalid(format_args!("the claim {claim:?} {cause}")));
+        }
+        let names = group_mapping::joined(role, self.token.values(claim));
         let (names, mut groups) = (Vec::from_iter(names), Memberships::new());
         for names in names.chunks(GROUPS_PER_READ) {
             let keys: Vec<String> =

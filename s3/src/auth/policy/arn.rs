@@ -31,9 +31,11 @@ pub(crate) fn name_in_arn(kind: IdentityKind, arn: &str) -> Option<&str> {
     split_iam(arn)?.1.strip_prefix(resource_prefix(kind))
 }
 
-/// Of a role or a provider.
 pub(crate) fn principal_name(kind: IdentityKind, name: &str) -> String {
-    [resource_prefix(kind), name].concat()
+    match kind {
+        IdentityKind::User => name.to_owned(),
+        _ => [resource_prefix(kind), name].concat(),
+    }
 }
 
 /// The kind and the plain name of a principal.

@@ -67,6 +67,8 @@ impl Condition {
         let claim = issuer.and_then(|issuer| key.strip_prefix(issuer)?.strip_prefix(':'));
         let parsed_key =
             claim.map_or_else(|| Key::parse(key), |it| Ok(Key::Claim(it.to_owned())))?;
+        // A token is meant for each of its audiences.
+        let needs_all_by_default = is_in_allow && (claim != Some("aud") || name.contains("Not"));
         let is_constant =
             parsed_key.describes_caller() && !operands.iter().any(|text| text.contains("${"));
         let is_negated = name.contains("Not");
@@ -76,7 +78,8 @@ impl Condition {
             test,
             is_negated,
             if_absent,
-            needs_all: quantifier == "ForAllValues" || (quantifier.is_empty() && is_in_allow),
+            needs_all: quantifier == "ForAllValues"
+                || (quantifier.is_empty() && needs_all_by_default),
             digest: is_constant.then(|| digest(&format!("{operator:?}{key:?}{operands:?}"))),
         };
         if operator == "Null" {
@@ -108,12 +111,25 @@ impl Condition {
             }
     }
 
-    fn evaluate(&self, query: &Query<'_>) -> bool {
-        let passes = |value: &str| self.test.matches(value, query) != self.is_negated;
-        if !self.key.has_several_values() {
-            return query.value(&self.key).map_or(self.if_absent, |value| passes(&value));
+    pub(super) fn holds_on_minio(&self, query: &Query<'_>) -> bool {
+        match query.request.values_on_minio(&self.key, query.existing_tags) {
+            Some(values) => {
+                self.holds_for(values.iter().map(|it| &**it).filter(|it| query.is_short(it)), query)
+            }
+            None => self.holds(query),
         }
-        let mut values = query.values(&self.key).peekable();
+    }
+
+    fn evaluate(&self, query: &Query<'_>) -> bool {
+        match self.key.has_several_values() {
+            true => self.holds_for(query.values(&self.key), query),
+            false => self.holds_for(query.value(&self.key).as_deref().into_iter(), query),
+        }
+    }
+
+    fn holds_for<'a>(&self, values: impl Iterator<Item = &'a str>, query: &Query<'_>) -> bool {
+        let passes = |value: &str| self.test.matches(value, query) != self.is_negated;
+        let mut values = values.peekable();
         match values.peek() {
             None => self.if_absent,
             Some(_) if self.needs_all => values.all(passes),
@@ -121,12 +137,20 @@ impl Condition {
         }
     }
 
+    /// Whether an empty value may have another result than none.
+    pub(super) fn tells_empty_from_absent(&self) -> bool {
+        let is_empty = |it: &Pattern| !it.has_literal();
+        matches!(self.test, Test::Present(_))
+            || self.if_absent != self.is_negated
+            || self.patterns().iter().any(is_empty)
+    }
+
     /// Its key, and those of its variables.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.patterns().iter().flat_map(Pattern::variables).chain([&self.key])
     }
 
-    fn patterns(&self) -> &[Pattern] {
+    pub(super) fn patterns(&self) -> &[Pattern] {
         match &self.test {
             Test::Like(patterns) | Test::EqualsIgnoringCase(patterns) => patterns,
             _ => &[],

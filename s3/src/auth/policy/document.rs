@@ -5,16 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    action::Action,
     action_set::{ActionSet, Expansions},
     arn::S3_ARN,
     json::{Json, Members, refuse_remaining},
-    minio_dialect,
+    minio_actions, minio_dialect,
     pattern::Pattern,
     prefix_index::PrefixIndex,
     query::Query,
     statement::{Effect, Statement, parse_principals},
 };
-use crate::metadata::identity::Dialect;
+use crate::metadata::{generations::Bindings, identity::Dialect};
 
 /// As for a bucket policy on AWS.
 pub(crate) const MAX_POLICY_BYTES: usize = 20 << 10;
@@ -29,6 +30,9 @@ pub(crate) struct Policy {
     resources: PrefixIndex<(usize, usize)>,
     /// Those that any statement covers.
     actions: ActionSet,
+    pub(crate) dialect: Dialect,
+    /// Of its principals.
+    bindings: Bindings,
 }
 
 impl Policy {
@@ -42,7 +46,7 @@ impl Policy {
         Self::parse(text, dialect, |members, position, expansions| {
             let members = match dialect {
                 Dialect::Aws => Some(members),
-                Dialect::Minio => minio_dialect::translate(members, expansions)?,
+                Dialect::Minio => minio_dialect::translate(members)?,
             };
             let refuse = |_| Err("only a bucket policy has a Principal".to_owned());
             members
@@ -101,10 +105,17 @@ impl Policy {
             let statement = members.and_then(|it| parse_statement(it, position, &mut expansions));
             statement.map_err(|cause| format!("statement {position}: {cause}")).transpose()
         };
-        statements.into_iter().zip(1..).filter_map(parse).collect::<Result<_, _>>().map(Self::new)
+        let statements =
+            statements.into_iter().zip(1..).filter_map(parse).collect::<Result<_, _>>();
+        Ok(Self::new(statements?, dialect))
     }
 
-    fn new(statements: Vec<Statement>) -> Self {
+    pub(crate) fn bound_to(self, bindings: Bindings) -> Self {
+        Self { bindings, ..self }
+    }
+
+    fn new(mut statements: Vec<Statement>, dialect: Dialect) -> Self {
+        statements.iter_mut().for_each(|statement| statement.dialect = dialect);
         let mut by_prefix = BTreeMap::<_, Vec<_>>::new();
         for (position, Statement { resources, .. }) in statements.iter().enumerate() {
             if resources.is_negated {
@@ -116,7 +127,13 @@ impl Policy {
             }
         }
         let actions = statements.iter().fold(ActionSet::default(), |all, it| all.union(it.actions));
-        Self { resources: PrefixIndex::new(by_prefix), statements, actions }
+        Self {
+            resources: PrefixIndex::new(by_prefix),
+            statements,
+            actions,
+            dialect,
+            bindings: Bindings::default(),
+        }
     }
 
     /// The first Deny statement that applies, or else the first Allow statement that does and may grant.
@@ -127,23 +144,91 @@ impl Policy {
         query: &Query<'_>,
         may_grant: impl Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
-        if !(query.work.spend(4) && self.actions.contains(query.action)) {
+        if self.dialect == Dialect::Minio && query.action.is_s3() {
+            return self.deciding_as_minio(query, &may_grant);
+        }
+        self.first_applying(query.action, query, |it| it.effect == Effect::Deny || may_grant(it))
+    }
+
+    fn deciding_as_minio(
+        &self,
+        query: &Query<'_>,
+        may_grant: &dyn Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        let ask = |action: Action, counts: &dyn Fn(&Statement) -> bool| {
+            query.work.spend(20 + query.arn.len() / 8);
+            let arn = query.on_minio.arn_for(action, query.arn);
+            // Each action there has the condition keys of its variant for versions.
+            let keys_of = action.on_version(Some(""));
+            let counts =
+                |it: &Statement| counts(it) && (it.effect == Effect::Deny || may_grant(it));
+            self.first_applying(action, &Query { action: keys_of, arn: &arn, ..*query }, counts)
+        };
+        let (action, denies) = (query.action, |it: &Statement| it.effect == Effect::Deny);
+        let by_counterpart = match query.on_minio.action_for(action) {
+            Some(asked) => ask(asked, &|_| true),
+            None => ask(Action::PutBucketPolicy, &denies).or_else(|| ask(action, &denies)),
+        };
+        let by_own_name = match action {
+            Action::ListBucketVersions => ask(action, &|_| true),
+            Action::DeleteObjectVersion => ask(action, &denies),
+            // MinIO refuses a policy that spells such an action out, so it was written for this store.
+            _ if minio_actions::substitute(action).is_some() => {
+                ask(action, &|it| it.spells_out(action))
+            }
+            _ => None,
+        };
+        by_counterpart.into_iter().chain(by_own_name).min_by_key(|statement| statement.effect)
+    }
+
+    /// Among the statements that cover `action` and count, with Deny statements first.
+    fn first_applying(
+        &self,
+        action: Action,
+        query: &Query<'_>,
+        counts: impl Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        if !(query.work.spend(4) && self.actions.contains(action)) {
             return None;
         }
+        let is_successor =
+            query.user.is_some_and(|name| self.bindings.is_successor(name, query.generation));
         let candidates = self.resources.candidates(query.arn, query.work);
         let mut found = None;
         for &(position, resource) in candidates.take_while(|_| query.work.spend(4)) {
             let statement = &self.statements[position];
             let rank = (statement.effect, position);
-            if statement.actions.contains(query.action)
+            if statement.actions.contains(action)
                 && found.is_none_or(|best| rank < best)
-                && (statement.effect == Effect::Deny || may_grant(statement))
+                && counts(statement)
+                && statement.names_caller(query, is_successor)
                 && statement.applies_by(resource, query)
             {
                 found = Some(rank);
             }
         }
         found.map(|(_, position)| &self.statements[position])
+    }
+
+    /// The users, roles and providers that it names.
+    pub(crate) fn principals(&self) -> Vec<&str> {
+        let names = self.statements.iter().flat_map(|it| &it.principals).flat_map(|it| &it.items);
+        let names: BTreeSet<_> = names.map(String::as_str).filter(|name| *name != "*").collect();
+        names.into_iter().collect()
+    }
+
+    /// Whether it names a deleted principal whose name this one has now.
+    pub(crate) fn names_predecessor(&self, name: &str, generation: u64) -> bool {
+        self.bindings.is_successor(name, generation) && self.principals().contains(&name)
+    }
+
+    pub(crate) fn has_allow(&self) -> bool {
+        self.statements.iter().any(|it| it.effect == Effect::Allow)
+    }
+
+    /// Whether an Allow statement covers the action, on whatever resource.
+    pub(crate) fn may_allow(&self, action: Action) -> bool {
+        self.statements.iter().any(|it| it.effect == Effect::Allow && it.actions.contains(action))
     }
 
     /// The users and roles that its Deny statements name.
@@ -163,7 +248,7 @@ impl Policy {
         };
         let meanings =
             |policy: &Self| policy.statements.iter().map(meaning).collect::<BTreeSet<_>>();
-        meanings(self) == meanings(other)
+        self.dialect == other.dialect && meanings(self) == meanings(other)
     }
 
     pub(crate) fn is_public(&self) -> bool {

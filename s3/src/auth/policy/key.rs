@@ -6,6 +6,7 @@ use super::{
     action::{Action, Target},
     work::Work,
 };
+use crate::metadata::rows::Tags;
 
 /// The `aws:userid` of an unsigned request.
 pub(super) const ANONYMOUS_USER_ID: &str = "anonymous";
@@ -178,6 +179,11 @@ pub(crate) trait Context {
     /// The names and values of the claims of its identity token. A list has an entry for each item.
     fn claims(&self) -> &[(String, String)] {
         &[]
+    }
+
+    /// The values that MinIO would give a key, on an object with these tags. None if they are the same as here.
+    fn values_on_minio(&self, _: &Key, _existing: Option<&Tags>) -> Option<Vec<String>> {
+        None
     }
 
     /// Shared by all its decisions.

@@ -1,11 +1,10 @@
-//! Rewrites a statement that is written for MinIO, so that it means the same by AWS's rules.
+//! Rewrites a statement that is written for MinIO, so that AWS's grammar can read it: its administrative actions
+//! become IAM's.
 //!
 //! Where that is not possible, the result allows less or denies more.
 
 use super::{
     action::Action::{self, *},
-    action_set::Expansions,
-    arn::S3_ARN,
     json::{Json, Members},
     pattern::Pattern,
 };
@@ -23,7 +22,8 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:enablegroup", &[UpdateGroup]),
     ("admin:listgroups", &[ListGroups]),
     ("admin:getgroup", &[GetGroup]),
-    ("admin:addusertogroup", &[AddUserToGroup, CreateGroup]),
+    // MinIO asks for the first of these also to remove.
+    ("admin:addusertogroup", &[AddUserToGroup, CreateGroup, RemoveUserFromGroup, DeleteGroup]),
     ("admin:removeuserfromgroup", &[RemoveUserFromGroup, DeleteGroup]),
     ("admin:listuserpolicies", &[ListPolicies, ListEntitiesForPolicy]),
     ("admin:getpolicy", &[GetPolicy]),
@@ -37,10 +37,7 @@ const ASSOCIATION: &[Action] =
 const ALL_ADMINISTRATION: [&str; 2] = ["admin:*", "iam:*"];
 
 /// None if the statement has no effect here.
-pub(super) fn translate(
-    mut members: Members,
-    expansions: &mut Expansions,
-) -> Result<Option<Members>, String> {
+pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String> {
     let is_deny = matches!(members.get("Effect"), Some(Json::Text(effect)) if effect == "Deny");
     let mut needs_resource = true;
     for (element, restricts) in [("Action", is_deny), ("NotAction", !is_deny)] {
@@ -49,8 +46,7 @@ pub(super) fn translate(
         let is_global =
             |name: &String| ["admin:", "kms:", "sts:"].iter().any(|it| name.starts_with(it));
         needs_resource &= element == "NotAction" || !names.iter().all(is_global);
-        let names: Vec<_> =
-            names.iter().flat_map(|name| actions_for(name, restricts, expansions)).collect();
+        let names: Vec<_> = names.iter().flat_map(|name| actions_for(name, restricts)).collect();
         match (names.is_empty(), element) {
             (true, "Action") => return Ok(None),
             (true, _) => members.insert("Action".to_owned(), Json::Text("*".to_owned())),
@@ -61,14 +57,6 @@ pub(super) fn translate(
         members.remove("NotResource");
         members.insert("Resource".to_owned(), Json::Text("*".to_owned()));
     }
-    for (element, restricts) in [("Resource", is_deny), ("NotResource", !is_deny)] {
-        if let Some(resources) = members.remove(element) {
-            let resources = resources.into_texts(element)?;
-            let buckets: Vec<_> =
-                resources.iter().filter_map(|it| bucket_named_by(it, restricts)).collect();
-            members.insert(element.to_owned(), list([resources, buckets].concat()));
-        }
-    }
     Ok(Some(members))
 }
 
@@ -77,7 +65,7 @@ fn list(texts: Vec<String>) -> Json {
 }
 
 /// `restricts` is whether naming an action takes a permission away.
-fn actions_for(name: &str, restricts: bool, expansions: &mut Expansions) -> Vec<String> {
+fn actions_for(name: &str, restricts: bool) -> Vec<String> {
     let lower = name.to_ascii_lowercase();
     if lower.starts_with("kms:") {
         return Vec::new();
@@ -89,34 +77,26 @@ fn actions_for(name: &str, restricts: bool, expansions: &mut Expansions) -> Vec<
         }
         let pattern = Pattern::wildcards(&lower);
         let matching = ADMINISTRATION.iter().filter(|(known, _)| pattern.matches_plain(known));
-        return matching.flat_map(|(_, actions)| *actions).map(ToString::to_string).collect();
+        let mut actions: Vec<Action> =
+            matching.flat_map(|(_, actions)| *actions).copied().collect();
+        if restricts && actions.iter().any(|action| action.changes_identities()) {
+            actions.extend(other_ways_to_grant());
+        }
+        return actions.iter().map(ToString::to_string).collect();
     }
-    // MinIO does not tell an object from its versions.
     match &*lower {
-        "s3:getobjectversion" => return vec![name.to_owned(), GetObject.to_string()],
-        // It can only deny there: `s3:DeleteObject` is what allows.
-        "s3:deleteobjectversion" if !restricts => return Vec::new(),
-        _ => {}
+        "s3:deletebucketcors" if restricts => vec![PutBucketCORS.to_string()],
+        "s3:getobjectversion" => vec![name.to_owned(), GetObject.to_string()],
+        _ => vec![name.to_owned()],
     }
-    let named = expansions.expand(name);
-    let on_versions = named.iter().map(|action| match action {
-        ListBucket => ListBucketVersions,
-        action => action.on_version(Some("")),
-    });
-    // MinIO has no ACLs, so there only a policy makes a bucket public.
-    let acl = (restricts && named.contains(PutBucketPolicy)).then_some(PutBucketAcl);
-    let more = on_versions
-        .chain(acl)
-        .filter(|action| !named.contains(*action))
-        .map(|action| action.to_string());
-    [name.to_owned()].into_iter().chain(more).collect()
 }
 
-/// MinIO calls a bucket `BUCKET/`, which `BUCKET/*` matches.
-fn bucket_named_by(resource: &str, restricts: bool) -> Option<String> {
-    let (bucket, key) = resource.strip_prefix(S3_ARN)?.split_once('/')?;
-    // Without the slash, `*-logs` would also match the objects whose keys end in that.
-    let is_exact = !bucket.trim_end_matches('*').contains(['*', '?']);
-    let names_bucket = !bucket.is_empty() && ["", "*"].contains(&key);
-    (names_bucket && (is_exact || restricts)).then(|| [S3_ARN, bucket].concat())
+/// The changes that MinIO's language cannot name, such as those of inline policies and roles. They could undo any limit
+/// on administration.
+fn other_ways_to_grant() -> impl Iterator<Item = Action> {
+    Action::ALL.iter().copied().filter(|action| {
+        action.changes_identities()
+            && !matches!(action, CreateAccessKey | UpdateAccessKey | DeleteAccessKey)
+            && !ADMINISTRATION.iter().any(|(_, named)| named.contains(action))
+    })
 }

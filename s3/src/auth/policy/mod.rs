@@ -10,7 +10,9 @@ pub(crate) mod document;
 mod foreign_actions;
 mod json;
 pub(crate) mod key;
+pub(crate) mod minio_actions;
 mod minio_dialect;
+pub(crate) mod minio_differences;
 mod pattern;
 mod prefix_index;
 pub(crate) mod query;
@@ -18,5 +20,6 @@ pub(crate) mod statement;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trust;
+mod trust_validation;
 pub(crate) mod validation;
 pub(crate) mod work;

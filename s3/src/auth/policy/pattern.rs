@@ -84,6 +84,10 @@ impl Pattern {
         self.0 == [Token::AnyText]
     }
 
+    pub(super) fn has_wildcards(&self) -> bool {
+        self.0.iter().any(|token| matches!(token, Token::AnyText | Token::AnyChar))
+    }
+
     pub(super) fn variables(&self) -> impl Iterator<Item = &Key> {
         self.0.iter().filter_map(|token| match token {
             Token::Variable { key, .. } => Some(key),

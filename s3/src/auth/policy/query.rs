@@ -6,6 +6,7 @@ use super::{
     action::Action,
     arn::{iam_arn, split_principal},
     key::{ANONYMOUS_USER_ID, Context, Key},
+    minio_actions::OnMinio,
     work::{Abort, MAX_VALUE_BYTES, Work},
 };
 use crate::metadata::{identity::IdentityKind, rows::Tags};
@@ -25,9 +26,13 @@ pub(crate) struct RoleSession {
 pub(crate) struct Query<'a> {
     /// The principal's name. None for an anonymous request.
     pub(crate) user: Option<&'a str>,
+    pub(crate) generation: u64,
+    /// The service account through which the root key calls.
+    pub(crate) service_account: Option<&'a str>,
     pub(crate) is_session: bool,
     pub(crate) role_session: Option<&'a RoleSession>,
     pub(crate) action: Action,
+    pub(crate) on_minio: OnMinio<'a>,
     pub(crate) arn: &'a str,
     pub(crate) existing_tags: Option<&'a Tags>,
     pub(crate) request: &'a dyn Context,
@@ -36,6 +41,22 @@ pub(crate) struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
+    pub(crate) fn anonymous(action: Action, arn: &'a str, request: &'a dyn Context) -> Self {
+        Self {
+            user: None,
+            generation: 0,
+            service_account: None,
+            is_session: false,
+            role_session: None,
+            action,
+            on_minio: OnMinio::Usual,
+            arn,
+            existing_tags: None,
+            request,
+            work: request.work(),
+        }
+    }
+
     /// None if the key is absent.
     pub(super) fn value(&self, key: &Key) -> Option<Cow<'a, str>> {
         self.work.spend(10);
@@ -103,7 +124,7 @@ impl<'a> Query<'a> {
         values.filter(|value| self.is_short(value))
     }
 
-    fn is_short(&self, value: &str) -> bool {
+    pub(super) fn is_short(&self, value: &str) -> bool {
         if value.len() > MAX_VALUE_BYTES {
             self.work.abort(Abort::Oversized);
         }

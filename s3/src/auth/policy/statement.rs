@@ -9,7 +9,7 @@ use super::{
     pattern::{Pattern, Wildcards},
     query::Query,
 };
-use crate::metadata::identity::IdentityKind;
+use crate::metadata::identity::{Dialect, IdentityKind};
 
 /// Turns the value of `Principal` into sorted names, where `*` is everyone.
 pub(super) type PrincipalParser = fn(Json) -> Result<Vec<String>, String>;
@@ -35,6 +35,7 @@ pub(crate) struct Statement {
     pub(super) conditions: Vec<Condition>,
     /// Whether it allows something to callers that it does not name.
     pub(crate) is_public: bool,
+    pub(crate) dialect: Dialect,
 }
 
 /// The items of an element such as `Resource`, or of its negation `NotResource`.
@@ -112,22 +113,47 @@ impl Statement {
             resources,
             conditions,
             is_public,
+            dialect: Dialect::Aws,
         })
     }
 
     /// For a query whose action it covers: whether it applies by its resource at this position. `NotResource`
     /// applies only as a whole.
     pub(super) fn applies_by(&self, resource: usize, query: &Query<'_>) -> bool {
-        let matches = |pattern: &Pattern| pattern.matches(query.arn, query);
-        self.names_caller(query)
-            && match &self.resources {
-                Selection { items, is_negated: true } => !items.iter().any(matches),
-                Selection { items, is_negated: false } => matches(&items[resource]),
-            }
-            && self.conditions.iter().all(|condition| condition.holds(query))
+        // On MinIO, a name without wildcards matches with or without the final slash.
+        let trimmed = query.arn.strip_suffix('/').filter(|_| self.dialect == Dialect::Minio);
+        let matches = |pattern: &Pattern| {
+            pattern.matches(query.arn, query)
+                || trimmed
+                    .is_some_and(|arn| !pattern.has_wildcards() && pattern.matches(arn, query))
+        };
+        let has_resource = match &self.resources {
+            Selection { items, is_negated: true } => !items.iter().any(matches),
+            Selection { items, is_negated: false } => matches(&items[resource]),
+        };
+        has_resource && self.conditions_hold(query)
     }
 
-    fn names_caller(&self, query: &Query<'_>) -> bool {
+    /// MinIO gives some keys other values, through which a request could evade a condition. So a statement that is
+    /// written for it allows only by both readings, and denies by either.
+    fn conditions_hold(&self, query: &Query<'_>) -> bool {
+        let here = self.conditions.iter().all(|condition| condition.holds(query));
+        let there = || self.conditions.iter().all(|condition| condition.holds_on_minio(query));
+        match (self.dialect, self.effect) {
+            (Dialect::Aws, _) => here,
+            (Dialect::Minio, Effect::Allow) => here && there(),
+            (Dialect::Minio, Effect::Deny) => here || there(),
+        }
+    }
+
+    /// Whether `Action` has this name, without a wildcard.
+    pub(super) fn spells_out(&self, action: Action) -> bool {
+        let Selection { items, is_negated } = &self.action_names;
+        !is_negated && items.iter().any(|(name, _)| name.eq_ignore_ascii_case(action.name()))
+    }
+
+    /// The successor to a name gets what is denied to that name, but nothing that it is allowed or exempt from.
+    pub(super) fn names_caller(&self, query: &Query<'_>, is_successor: bool) -> bool {
         let Some(Selection { items, is_negated }) = &self.principals else { return true };
         let is_named = |wanted: &str| {
             let compare = |name: &String| {
@@ -136,7 +162,10 @@ impl Statement {
             };
             items.binary_search_by(compare).is_ok()
         };
-        (is_named("*") || query.user.is_some_and(is_named)) != *is_negated
+        let is_denial = self.effect == Effect::Deny && !is_negated;
+        let is_caller = (is_denial || !is_successor)
+            && query.user.into_iter().chain(query.service_account).any(is_named);
+        (is_caller || is_named("*")) != *is_negated
     }
 }
 

@@ -24,6 +24,9 @@ fn request(context: &[(&str, &str)]) -> Described {
 fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &Described) -> bool {
     let (user, work) = (Some(user), request.work());
     let query = Query {
+        generation: 0,
+        service_account: None,
+        on_minio: Default::default(),
         user,
         is_session: false,
         role_session: None,

@@ -1,6 +1,6 @@
 //! A role's trust policy, which says who may assume it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     action::Action,
@@ -10,8 +10,12 @@ use super::{
     key::Key,
     query::Query,
     statement::{Effect, Statement, is_account, parse_principal},
+    trust_validation,
 };
-use crate::metadata::identity::{Dialect, IdentityKind};
+use crate::metadata::{
+    generations::Bindings,
+    identity::{Dialect, IdentityKind},
+};
 
 const MAX_BYTES: usize = 4 << 10;
 /// Published trust policies have them. Requests that would need them are refused.
@@ -22,9 +26,10 @@ const PUBLIC_CLAIMS: [&str; 2] = ["aud", "iss"];
 #[derive(Debug)]
 pub(crate) struct TrustPolicy(Policy);
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Trust {
-    Refused,
+    /// With the cause, which only administrators may see.
+    Refused(String),
     /// It names the caller.
     Named,
     /// It leaves the decision to the caller's own policies.
@@ -40,25 +45,68 @@ impl TrustPolicy {
             ));
         }
         let policy = Policy::parse(text, Dialect::Aws, |members, position, expansions| {
-            let statement =
+            let mut statement =
                 Statement::parse(on_any_resource(members)?, position, expansions, parse_trusted)?;
             check_actions(&statement)?;
+            // There is no session yet, so `jwt:NAME` is the token's claim.
+            for condition in &mut statement.conditions {
+                if let Key::SessionClaim(name) = condition.key {
+                    condition.key = Key::Claim(name.to_owned());
+                }
+            }
             restricted(statement).map(Some)
         });
         policy.map(Self)
     }
 
-    pub(crate) fn decide(&self, query: &Query<'_>) -> Trust {
-        let names_caller = |statement: &Statement| {
+    /// Stricter than for a stored one.
+    pub(crate) fn parse_new(text: &str) -> Result<Self, String> {
+        let policy = Self::parse(text)?;
+        for statement in &policy.0.statements {
+            trust_validation::check(statement)
+                .map_err(|cause| format!("statement {}: {cause}", statement.label))?;
+        }
+        Ok(policy)
+    }
+
+    pub(crate) fn principals(&self) -> Vec<&str> {
+        self.0.principals()
+    }
+
+    pub(crate) fn bound_to(self, bindings: Bindings) -> Self {
+        Self(self.0.bound_to(bindings))
+    }
+
+    /// `unusable` has the claims of the caller's token that nothing may rely on, each with the reason.
+    pub(crate) fn decide(&self, query: &Query<'_>, unusable: &BTreeMap<String, &str>) -> Trust {
+        let caller = query.user.unwrap_or_default();
+        let is_successor = self.0.names_predecessor(caller, query.generation);
+        let flaw = |statement: &Statement| flaw_of(statement, unusable);
+        let first_flaw = |effect| {
+            let statements = self.0.statements.iter().filter(|it| it.effect == effect);
+            statements.filter(|it| it.names_caller(query, is_successor)).find_map(flaw)
+        };
+        if let Some(cause) = first_flaw(Effect::Deny) {
+            return Trust::Refused(cause);
+        }
+        let admits_by_name = |statement: &Statement| {
             let mut names = statement.principals.iter().flat_map(|names| &names.items);
-            names.any(|name| Some(&**name) == query.user)
+            let is_caller =
+                |name: &String| name == caller || Some(&**name) == query.service_account;
+            !is_successor && names.any(is_caller) && flaw(statement).is_none()
         };
-        let trust = match self.0.deciding(query, names_caller) {
+        let trust = match self.0.deciding(query, admits_by_name) {
             Some(statement) if statement.effect == Effect::Allow => Trust::Named,
-            None if self.0.deciding(query, |_| true).is_some() => Trust::Account,
-            _ => Trust::Refused,
+            Some(statement) => Trust::Refused(format!("statement {} denies it", statement.label)),
+            None if self.0.deciding(query, |it| flaw(it).is_none()).is_some() => Trust::Account,
+            None if is_successor => Trust::Refused(format!(
+                "it names an earlier {caller}, which was deleted: set it again to admit this one"
+            )),
+            None => Trust::Refused(
+                first_flaw(Effect::Allow).unwrap_or("no statement allows it".to_owned()),
+            ),
         };
-        if query.work.aborted().is_some() { Trust::Refused } else { trust }
+        query.work.aborted().map_or(trust, |cause| Trust::Refused(cause.to_string()))
     }
 
     /// What a token has for each claim that it tests, to explain a refusal to an administrator.
@@ -83,6 +131,16 @@ impl TrustPolicy {
             .into_iter()
             .filter(|name| split_principal(name).0 == IdentityKind::User)
     }
+}
+
+/// Why a statement cannot be relied on.
+fn flaw_of(statement: &Statement, unusable: &BTreeMap<String, &str>) -> Option<String> {
+    let of_claim = statement.conditions.iter().find_map(|condition| match &condition.key {
+        Key::Claim(name) => Some(format!("the claim {name:?} {}", unusable.get(name)?)),
+        _ => None,
+    });
+    let cause = of_claim.or(trust_validation::check_callers(statement).err())?;
+    Some(format!("statement {}: {cause}", statement.label))
 }
 
 fn on_any_resource(mut members: Members) -> Result<Members, String> {

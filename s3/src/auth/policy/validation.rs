@@ -12,7 +12,7 @@ use super::{
     pattern::Pattern,
     statement::{Effect, Statement},
 };
-use crate::metadata::identity::IdentityKind;
+use crate::metadata::identity::{Dialect, IdentityKind};
 
 /// Each is matched against every known action when the policy is loaded.
 const MAX_WILDCARD_ACTIONS: usize = 100;
@@ -31,7 +31,11 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
         let located = |cause| format!("statement {position}: {cause}");
         let unknown = check_names(statement, &mut checked).map_err(located)?;
         unknown_at_level_2 = unknown_at_level_2.or(unknown);
-        if statement.effect == Effect::Deny && !statement.action_names.is_negated {
+        // MinIO accepts a Deny without effect, and its holders must go on working.
+        if statement.effect == Effect::Deny
+            && !statement.action_names.is_negated
+            && policy.dialect == Dialect::Aws
+        {
             check_misleading_names(statement)
                 .and_then(|()| check_resources(statement))
                 .and_then(|()| check_condition_keys(statement))

@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::Method;
+use serde_json::Value;
 
 use super::archive::{Archive, Group, Mapping, ServiceAccount, User};
 use crate::{
     auth::{
         built_in_policies, entities, managed_policies,
-        policy::document::Policy,
+        policy::{
+            document::Policy,
+            minio_differences::{ALWAYS_STRICTER, stricter_operations},
+        },
         registry::invalid,
         service_accounts::{self, Existing, is_empty_policy, parse_expiration},
     },
@@ -23,9 +27,6 @@ use crate::{
     remote::request::Request,
 };
 
-/// Begins the name of a policy that differs from the built-in one of its name.
-const RENAMED: &str = "minio-";
-
 /// Calls `report` with a line for each identity, and returns how many did not arrive as they are in the source.
 pub(crate) async fn import(
     store: &Store,
@@ -39,7 +40,9 @@ pub(crate) async fn import(
     let response = source.0.send(Request::bucket(Method::GET, "minio/admin/v3/export-iam")).await;
     let archive =
         Archive::parse(&response.map_err(unavailable)?.bytes().await.map_err(unavailable)?)?;
-    copy(store, &archive, source.0.access_key(), report).await.map_err(|error| error.to_string())
+    let failures = copy(store, &archive, source.0.access_key(), report).await;
+    report(format!("every key: stricter than on MinIO for {ALWAYS_STRICTER}"));
+    failures.map_err(|error| error.to_string())
 }
 
 /// `root` is the key with which the archive was exported.
@@ -61,6 +64,7 @@ async fn copy(
     for (name, document) in &archive.policies {
         let outcome = copier.policy(name, &document.to_string()).await;
         tally.add("policy", name, outcome)?;
+        tally.add_stricter("policy", name, document);
     }
     for (name, group) in &archive.groups {
         let outcome = copier.group(name, group).await;
@@ -73,6 +77,7 @@ async fn copy(
     for (access_key, account) in &archive.service_accounts {
         let outcome = copier.service_account(access_key, account, root).await;
         tally.add("service account", access_key, outcome)?;
+        tally.add_stricter("service account", access_key, &account.session_policy);
     }
     for (name, key) in access_keys::all(store.catalog()).await? {
         let is_in_source =
@@ -103,6 +108,18 @@ struct Tally<'a> {
 }
 
 impl Tally<'_> {
+    /// Names the operations that a policy may refuse here, although MinIO allowed them.
+    fn add_stricter(&mut self, kind: &str, name: &str, document: &Value) {
+        let Ok(policy) = Policy::in_dialect(&document.to_string(), Dialect::Minio) else { return };
+        let operations = Vec::from_iter(stricter_operations(&policy)).join(", ");
+        if !operations.is_empty() {
+            (self.report)(format!(
+                "{kind} {}: stricter than on MinIO for {operations}",
+                name.escape_debug()
+            ));
+        }
+    }
+
     /// Only a failure of the catalog ends the import. It must not disable anyone.
     fn add(&mut self, kind: &str, name: &str, outcome: Result<Outcome>) -> Result<()> {
         self.failures += u64::from(matches!(outcome, Ok(Outcome::Disabled(_)) | Err(_)));
@@ -154,7 +171,9 @@ fn is_same(stored: &ManagedPolicy, document: &str) -> Result<bool> {
 impl<'a> Copier<'a> {
     async fn policy(&mut self, name: &'a str, document: &str) -> Result<Outcome> {
         let own_name = match built_in_policies::find(name) {
-            Some(built_in) if !is_same(&built_in, document)? => format!("{RENAMED}{name}"),
+            Some(built_in) if !is_same(&built_in, document)? => {
+                built_in_policies::name_of_edited(name)
+            }
             _ => name.to_owned(),
         };
         let outcome = match managed_policies::find(self.store, &own_name).await? {
@@ -298,8 +317,8 @@ impl<'a> Copier<'a> {
 }
 
 fn has_same_access(stored: &Entity, wanted: &Entity) -> bool {
-    let Entity { created_ms, id, .. } = *wanted;
-    Entity { created_ms, id, tags: wanted.tags.clone(), ..stored.clone() } == *wanted
+    let Entity { created_ms, id, generation, .. } = *wanted;
+    Entity { created_ms, id, generation, tags: wanted.tags.clone(), ..stored.clone() } == *wanted
 }
 
 #[cfg(test)]

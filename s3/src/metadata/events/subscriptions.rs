@@ -56,7 +56,8 @@ pub(crate) async fn configure(
 }
 
 fn admits(target: &Target, bucket: &Bucket) -> bool {
-    target.settings.users.iter().any(|user| user == "*" || *user == bucket.owner)
+    let is_successor = target.bindings.is_successor(&bucket.owner, bucket.owner_generation);
+    target.settings.users.iter().any(|user| user == "*" || (*user == bucket.owner && !is_successor))
 }
 
 fn unavailable(rule: &Rule) -> Error {

@@ -10,6 +10,7 @@ use crate::{
     metadata::{
         codec::{self, RowValue, Stored},
         encryption::secret_keys::{Owner, StoredSecret},
+        generations::{self, Bindings},
         keys::{self, Table},
         level, outdated, restore,
         rows::Bucket,
@@ -130,6 +131,9 @@ pub(crate) struct Target {
     /// Only S3 targets have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) link: Option<Link>,
+    /// Of the users in its settings. Format 5.
+    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
+    pub(crate) bindings: Bindings,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -141,9 +145,12 @@ pub(crate) enum Pause {
 }
 
 impl RowValue for Target {
-    const NEWEST_FORMAT: u32 = 4;
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
 
     fn format(&self) -> u32 {
+        if !self.bindings.is_empty() {
+            return generations::FORMAT;
+        }
         if self.scans().is_some() { 4 } else { 3 }
     }
 }
@@ -249,6 +256,7 @@ pub(crate) async fn put(
             }
             None => None,
         };
+        let users = settings.users.iter().map(String::as_str).collect();
         let is_replacement = existing.is_some();
         let mut target = Target {
             settings: settings.clone(),
@@ -258,6 +266,7 @@ pub(crate) async fn put(
             generation: store.random(),
             last_error: None,
             subscribed: 0,
+            bindings: Bindings::read(store.catalog(), users).await?,
         };
         if is_replacement {
             target.restart_scan();

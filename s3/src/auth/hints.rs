@@ -1,0 +1,56 @@
+//! What `can-i` adds to a denial: why something that looks like a grant is none. Pure.
+
+use super::{
+    authorize::Resource,
+    decision::NO_SHARING,
+    policy::action::Action,
+    principals::{Principal, User},
+};
+use crate::metadata::acl::Acl;
+
+pub(super) fn for_denial(
+    principal: &Principal,
+    action: Action,
+    resource: Resource<'_>,
+) -> Vec<String> {
+    let Some(user) = principal.user() else { return Vec::new() };
+    let (name, mut hints) = (&user.name, Vec::new());
+    for place in references_to_predecessor(user, resource) {
+        hints.push(format!("{place} an earlier {name}, which was deleted"));
+    }
+    let writer = resource.object.and_then(|object| object.owner.as_ref());
+    if writer.is_some_and(|(writer, _)| writer == name) && !user.may_own_objects() {
+        hints.push("owning an object gives nothing to a role, or to a user who has no permission or only policies for MinIO".to_owned());
+    }
+    if principal.is_from_minio() {
+        match resource.on_minio.action_for(action) {
+            None => hints.push(NO_SHARING.to_owned()),
+            Some(asked) if asked != action => {
+                hints.push(format!("a policy for MinIO must allow {asked} for this"))
+            }
+            Some(_) => {}
+        }
+    }
+    hints
+}
+
+fn references_to_predecessor(user: &User, resource: Resource<'_>) -> Vec<&'static str> {
+    let Some(rules) = resource.rules else { return Vec::new() };
+    let is_in = |acl: &Acl| {
+        let mut grantees = acl.stated().iter().filter_map(|(grantee, _)| grantee.user());
+        grantees.any(|(name, generation)| name == user.name && generation != user.generation)
+    };
+    let places = [
+        (
+            rules
+                .policy
+                .as_ref()
+                .is_some_and(|it| it.names_predecessor(&user.name, user.generation)),
+            "until it is set again, the bucket policy names",
+        ),
+        (rules.bucket.owner == user.name && !user.owns(&rules.bucket), "the bucket's owner is"),
+        (is_in(&rules.bucket.acl), "the bucket's ACL names"),
+        (resource.object.is_some_and(|object| is_in(&object.acl)), "the object's ACL names"),
+    ];
+    places.into_iter().filter_map(|(holds, place)| holds.then_some(place)).collect()
+}

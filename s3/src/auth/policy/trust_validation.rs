@@ -1,0 +1,120 @@
+//! Finds the statements of a trust policy that would admit strangers, or whose conditions would have no effect.
+
+use super::{
+    action::Action,
+    condition::Condition,
+    key::Key,
+    pattern::Pattern,
+    statement::{Effect, Statement},
+};
+
+/// Anyone can get a token from these. Each has the claims that name its customer.
+const SHARED_ISSUERS: [(&str, &[&str]); 4] = [
+    (
+        "token.actions.githubusercontent.com",
+        &[
+            "sub",
+            "repository",
+            "repository_id",
+            "repository_owner",
+            "repository_owner_id",
+            "enterprise",
+            "enterprise_id",
+            "workflow_ref",
+            "job_workflow_ref",
+        ],
+    ),
+    ("gitlab.com", &["sub", "namespace_id", "namespace_path", "project_id", "project_path"]),
+    (
+        "app.terraform.io",
+        &[
+            "sub",
+            "terraform_organization_id",
+            "terraform_organization_name",
+            "terraform_project_id",
+            "terraform_workspace_id",
+        ],
+    ),
+    ("agent.buildkite.com", &["sub", "organization_id", "organization_slug", "pipeline_id"]),
+];
+/// At any CI service, these are the same for the jobs of different projects.
+const COMMON_CLAIMS: [&str; 10] = [
+    "aud",
+    "iss",
+    "base_ref",
+    "event_name",
+    "head_ref",
+    "ref",
+    "ref_path",
+    "ref_protected",
+    "ref_type",
+    "workflow",
+];
+
+pub(super) fn check(statement: &Statement) -> Result<(), String> {
+    check_callers(statement)?;
+    statement.conditions.iter().try_for_each(|condition| check_keys(statement, condition))
+}
+
+fn provider(statement: &Statement) -> Option<&str> {
+    statement.principals.as_ref()?.provider()
+}
+
+/// A stored statement that fails this admits nobody.
+pub(super) fn check_callers(statement: &Statement) -> Result<(), String> {
+    let (Effect::Allow, Some(provider)) = (statement.effect, provider(statement)) else {
+        return Ok(());
+    };
+    let shared = SHARED_ISSUERS.iter().find(|(issuer, _)| *issuer == provider);
+    let limits_callers = |condition: &Condition| {
+        let Key::Claim(claim) = &condition.key else { return false };
+        condition.requires_text()
+            && match shared {
+                Some((_, claims)) => {
+                    claims.contains(&&**claim) && condition.patterns().iter().all(names_customer)
+                }
+                None => !COMMON_CLAIMS.contains(&&**claim),
+            }
+    };
+    match statement.conditions.iter().any(limits_callers) {
+        true => Ok(()),
+        false => Err(format!(
+            "it admits the jobs of anyone's project: require {provider}:sub, with the owner's whole name before any wildcard"
+        )),
+    }
+}
+
+/// As `repo:acme/*` does, and neither `repo:*` nor `repo:acme*`.
+fn names_customer(pattern: &Pattern) -> bool {
+    let start = pattern.literal_start();
+    let after_label = start.split_once(':').map_or(start, |(_, rest)| rest);
+    pattern.is_fixed() || after_label.contains(['/', ':', '@'])
+}
+
+fn check_keys(statement: &Statement, condition: &Condition) -> Result<(), String> {
+    let exists = |key: &Key| match key {
+        Key::Claim(_) => statement.actions.contains(Action::AssumeRoleWithWebIdentity),
+        Key::SourceIp
+        | Key::SecureTransport
+        | Key::CurrentTime
+        | Key::EpochTime
+        | Key::Referer
+        | Key::UserAgent => true,
+        Key::UserName
+        | Key::UserId
+        | Key::PrincipalArn
+        | Key::PrincipalType
+        | Key::AuthType
+        | Key::SignatureVersion => {
+            provider(statement).is_none() && statement.actions.contains(Action::AssumeRole)
+        }
+        _ => false,
+    };
+    match condition.keys().all(exists) {
+        true => Ok(()),
+        false => Err(format!(
+            "its callers have no condition key {:?}, or lack a variable in its value",
+            condition.key_name
+        )),
+    }
+}
