@@ -141,6 +141,9 @@ GROUPS = {
         "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
         "iam-opentofu": Check("checks/iam_opentofu/iam_opentofu.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         "mc-admin": Check("checks/mc_admin/mc_admin.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        "minio-policies": Check(
+            "checks/minio_policies/minio_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
+        ),
         "s3-access": Check("checks/s3_access/s3_access.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         **standalone(
             "s3-clients",
