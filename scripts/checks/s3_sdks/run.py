@@ -13,10 +13,8 @@ by default it is installed with micromamba.
 
 import argparse
 import contextlib
-import filecmp
 import http.client
 import os
-import shutil
 import ssl
 import subprocess
 import sys
@@ -33,6 +31,7 @@ from programs import find_program
 from s3_client import S3
 from s3_endpoints import Certificates, nginx
 from s3_server import ACCESS_KEY, SECRET_KEY
+from sdk_clients import BUILD_COMMANDS, build_client, client_environment
 
 HERE = Path(__file__).resolve().parent
 CLIENTS = ("javascript", "go", "java", "boto3", "minio-py", "mc")
@@ -42,11 +41,6 @@ SIZES = {"empty": 0, "small": 1000, "large": 40 << 20, "stream": 40 << 20, "pres
 PREFIX = "photos/é a+b="
 METADATA_HEADER, METADATA_VALUE = "x-amz-meta-color", "deep blue"
 CLIENT_LIMIT_S = 300
-BUILD_COMMANDS = {
-    "javascript": ["npm install --no-audit --no-fund --ignore-scripts --loglevel=error"],
-    "go": ["go build -mod=mod -buildvcs=false -gcflags=github.com/aws/...=-l -o client ."],
-    "java": ["mvn -q -B dependency:copy-dependencies -DoutputDirectory=lib", "javac -cp lib/* Client.java"],
-}
 
 
 def install(client: str, cache: Path, tls: Certificates) -> list[str]:
@@ -55,17 +49,8 @@ def install(client: str, cache: Path, tls: Certificates) -> list[str]:
         os.environ["PATH"] = f"{Path(find_program('mc')).parent}:{os.environ['PATH']}"
     if client not in BUILD_COMMANDS:
         return [sys.executable, str(HERE / "python_clients.py"), client]
-    source, build = HERE / client, cache / client
-    names = os.listdir(source)
-    if filecmp.cmpfiles(source, build / "built-from", names, shallow=False)[0] != names:
-        shutil.rmtree(build, ignore_errors=True)
-        shutil.copytree(source, build)
-        for command in BUILD_COMMANDS[client]:
-            subprocess.run(command.split(), cwd=build, env=os.environ | {"CGO_ENABLED": "0"}, check=True)
-        shutil.copytree(source, build / "built-from")
-    if client == "java":
-        return ["java", "-XX:TieredStopAtLevel=1", *java_trust(tls), "-cp", f"{build}:{build}/lib/*", "Client"]
-    return ["node", str(build / "client.mjs")] if client == "javascript" else [str(build / "client")]
+    program, *arguments = build_client(client, list((HERE / client).iterdir()), cache / client)
+    return [program, *(java_trust(tls) if client == "java" else []), *arguments]
 
 
 def java_trust(tls: Certificates) -> list[str]:
@@ -100,17 +85,7 @@ class Trial:
         return "path style" if urls["GET"].startswith(self.endpoint) else "virtual-hosted style"
 
     def run_client(self) -> dict[str, str]:
-        env = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(self.files),
-            "LC_ALL": "C.UTF-8",
-            "AWS_ACCESS_KEY_ID": ACCESS_KEY,
-            "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
-            "AWS_REGION": "us-east-1",
-            "AWS_EC2_METADATA_DISABLED": "true",
-            "MC_UPDATE": "off",
-            "MINIO_UPDATE": "off",
-        }
+        env = client_environment(self.files)
         for name in ("AWS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"):
             env[name] = str(self.tls.ca)
         done = attempt(
