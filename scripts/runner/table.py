@@ -155,6 +155,7 @@ GROUPS = {
             "checks/s3_differential/s3_differential.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
         ),
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
+        "s3-listings": Check("checks/s3_listings/s3_listings.py", DOWNLOAD, f"{WITH_MINIO} npm go javac mvn apt-get"),
         "s3-minio-go": Check("checks/s3_minio_go.py", DOWNLOAD, f"{ISOLATED} go"),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
