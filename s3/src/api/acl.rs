@@ -10,7 +10,7 @@ use super::{
     response::xml::{Xml, respond},
 };
 use crate::{
-    auth::policy::action::Action,
+    auth::{identities::find_user, policy::action::Action},
     error::Error,
     metadata::{
         acl::{Acl, Grantee},
@@ -21,7 +21,7 @@ use crate::{
 pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
     let authorized = &cx.grounds.rules.bucket;
     let acl = grants::in_request(cx, &authorized.owner, authorized).await?;
-    if acl != Acl::Private {
+    if acl.shares_more_than(&authorized.acl, &authorized.owner) {
         access::require(cx, Action::PutBucketAcl, cx.resource().to_be_shared())?;
     }
     let change = |bucket: &mut rows::Bucket| {
@@ -35,14 +35,14 @@ pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<Response> {
 
 pub(super) async fn bucket_acl(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
-    Ok(shown(&bucket.acl, &bucket.owner, bucket))
+    shown(cx, &bucket.acl, &bucket.owner).await
 }
 
 pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
     let object_owner = bucket.owner_of(&cx.version()?.metadata);
     let acl = grants::in_request(cx, object_owner, bucket).await?;
-    if acl != Acl::Private {
+    if acl.shares_more_than(&cx.version()?.metadata.acl, object_owner) {
         let object = cx.resource().with_object(&cx.version()?.metadata).to_be_shared();
         access::require(cx, Action::PutObjectAcl.on_version(cx.version_id()), object)?;
     }
@@ -61,21 +61,31 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
 
 pub(super) async fn object_acl(cx: &Context) -> S3Result<Response> {
     let (bucket, metadata) = (&cx.grounds.rules.bucket, &cx.version()?.metadata);
-    Ok(shown(&metadata.acl, bucket.owner_of(metadata), bucket))
+    shown(cx, &metadata.acl, bucket.owner_of(metadata)).await
 }
 
 /// The grants that are in force.
-fn shown(acl: &Acl, owner: &str, bucket: &rows::Bucket) -> Response {
-    let mut grants = if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner);
-    grants.retain(|(grantee, _)| !(grantee.is_public() && bucket.blocks().ignore_public_acls));
-    respond("AccessControlPolicy", |xml| {
+async fn shown(cx: &Context, acl: &Acl, owner: &str) -> S3Result<Response> {
+    let (bucket, mut grants) = (&cx.grounds.rules.bucket, Vec::new());
+    for (grantee, permission) in if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner) {
+        let is_in_force = match grantee.user() {
+            None => !bucket.blocks().ignore_public_acls,
+            Some((name, _)) if name == owner => true,
+            // A client would write it back, as a grant to the name's new holder.
+            Some((name, generation)) => {
+                find_user(cx.store(), name).await?.is_none_or(|user| user.generation == generation)
+            }
+        };
+        grants.extend(is_in_force.then_some((grantee, permission)));
+    }
+    Ok(respond("AccessControlPolicy", |xml| {
         xml.user("Owner", owner).open("AccessControlList");
         for (grantee, permission) in grants {
             write_grantee(xml.open("Grant"), &grantee);
             xml.text("Permission", permission.name()).close("Grant");
         }
         xml.close("AccessControlList");
-    })
+    }))
 }
 
 fn write_grantee(xml: &mut Xml, grantee: &Grantee) {

@@ -11,7 +11,7 @@ use super::{
     xml_body::required_document,
 };
 use crate::{
-    auth::admission,
+    auth::{admission, policy::document::Policy},
     error::{Error, Result},
     metadata::{
         acl::{Acl, Ownership, PublicAccessBlock},
@@ -36,14 +36,29 @@ const BLOCK: Schema = parent(
 pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response> {
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
     let text = text.map_err(Error::MalformedPolicy)?;
-    let (policy, row) = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
+    let (policy, mut row) = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
     require_access_control(cx.store().catalog()).await?;
     for name in policy.denied_users() {
         cx.gateway.identities.require_denied_user(cx.store(), name).await?;
     }
+    if !row.bindings.is_empty()
+        && let Some(old) = edited_policy(cx, &text).await?
+    {
+        policy.keep_bindings_of(&old, &mut row.bindings);
+    }
     let check = |bucket: &rows::Bucket| admission::check_public_access_block(&policy, bucket);
     bucket_policies::set(cx.store(), &cx.head.bucket, Some(&row), check).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// The stored policy, unless it has this text or cannot be read.
+async fn edited_policy(cx: &Context, text: &str) -> Result<Option<Policy>> {
+    let stored = match bucket_policies::find(cx.store(), &cx.head.bucket).await {
+        Err(Error::Corrupt(_)) => None,
+        found => found?.1,
+    };
+    let Some(row) = stored.filter(|row| row.text != text) else { return Ok(None) };
+    Ok(Policy::for_bucket(&row.text, &cx.head.bucket).ok().map(|it| it.bound_to(row.bindings)))
 }
 
 pub(super) async fn policy(cx: &Context) -> S3Result<Response> {

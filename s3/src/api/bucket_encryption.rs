@@ -42,6 +42,11 @@ pub(super) fn default_of(configuration: &Element) -> S3Result<Sse> {
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     let configuration = required_document(cx, &ENCRYPTION.schema)?;
+    // Such as a rule that only blocks no encryption type. It must not remove a default.
+    let is_empty = matches!(&configuration.children[..], [rule] if rule.children.is_empty());
+    if is_empty && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
+        return Ok(Response::default());
+    }
     let sse = default_of(&configuration)?;
     cx.store().now().await?;
     bucket_default::require_level(cx.store())?;

@@ -20,7 +20,7 @@ use crate::{
         authorize::Resource,
         bucket_rules::BucketRules,
         decision::{Decision, Grant},
-        policy::{action::Action, arn::ACCOUNT},
+        policy::action::Action,
         principals::User,
     },
     error::{Error, Result},
@@ -45,9 +45,6 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     let rules = BucketRules::of_new_bucket(&cx.principal);
     let mut bucket =
         Bucket { created_ms: cx.store().now().await?.latest_ms(), ..rules.bucket.clone() };
-    if cx.principal.user().is_some_and(User::is_role) {
-        (bucket.owner, bucket.owner_generation) = (administrator(cx).await?, 0);
-    }
     if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))? {
         bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
     }
@@ -76,14 +73,6 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
         return Err(already_owned(cx));
     }
     Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())
-}
-
-/// Who owns the buckets that a role's sessions create.
-async fn administrator(cx: &Context) -> Result<String> {
-    match cx.gateway.identities.administrator(cx.store()).await {
-        Err(Error::InvalidRequest(_)) => Ok(ACCOUNT.to_owned()),
-        found => found,
-    }
 }
 
 /// Applications create their bucket at each start, and go on if it is theirs. MinIO has no owners, and one that was

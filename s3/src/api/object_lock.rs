@@ -95,7 +95,8 @@ pub(super) async fn retention(cx: &Context) -> S3Result<Response> {
         s3_error!(NoSuchObjectLockConfiguration, "the object version has no retention period")
     })?;
     Ok(respond(RETENTION.name, |xml| {
-        xml.text("Mode", retention.mode()).time("RetainUntilDate", retention.until_ms);
+        xml.text("Mode", retention.mode())
+            .value("RetainUntilDate", Timestamp::from_ms(retention.until_ms));
     }))
 }
 
@@ -118,7 +119,6 @@ pub(super) async fn legal_hold(cx: &Context) -> S3Result<Response> {
     }))
 }
 
-/// In whole seconds, as responses show it.
 pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retention> {
     let is_compliance = is_compliance(mode)?;
     let until_ms = until.unix_ms().ok_or_else(|| {

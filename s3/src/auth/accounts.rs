@@ -174,6 +174,9 @@ pub(crate) async fn stage_member(
     let user = read_user(store, txn, name).await?;
     txn.writes.put(Table::Users.key(name), &user)?;
     let keys = keys_of(store, name).await?;
+    if keys.iter().any(|(_, key)| key.root.is_some()) {
+        return Err(entities::is_root_account(name));
+    }
     if keys.len() >= MAX_KEYS_PER_USER {
         let mut expired = keys.iter().filter(|(_, key)| key.has_expired(now_ms(store)));
         let Some((access_key, key)) = expired.next() else {

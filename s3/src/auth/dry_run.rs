@@ -201,13 +201,26 @@ impl<'a> DryRun<'a> {
             needed.insert(0, (action, resource.to_be_shared()));
         }
         let (is_allowed, mut reason) = self.explain(principal, needed);
-        if let Some((action, resource)) = for_sharing(action, resource, &self.keys)
-            && is_allowed
-            && !authorize(principal, action, resource, &self.keys).is_allowed()
-        {
-            reason += &format!(", but what it creates stays private: {NO_SHARING}");
+        if is_allowed {
+            reason += &self.caveats(principal, resource);
         }
         Ok((is_allowed, reason))
+    }
+
+    /// Continues the reason for a request that is allowed.
+    fn caveats(&self, principal: &Principal, resource: Resource<'_>) -> String {
+        let mut text = String::new();
+        if let Some((action, resource)) = for_sharing(self.action, resource, &self.keys)
+            && !authorize(principal, action, resource, &self.keys).is_allowed()
+        {
+            text += &format!(", but what it creates stays private: {NO_SHARING}");
+        }
+        if let Some(hint) =
+            hints::for_upload(principal).filter(|_| self.action == Action::PutObject)
+        {
+            text += &format!("; {hint}");
+        }
+        text
     }
 
     /// A bucket that does not exist is judged by the caller's own permissions.

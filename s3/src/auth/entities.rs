@@ -29,6 +29,12 @@ pub(crate) fn no_such_policy(kind: IdentityKind, holder: &str, name: &str) -> Er
     Error::Account(AccountFault::NotFound, format!("the {kind} {holder:?} has no policy {name:?}"))
 }
 
+pub(super) fn is_root_account(name: &str) -> Error {
+    registry::invalid(format!(
+        "{name} is a service account of the root key, not a user: use `mc admin accesskey edit`, or create a user"
+    ))
+}
+
 /// What deleting an identity does about its keys, policies and memberships.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dependents {
@@ -51,9 +57,7 @@ pub(super) async fn read_user(
     let Stored { key, mut value, .. } =
         key.ok_or_else(|| registry::missing(IdentityKind::User, name))?;
     if value.root.is_some() {
-        return Err(registry::invalid(format!(
-            "{name} is a service account of the root key, and no user: use `mc admin accesskey edit`, or create a user"
-        )));
+        return Err(is_root_account(name));
     }
     let rights = Some(std::mem::take(&mut value.rights));
     txn.writes.put(key, &AccessKey { user: Some(name.to_owned()), ..value })?;
@@ -244,6 +248,9 @@ pub(crate) async fn delete(
             return Err(in_use(format!(
                 "the group {name} has members, such as {member}: remove them first"
             )));
+        }
+        if kind == IdentityKind::Group {
+            group_mapping::refuse_mapped(store, name).await?;
         }
         if dependents == Dependents::Refuse
             && !(entity.policies.is_empty() && entity.attached.is_empty())

@@ -8,8 +8,12 @@ use super::registry::{self, GROUPS_CLAIM_TAG, MAPPING_TAG, check_name};
 use crate::{
     error::{Error, Result},
     metadata::{
-        identity::{Entity, IdentityKind::Group},
+        identity::{
+            Entity,
+            IdentityKind::{Group, Role},
+        },
         level::has_bound_principals,
+        store::Store,
         transaction::Transaction,
     },
 };
@@ -55,6 +59,22 @@ pub(crate) fn joined<'a>(
     }
     let mapping = of(role);
     claimed.filter_map(|name| mapping.get(name).copied()).collect()
+}
+
+/// Whether its sessions can join this group.
+pub(super) fn reaches(role: &Entity, group: &str) -> bool {
+    joins_namesakes(role) || of(role).into_values().any(|ours| ours == group)
+}
+
+/// Before a group is deleted: sessions would lose its Deny statements, and join a later group of its name.
+pub(super) async fn refuse_mapped(store: &Store, group: &str) -> Result<()> {
+    let roles = registry::all::<Entity>(store, Role).await?;
+    match roles.iter().find(|(_, role)| of(role).into_values().any(|ours| ours == group)) {
+        Some((role, _)) => Err(registry::in_use(format!(
+            "the role {role} maps a provider's group to {group}: remove that mapping first"
+        ))),
+        None => Ok(()),
+    }
 }
 
 pub(crate) fn notice(role: &Entity) -> Option<&'static str> {

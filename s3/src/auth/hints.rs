@@ -3,10 +3,13 @@
 use super::{
     authorize::Resource,
     decision::NO_SHARING,
-    policy::action::Action,
+    policy::{
+        action::{Action, Target},
+        minio_differences::stricter_operations,
+    },
     principals::{Principal, User},
 };
-use crate::metadata::acl::Acl;
+use crate::metadata::{acl::Acl, identity::Dialect};
 
 pub(super) fn for_denial(
     principal: &Principal,
@@ -28,10 +31,20 @@ pub(super) fn for_denial(
             Some(asked) if asked != action => {
                 hints.push(format!("a policy for MinIO must allow {asked} for this"))
             }
-            Some(_) => {}
+            Some(_) if action.target() == Target::Bucket => hints.push(format!("a wildcard in a policy for MinIO must match {}/", resource.bucket)),
+Some(_) if action.changes_identities() => hints.push("a policy for MinIO that denies any change of identities also denies those of inline policies, roles and providers".to_owned()),
+Some(_) => {}
         }
     }
     hints
+}
+
+/// Whether the other requests of an upload that is allowed may be denied.
+pub(super) fn for_upload(principal: &Principal) -> Option<&'static str> {
+    let held = principal.user()?.policies.iter().map(|held| &held.policy);
+    let mut for_minio =
+        held.chain(principal.key_policy()).filter(|it| it.dialect == Dialect::Minio);
+    for_minio.any(|policy| stricter_operations(policy).contains("UploadPart")).then_some("a policy for MinIO also judges parts and form uploads without the upload's headers and tags, and a copy's source without its tags: ask again without them")
 }
 
 fn references_to_predecessor(user: &User, resource: Resource<'_>) -> Vec<&'static str> {

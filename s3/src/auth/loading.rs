@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    built_in_policies,
+    built_in_policies, group_mapping,
     policy::{arn::principal_name, document::Policy},
     principals::{HeldPolicy, User},
 };
@@ -100,7 +100,10 @@ impl Snapshot {
         }
         for (group, id) in joined {
             let row = self.get::<Entity>(IdentityKind::Group.key(group))?;
-            groups.extend(row.filter(|row| row.id == *id).map(|row| (group, row)));
+            if let Some(mut row) = row.filter(|row| row.id == *id) {
+                row.is_disabled |= !group_mapping::reaches(&own, group);
+                groups.push((group, row));
+            }
         }
         let (mut documents, mut attached) = (Vec::new(), BTreeMap::<&str, bool>::new());
         let of_groups = groups.iter().map(|(name, row)| (Some(*name), row, !row.is_disabled));

@@ -112,6 +112,13 @@ pub(crate) async fn update(store: &Store, name: &str, change: RoleChange<'_>) ->
     change.check()?;
     let bindings = change.bindings(store).await?;
     let apply = |role: &mut Entity| {
+        let mut bindings = bindings.clone();
+        if let Some(text) = change.trust
+            && text != settings_of(name, role)?.trust
+            && let (Ok(new), Ok(old)) = (TrustPolicy::parse(text), trust_policy(name, role))
+        {
+            new.keep_bindings_of(&old, &mut bindings);
+        }
         role.role.iter_mut().for_each(|settings| change.apply(settings, &bindings));
         Ok(role.clone())
     };

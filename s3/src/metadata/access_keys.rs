@@ -118,7 +118,12 @@ impl AccessKey {
     /// Release 0.1.1 gave further keys to a service account of the root key, by making it a user with every
     /// permission. Only the account's own row has its limits.
     fn limited_by(self, account: &Self) -> Self {
-        Self { root: account.root.clone(), policy: self.policy.or(account.policy.clone()), ..self }
+        Self {
+            is_inactive: self.is_inactive || (account.is_inactive && self.policy.is_none()),
+            root: account.root.clone(),
+            policy: self.policy.or(account.policy.clone()),
+            ..self
+        }
     }
 
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {

@@ -84,6 +84,12 @@ impl Acl {
         }
     }
 
+    /// Whether it has a grant to another than the owner that `other` lacks.
+    pub(crate) fn shares_more_than(&self, other: &Self, owner: &str) -> bool {
+        let mut new = self.stated().iter().filter(|grant| !other.stated().contains(grant));
+        new.any(|(grantee, _)| grantee.user().is_none_or(|(name, _)| name != owner))
+    }
+
     pub(super) fn has_generations(&self) -> bool {
         self.stated().iter().any(|(grantee, _)| matches!(grantee, Grantee::BoundUser(..)))
     }

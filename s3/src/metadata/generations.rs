@@ -55,6 +55,15 @@ impl Bindings {
         Ok(Self(bindings))
     }
 
+    pub(crate) fn revert_to(&mut self, old: &Self, is_reverted: impl Fn(&str) -> bool) {
+        for (name, generation) in &mut self.0 {
+            let former = old.0.get(name).copied().unwrap_or(FIRST);
+            if *generation != former && is_reverted(name) {
+                *generation = former;
+            }
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

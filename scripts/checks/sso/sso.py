@@ -198,7 +198,7 @@ def admin_pages(trial: Trial) -> None:
     person.wait_for("#identity", ADMINISTRATOR)
     expect.equal("the administrator's buckets", person.buckets(), [OWN_BUCKET, OTHER_BUCKET])
     person.show("#?roles=staff")
-    expect.contains("the role's page", person.text(".notice"), 'the claim "groups"')
+    expect.contains("the role's page", person.text(".notice"), 'group "/editors" joins editors')
 
 
 def applications(trial: Trial) -> None:

@@ -346,6 +346,7 @@ fn summary(identity: &Value) -> String {
     columns.extend(
         marks.iter().filter(|(flag, _)| identity[flag] == true).map(|(_, mark)| (*mark).to_owned()),
     );
+    columns.extend((identity["dialect"] == "minio").then(|| "(for MinIO)".to_owned()));
     let notices = identity["notices"].as_array().into_iter().flatten();
     columns.extend(notices.filter_map(Value::as_str).map(|notice| format!("(notice: {notice})")));
     columns.join("  ")

@@ -188,6 +188,7 @@ fn print_key(key: &KeyInfo, is_json: bool) {
     let mut columns = vec![access_key.clone(), secret_key.to_owned()];
     columns.extend(rights.as_deref().map(describe_permissions));
     columns.extend(user.as_ref().map(|user| format!("user {user}")));
+    columns.extend(key.root.as_ref().map(|root| format!("service account of the root key {root}")));
     columns.extend(key.policy.as_ref().map(|_| "narrowed by a policy".to_owned()));
     columns.extend(expires.map(|time| format!("expires {time}")));
     columns.extend((!is_active).then(|| "(not active)".to_owned()));

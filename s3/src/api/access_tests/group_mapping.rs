@@ -72,3 +72,15 @@ async fn an_earlier_role_joins_by_name_with_a_notice_until_it_has_had_a_mapping(
     cluster.iam("UntagRole", &[("RoleName", "web"), ("TagKeys.member.1", "dulse:group:ops")]).await;
     assert!(!joins(&cluster, &issuer, json!({"groups": ["/admins", "ops"]})).await);
 }
+
+#[tokio::test]
+async fn a_mapping_keeps_its_group_and_its_removal_reaches_existing_sessions() {
+    let (cluster, issuer) = with_admins().await;
+    cluster.tag_web_role("dulse:group:ops", "admins").await;
+    let session =
+        cluster.exchange(&issuer.token(&cluster, json!({"groups": "ops"}))).await.session();
+    assert!(cluster.admin.delete_identity(IdentityKind::Group, "admins").await.is_err());
+    cluster.plain(&session, "GET /bucket").await.ok();
+    cluster.iam("UntagRole", &[("RoleName", "web"), ("TagKeys.member.1", "dulse:group:ops")]).await;
+    cluster.plain(&session, "GET /bucket").await.denied();
+}

@@ -27,6 +27,7 @@ impl Cluster {
         let request = Request::builder()
             .method(method)
             .uri(format!("/minio/admin/v3/{route}"))
+            .header("user-agent", "MinIO (linux; amd64) madmin-go/3.0.0")
             .header("host", "gateway");
         let mut request = request.body(Body::from(body.clone())).unwrap();
         self.sign(&mut request, credentials, body);

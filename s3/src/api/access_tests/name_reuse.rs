@@ -91,3 +91,20 @@ async fn a_successor_does_not_own_the_buckets_of_its_name() {
         cluster.admin.delete_user("tenant").await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn an_unrelated_edit_admits_no_successor() {
+    let cluster = Cluster::new().await;
+    cluster.user("alice", &[]).await;
+    let statements = ["Allow to alice s3:ListBucket bucket", "Allow to * s3:GetObject bucket/*"];
+    cluster.set_policy(&statements).await;
+    cluster
+        .send(&cluster.root, "PUT /bucket?acl", &[("x-amz-grant-read", "id=alice")], "")
+        .await
+        .ok();
+    let second = cluster.replace_user("alice", &[]).await;
+    cluster.set_policy(&statements[..1]).await;
+    let acl = cluster.as_root("GET /bucket?acl", "").await.text;
+    cluster.as_root("PUT /bucket?acl", &acl).await;
+    cluster.plain(&second, "GET /bucket").await.denied();
+}

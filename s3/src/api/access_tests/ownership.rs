@@ -17,7 +17,7 @@ async fn what_one_session_creates_is_not_open_to_the_others_of_its_role() {
     cluster.plain(&other, "GET /bucket/key").await.denied();
     cluster.send(&other, "PUT /bucket/key?acl", &[("x-amz-acl", "public-read")], "").await.denied();
     cluster.plain(&editor, "PUT /new").await.ok();
-    assert_eq!(cluster.as_root("GET /new?acl", "").await.element("ID"), "root");
+    cluster.plain(&other, "GET /new").await.denied();
 }
 
 #[tokio::test]

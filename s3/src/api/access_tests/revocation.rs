@@ -57,8 +57,11 @@ async fn revoke(cluster: &Cluster, way: Way, key: &Caller) {
         }
         Way::Replace(Group) => {
             admin.set_member("staff", "bob", false).await.unwrap();
+            let tag = "dulse:group:staff";
+            cluster.iam("UntagRole", &[("RoleName", "web"), ("TagKeys.member.1", tag)]).await;
             admin.delete_identity(Group, "staff").await.unwrap();
             cluster.group("staff", &["Allow * *"], &[]).await;
+            cluster.tag_web_role(tag, "staff").await;
         }
         Way::Replace(_) => {
             admin.delete_identity(Provider, URL).await.unwrap();

@@ -59,6 +59,7 @@ async fn a_second_key_from_an_earlier_release_has_its_limits() {
     cluster.plain(&second, "GET /bucket").await.ok();
     cluster.plain(&second, "PUT /bucket/key").await.denied();
     cluster.mc_ok("DELETE delete-service-account?accessKey=job", Value::Null).await;
+    assert!(cluster.admin.create_user_key("job", None).await.is_err());
     cluster.plain(&second, "PUT /bucket/key").await.denied();
 }
 
@@ -67,6 +68,9 @@ async fn a_denial_of_either_name_applies() {
     let (cluster, job) = with_reader().await;
     for name in ["root", "job"] {
         cluster.set_policy(&[&format!("Deny to {name} s3:ListBucket bucket")]).await;
+        cluster.plain(&job, "GET /bucket").await.denied();
+        let condition = json!({"StringEquals": {"aws:username": name}});
+        cluster.set_policy(&[&format!("Deny to * s3:ListBucket bucket {condition}")]).await;
         cluster.plain(&job, "GET /bucket").await.denied();
     }
 }

@@ -30,6 +30,8 @@ async fn a_lock_lasts_at_least_until_the_time_that_was_sent() {
         cluster.as_root("HEAD /bucket/key", "").await.headers[until],
         "2099-01-01T00:00:00.751Z"
     );
+    let retention = cluster.as_root("GET /bucket/key?retention", "").await.text;
+    cluster.as_root("PUT /bucket/key?retention", &retention).await;
 }
 
 #[tokio::test]

@@ -25,20 +25,23 @@ use crate::{
     auth::policy::work::Work,
     error::{Error, Result},
     gateway::Gateway,
-    metadata::buckets,
+    metadata::{keys::ObjectPath, objects},
 };
 
 /// Whether a request for a path of MinIO's APIs means those. Any tenant can create a bucket named `minio`, so that
-/// gets only the requests which cannot be an administrator's.
+/// gets no request of `mc admin`, and of other clients only those that can be for its objects.
 pub(in crate::api) async fn is_meant(gateway: &Gateway, head: &Head) -> Result<bool> {
-    let is_download_link = head.method.is_safe() && !head.headers.contains_key("authorization");
-    if (routes::has_route(head) && !is_download_link)
+    let has_route = routes::has_route(head);
+    // A change that was stored as an object would seem to have succeeded.
+    if (has_route && !head.method.is_safe())
         || head.header("user-agent").is_some_and(|agent| agent.contains("madmin"))
     {
         return Ok(true);
     }
-    match buckets::find(gateway.store(), "minio").await {
+    let path = ObjectPath { bucket: "minio", key: &head.key };
+    match objects::find(gateway.store(), path, head.query.get("versionId")).await {
         Err(Error::NoSuchBucket) => Ok(true),
+        Err(error) if error.is_absence() => Ok(has_route),
         found => found.map(|_| false),
     }
 }

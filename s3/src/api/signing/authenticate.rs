@@ -177,7 +177,8 @@ async fn credential_of<'a>(
         return identities.find(store, access_key).await?.ok_or_else(|| {
             s3_error!(
                 InvalidAccessKeyId,
-                "the access key does not exist, is inactive, or is temporary and lacks its session token"
+                "the access key does not exist, is inactive, or is temporary and lacks its session token; or it is a \
+                 service account of a root key that this gateway lacks"
             )
         });
     };

@@ -104,8 +104,9 @@ impl Condition {
     }
 
     pub(super) fn holds(&self, query: &Query<'_>) -> bool {
+        // A service account of the root key is tested under two names.
         query.work.spend(10)
-            && match self.digest {
+            && match self.digest.filter(|_| query.service_account.is_none()) {
                 Some(digest) => query.work.cached(digest, || self.evaluate(query)),
                 None => self.evaluate(query),
             }

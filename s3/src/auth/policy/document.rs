@@ -202,7 +202,8 @@ impl Policy {
                 && found.is_none_or(|best| rank < best)
                 && counts(statement)
                 && statement.names_caller(query, is_successor)
-                && statement.applies_by(resource, query)
+                && (statement.applies_by(resource, query)
+                    || statement.denies_service_account(resource, query))
             {
                 found = Some(rank);
             }
@@ -220,6 +221,22 @@ impl Policy {
     /// Whether it names a deleted principal whose name this one has now.
     pub(crate) fn names_predecessor(&self, name: &str, generation: u64) -> bool {
         self.bindings.is_successor(name, generation) && self.principals().contains(&name)
+    }
+
+    /// For an edit of `old`. A name whose statements stay as they were keeps meaning the same principal.
+    pub(crate) fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
+        let about = |policy: &Self, name: &str| {
+            let names_it = |it: &&Statement| {
+                it.principals.iter().flat_map(|it| &it.items).any(|it| it == name)
+            };
+            policy
+                .statements
+                .iter()
+                .filter(names_it)
+                .map(Statement::meaning)
+                .collect::<BTreeSet<_>>()
+        };
+        bindings.revert_to(&old.bindings, |name| about(self, name).is_subset(&about(old, name)));
     }
 
     pub(crate) fn has_allow(&self) -> bool {
@@ -240,14 +257,9 @@ impl Policy {
 
     /// Whether both have the same statements, in whatever order and spelling.
     pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
-        let meaning = |statement: &Statement| {
-            let Statement { effect, actions, resources, conditions, .. } = statement;
-            let patterns: BTreeSet<_> =
-                resources.items.iter().map(|it| format!("{it:?}")).collect();
-            format!("{effect:?} {actions:?} {} {patterns:?} {conditions:?}", resources.is_negated)
+        let meanings = |policy: &Self| {
+            policy.statements.iter().map(Statement::meaning).collect::<BTreeSet<_>>()
         };
-        let meanings =
-            |policy: &Self| policy.statements.iter().map(meaning).collect::<BTreeSet<_>>();
         self.dialect == other.dialect && meanings(self) == meanings(other)
     }
 

@@ -1,5 +1,7 @@
 //! One statement of a policy: parsed from JSON, and matched against a request.
 
+use std::collections::BTreeSet;
+
 use super::{
     action::Action,
     action_set::{ActionSet, Expansions},
@@ -134,6 +136,20 @@ impl Statement {
         has_resource && self.conditions_hold(query)
     }
 
+    /// A service account of the root key has that key's `aws:username`, but is also denied by its own.
+    pub(super) fn denies_service_account(&self, resource: usize, query: &Query<'_>) -> bool {
+        query.service_account.is_some()
+            && (self.effect, self.dialect) == (Effect::Deny, Dialect::Aws)
+            && self.applies_by(resource, &Query { user: query.service_account, ..*query })
+    }
+
+    /// Equal for statements that differ only in spelling and in their principals.
+    pub(super) fn meaning(&self) -> String {
+        let Self { effect, actions, resources, conditions, .. } = self;
+        let patterns: BTreeSet<_> = resources.items.iter().map(|it| format!("{it:?}")).collect();
+        format!("{effect:?} {actions:?} {} {patterns:?} {conditions:?}", resources.is_negated)
+    }
+
     /// MinIO gives some keys other values, through which a request could evade a condition. So a statement that is
     /// written for it allows only by both readings, and denies by either.
     fn conditions_hold(&self, query: &Query<'_>) -> bool {
@@ -162,9 +178,12 @@ impl Statement {
             };
             items.binary_search_by(compare).is_ok()
         };
-        let is_denial = self.effect == Effect::Deny && !is_negated;
-        let is_caller = (is_denial || !is_successor)
-            && query.user.into_iter().chain(query.service_account).any(is_named);
+        let mut names = query.user.into_iter().chain(query.service_account);
+        let is_caller = match (self.effect, is_negated) {
+            (Effect::Deny, false) => names.any(is_named),
+            (Effect::Deny, true) => !is_successor && query.user.is_some() && names.all(is_named),
+            (Effect::Allow, _) => !is_successor && names.any(is_named),
+        };
         (is_caller || is_named("*")) != *is_negated
     }
 }

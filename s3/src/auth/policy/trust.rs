@@ -73,6 +73,10 @@ impl TrustPolicy {
         self.0.principals()
     }
 
+    pub(crate) fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
+        self.0.keep_bindings_of(&old.0, bindings);
+    }
+
     pub(crate) fn bound_to(self, bindings: Bindings) -> Self {
         Self(self.0.bound_to(bindings))
     }
