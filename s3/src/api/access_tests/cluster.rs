@@ -34,7 +34,7 @@ pub(super) type Pairs<'a> = &'a [(&'a str, &'a str)];
 
 /// A master and a volume server, as far as whole needles go.
 #[derive(Default)]
-struct Servers {
+pub(super) struct Servers {
     volumes: Mutex<u32>,
     needles: Mutex<HashMap<String, (HeaderValue, Bytes)>>,
 }
@@ -121,8 +121,8 @@ pub(super) struct Cluster {
     pub(super) admin: AccessAdmin,
     pub(super) clock: Clock,
     pub(super) root: Caller,
-    servers: Arc<Servers>,
-    port: S3Port,
+    pub(super) servers: Arc<Servers>,
+    pub(super) port: S3Port,
 }
 
 impl Cluster {

@@ -8,7 +8,7 @@ use super::cluster::{Caller, Cluster, caller, policy, trusting};
 use crate::api::minio_admin::cipher;
 
 /// The routes whose requests are encrypted.
-const ENCRYPTED: [&str; 4] =
+pub(super) const ENCRYPTED: [&str; 4] =
     ["add-user", "add-service-account", "update-service-account", "idp/builtin/policy/"];
 
 impl Cluster {

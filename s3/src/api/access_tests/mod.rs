@@ -10,6 +10,7 @@ mod events;
 mod fixture;
 mod generation_fixture;
 mod group_mapping;
+mod histories;
 mod iam_guide;
 mod identities;
 mod identity_fixture;
