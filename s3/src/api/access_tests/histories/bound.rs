@@ -125,14 +125,19 @@ impl View<'_> {
         self.actor.principal.is_some_and(|it| it.id == id) && self.is_bound(id, stored, effect)
     }
 
-    /// A disabled group still denies.
+    /// A disabled or unmapped group still denies.
     fn policies(&self, effect: Effect) -> impl Iterator<Item = &Policy> {
         let own = self.identity();
         let groups = own
             .into_iter()
             .flat_map(|it| &it.groups)
             .map(|name| &self.ledger.identities[&Id::Group(name)]);
-        let holders = groups.chain(self.actor.group.and_then(|it| self.find(it)));
+        let is_mapped = |group: &Incarnation| {
+            effect == Deny
+                || own
+                    .is_some_and(|role| role.mapping.values().any(|ours| *ours == group.id.name()))
+        };
+        let holders = groups.chain(self.actor.group.filter(is_mapped).and_then(|it| self.find(it)));
         let holders = holders.filter(move |it| effect == Deny || !it.is_disabled).chain(own);
         holders.flat_map(|it| self.ledger.policies_of(it))
     }

@@ -121,7 +121,11 @@ impl History {
             }
             Step::PutAcl(actor, place, acl) => {
                 accepted(self.put(actor, place, "?acl", acl).await)?;
-                self.record_acl(actor, place, acl).await;
+                // Writing an ACL back shares nothing new, so it stays in force whoever does that.
+                let is_same = self.ledger.acls.get(&place).is_some_and(|it| it.value == acl);
+                if !is_same || bound::may_share(&self.ledger, &self.actors[actor], place) {
+                    self.record_acl(actor, place, acl).await;
+                }
             }
             Step::Import(minio) => Box::pin(self.import(&minio)).await,
             Step::Backup => {
