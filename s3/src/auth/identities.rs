@@ -9,6 +9,7 @@ use super::{
     loading::{Memberships, load},
     policy::{arn::split_principal, document::Policy},
     principals::{Credential, User},
+    registry,
     role_sessions::RoleClaims,
     sessions::{self, Claims, is_parent},
 };
@@ -16,7 +17,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         access_keys::{self, AccessKey, Identity, Keys},
-        identity::{Dialect, IdentityKind},
+        identity::{Dialect, Entity, IdentityKind},
         root_keys, session_salt,
         store::Store,
     },
@@ -83,9 +84,14 @@ impl Identities {
             return Ok(root.access_key.clone());
         }
         access_keys::ensure_first(store.catalog(), &store.keyring).await?;
+        let mut users = registry::all::<Entity>(store, IdentityKind::User).await?;
+        users.retain(|(_, user)| user.rights.is_some());
         let mut administrators = Vec::new();
         for (access_key, row) in access_keys::all(store.catalog()).await? {
-            if let Some(user) = user_of(store, &access_key, &row).await?
+            // Loading a user takes several reads, and an import asks for each bucket.
+            let has_rights = |name: &String| users.iter().any(|(known, _)| known == name);
+            if row.user.as_ref().is_none_or(has_rights)
+                && let Some(user) = user_of(store, &access_key, &row).await?
                 && user.is_administrator()
                 && !user.is_disabled
                 && row.policy.is_none()

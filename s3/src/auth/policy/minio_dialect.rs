@@ -14,7 +14,7 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:serverinfo", &[ServerInfo]),
     ("admin:setbucketquota", &[SetBucketQuota]),
     ("admin:listusers", &[ListUsers]),
-    ("admin:getuser", &[GetUser]),
+    ("admin:getuser", &[GetUser, ListAttachedUserPolicies, ListGroupsForUser, ListUserTags]),
     ("admin:createuser", &[CreateUser]),
     ("admin:deleteuser", &[DeleteUser]),
     // MinIO asks for these two also to disable.
