@@ -1,0 +1,80 @@
+"""Judges the decisions of both stores by what the import printed, and reports the differences."""
+
+import re
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+from tenant_probes import ANONYMOUS_PROBES, PROBES, Probe
+from tenant_trial import ALLOWED, DENIED
+from tenants import Tenant
+
+SAME, NAMED, REFUSED = "the same", "lost and named", "lost with a key that was not copied or is disabled"
+GAINED, LOST = "gained", "lost and not named"
+LISTED_POLICIES = 12
+
+
+class Notices(NamedTuple):
+    """What the import printed about one tenant."""
+
+    stricter: set[str]
+    refusals: list[str]
+
+
+def read_notices(output: str, tenant: Tenant) -> Notices:
+    lines = "\n".join(re.findall(rf"(?m)^(?:policy|group|user|service account) {tenant.name}\b.*", output))
+    lists = re.findall(r"stricter than on MinIO for (\w+(?:, \w+)*)", lines)
+    stricter = {operation for names in lists for operation in names.split(", ")}
+    return Notices(stricter, re.findall(r".*: (?:not copied|disabled).*", lines))
+
+
+class Verdict:
+    def __init__(self) -> None:
+        self.counts, self.named, self.only_in_dulse = Counter[str](), Counter[str](), Counter[str]()
+        self.of_minio = Counter[tuple[Probe, str]]()
+        # By the probe's name and the kind of difference.
+        self.violations: dict[tuple[str, str], list[Tenant]] = defaultdict(list)
+
+    def add(self, tenant: Tenant, notices: Notices, probe: Probe, ours: str, theirs: str) -> None:
+        self.of_minio[probe, theirs] += 1
+        # Anonymous clients can lose only what a key shared with a bucket policy.
+        operation = "PutBucketPolicy" if probe in ANONYMOUS_PROBES else probe.operation
+        if not {ours, theirs} <= {ALLOWED, DENIED}:
+            self.violations[probe.name, f"dulse: {ours}; MinIO: {theirs}"].append(tenant)
+        elif ours == theirs:
+            self.counts[SAME] += 1
+        elif ours == DENIED and notices.refusals:
+            self.counts[REFUSED] += 1
+        elif ours == DENIED and operation in notices.stricter:
+            self.counts[NAMED] += 1
+            self.named[operation] += 1
+        else:
+            kind = GAINED if ours == ALLOWED else LOST
+            self.counts[kind] += 1
+            self.violations[probe.name, kind].append(tenant)
+
+    def add_only_in_dulse(self, tenant: Tenant, probe: Probe, ours: str) -> None:
+        self.only_in_dulse[probe.name] += ours == ALLOWED
+        if ours not in (ALLOWED, DENIED):
+            self.violations[probe.name, f"dulse: {ours}"].append(tenant)
+
+    def one_sided_probes(self) -> list[str]:
+        """Those that MinIO never allowed, or never denied."""
+        compared = (probe for probe in PROBES if probe.is_in_minio)
+        return [
+            probe.name for probe in compared if not (self.of_minio[probe, ALLOWED] and self.of_minio[probe, DENIED])
+        ]
+
+    def print(self) -> None:
+        for (name, kind), tenants in sorted(self.violations.items()):
+            tenants.sort(key=lambda tenant: len(str(tenant.statements)))
+            numbers = " ".join(str(tenant.number) for tenant in tenants[:LISTED_POLICIES])
+            print(f"FAILED {name}: {kind}, for {len(tenants)} keys ({numbers})\n  the shortest is {tenants[0]}")
+        print(f"keys that may do what MinIO does not implement: {_listed(self.only_in_dulse)}")
+        print(f"{NAMED}: {_listed(self.named)}")
+        allowed = sum(count for (_, decision), count in self.of_minio.items() if decision == ALLOWED)
+        print(f"{self.of_minio.total()} requests to each store, of which MinIO allowed {allowed}")
+        print(", ".join(f"{self.counts[kind]} {kind}" for kind in (SAME, NAMED, REFUSED, LOST, GAINED)))
+
+
+def _listed(counts: Counter[str]) -> str:
+    return ", ".join(f"{name} {count}" for name, count in counts.most_common()) or "none"
