@@ -10,7 +10,7 @@ Users, groups and service accounts hold the policies. After `dulse s3 import --u
 of the route table to both stores, and then an anonymous client tries what the key may have shared. dulse must allow
 nothing that MinIO denies. If it denies what MinIO allows, the import must have named that operation for one of the
 key's policies, or reported the key as not copied or disabled. Operations that MinIO does not implement are counted,
-and judged by the anonymous requests.
+and judged by the anonymous requests. That a bucket does not exist is public, as on AWS, and is also counted apart.
 
 MinIO evaluates NotAction, but cannot export it. Such a policy is imported with a list of the other actions, and then
 replaced in both stores through MinIO's admin API.
@@ -29,8 +29,8 @@ from pathlib import Path
 from tenant_connection import ANONYMOUS, Connection
 from tenant_probes import ANONYMOUS_PROBES, DATA, PROBES, WITH_LOCK
 from tenant_trial import ALLOWED, Trial
-from tenant_verdict import Notices, Verdict, read_notices
-from tenants import Tenant, has_not_action, iam_archive, random_tenant
+from tenant_verdict import EVERY_OPERATION, Notices, Verdict, read_notices
+from tenants import PLACEHOLDER, Tenant, has_not_action, iam_archive, random_tenant
 
 from dulse_process import Dulse, new_master_keys
 from entry import positive, run_check
@@ -43,8 +43,8 @@ from s3_server import ACCESS_KEY
 
 ROUTES = Path(__file__).resolve().parents[3] / "s3/src/api/routes.rs"
 FULL_RUN = 200
-# Without a limit, an import that copied nothing would pass.
-MAX_REFUSED_SHARE = 0.05
+# Without a limit, an import that copied nothing, or warned of everything, would pass.
+MAX_EXCUSED_SHARE = 0.05
 # Names the buckets in which root sends the probes.
 CONTROL = "control"
 
@@ -66,7 +66,10 @@ def populate(minio: Connection, tenants: list[Tenant]) -> None:
 
 
 def import_users(dulse: Dulse, minio: Minio, tenants: list[Tenant]) -> list[Notices]:
-    done = dulse.admin.attempt("s3", "import", minio.url, "--users", *minio.key_flags("source-"))
+    command = ("s3", "import", minio.url, *minio.key_flags("source-"))
+    # The buckets come first, so that the second exit status is about the identities.
+    dulse.admin(*command)
+    done = dulse.admin.attempt(*command, "--users", PLACEHOLDER.sub(CONTROL, DATA))
     notices = [read_notices(done.stdout, tenant) for tenant in tenants]
     if done.returncode != int(any(notice.refusals for notice in notices)):
         raise ScriptError(f"the import exited with {done.returncode}:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
@@ -110,13 +113,14 @@ def compare(dulse: Connection, minio: Connection, tenant: Tenant, notices: Notic
 def report(verdict: Verdict, notices: list[Notices], faults: list[str]) -> int:
     verdict.print()
     refusals = [notice.refusals[0] for notice in notices if notice.refusals]
-    named = [len(notice.stricter) for notice in notices if notice.stricter]
-    print(f"the import named {sum(named)} operations for {len(named)} of {len(notices)} keys")
+    named = [notice.stricter for notice in notices if notice.stricter]
+    wholly = sum(EVERY_OPERATION in operations for operations in named)
+    print(f"the import named operations for {len(named)} of {len(notices)} keys, and {EVERY_OPERATION} for {wholly}")
     print(f"{len(refusals)} keys were not copied or are disabled", *refusals, sep="\n  ")
     if len(notices) >= FULL_RUN:
         faults += [f"{name}: MinIO's decision never varied" for name in verdict.one_sided_probes()]
-    if len(refusals) > MAX_REFUSED_SHARE * max(len(notices), FULL_RUN):
-        faults.append(f"more than {MAX_REFUSED_SHARE:.0%} of the keys were not copied or are disabled")
+    if len(refusals) + wholly > MAX_EXCUSED_SHARE * max(len(notices), FULL_RUN):
+        faults.append(f"more than {MAX_EXCUSED_SHARE:.0%} of the keys are excused from {EVERY_OPERATION}")
     for fault in faults:
         print(f"FAILED {fault}")
     print(f"{len(verdict.violations) + len(faults)} failures")

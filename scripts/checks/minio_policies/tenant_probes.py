@@ -173,6 +173,8 @@ def _deletions() -> Iterator[Probe]:
     yield Probe("DeleteObject", f"DELETE {TAGGED}", needs=TAGGED)
     yield Probe("DeleteObject needless bypass", f"DELETE {MISSING}", BYPASS)
     yield Probe("DeleteObject version", f"DELETE {PLAIN}?versionId=VERSION", needs=PLAIN)
+    unlocked = f"{HOME}/puttags"
+    yield Probe("DeleteObject version needless bypass", f"DELETE {unlocked}?versionId=VERSION", BYPASS, needs=unlocked)
     yield Probe("DeleteObject locked", f"DELETE {LOCKED}?versionId=VERSION", BYPASS, needs=LOCKED)
     yield Probe("DeleteObjects", f"POST {DATA}?delete", body=_xml("Delete/Object/Key", "ann/missing"))
     for variant, path, headers in (("version", TAGGED, {}), ("locked", f"{LOCKED}-too", BYPASS)):

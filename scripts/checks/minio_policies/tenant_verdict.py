@@ -10,7 +10,15 @@ from tenants import Tenant
 
 SAME, NAMED, REFUSED = "the same", "lost and named", "lost with a key that was not copied or is disabled"
 GAINED, LOST = "gained", "lost and not named"
+GENERAL, EXISTENCE = "lost and named for every key", "showed that a bucket does not exist"
 LISTED_POLICIES = 12
+EVERY_OPERATION = "every operation"
+# The only probes that the import's line about every key excuses, with the words that it must have.
+GENERAL_NOTICES = {
+    "PutObject hold": "uploads with a legal hold",
+    "CreateMultipartUpload hold": "uploads with a legal hold",
+    "DeleteObject version needless bypass": "deletes of versions that ask to bypass governance",
+}
 
 
 class Notices(NamedTuple):
@@ -18,13 +26,16 @@ class Notices(NamedTuple):
 
     stricter: set[str]
     refusals: list[str]
+    excused_probes: set[str]
 
 
 def read_notices(output: str, tenant: Tenant) -> Notices:
     lines = "\n".join(re.findall(rf"(?m)^(?:policy|group|user|service account) {tenant.name}\b.*", output))
-    lists = re.findall(r"stricter than on MinIO for (\w+(?:, \w+)*)", lines)
+    lists = re.findall(r"stricter than on MinIO for (.*)", lines)
     stricter = {operation for names in lists for operation in names.split(", ")}
-    return Notices(stricter, re.findall(r".*: (?:not copied|disabled).*", lines))
+    general = "".join(re.findall(r"(?m)^every key: stricter than on MinIO for .*", output))
+    excused = {name for name, words in GENERAL_NOTICES.items() if words in general}
+    return Notices(stricter, re.findall(r".*: (?:not copied|disabled).*", lines), excused)
 
 
 class Verdict:
@@ -44,7 +55,11 @@ class Verdict:
             self.counts[SAME] += 1
         elif ours == DENIED and notices.refusals:
             self.counts[REFUSED] += 1
-        elif ours == DENIED and operation in notices.stricter:
+        elif ours == ALLOWED and probe.name == "HeadBucket missing":
+            self.counts[EXISTENCE] += 1
+        elif ours == DENIED and probe.name in notices.excused_probes:
+            self.counts[GENERAL] += 1
+        elif ours == DENIED and {operation, EVERY_OPERATION} & notices.stricter:
             self.counts[NAMED] += 1
             self.named[operation] += 1
         else:
@@ -73,7 +88,11 @@ class Verdict:
         print(f"{NAMED}: {_listed(self.named)}")
         allowed = sum(count for (_, decision), count in self.of_minio.items() if decision == ALLOWED)
         print(f"{self.of_minio.total()} requests to each store, of which MinIO allowed {allowed}")
-        print(", ".join(f"{self.counts[kind]} {kind}" for kind in (SAME, NAMED, REFUSED, LOST, GAINED)))
+        print(
+            ", ".join(
+                f"{self.counts[kind]} {kind}" for kind in (SAME, EXISTENCE, GENERAL, NAMED, REFUSED, LOST, GAINED)
+            )
+        )
 
 
 def _listed(counts: Counter[str]) -> str:
