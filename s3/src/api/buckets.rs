@@ -20,6 +20,7 @@ use crate::{
         authorize::Resource,
         bucket_rules::BucketRules,
         decision::{Decision, Grant},
+        identities::find_user,
         policy::action::Action,
         principals::User,
     },
@@ -79,6 +80,12 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
 /// created under the caller's name is as good, unless only ownership would give access to it.
 async fn is_as_good_as_owned(cx: &Context) -> Result<bool> {
     let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
+    // An import does not know the root key, and gives its buckets to another administrator.
+    if cx.principal.user_name().is_some_and(|name| cx.gateway.identities.is_configured(name))
+        && find_user(cx.store(), &owner).await?.is_some_and(|user| user.is_administrator())
+    {
+        return Ok(true);
+    }
     let is_namesake = |user: &User| user.name == owner && !user.has_own_buckets();
     Ok(cx.principal.is_from_minio() || cx.principal.user().is_some_and(is_namesake))
 }

@@ -17,7 +17,7 @@ use crate::{
         principals::Credential,
     },
     metadata::rows::Tags,
-    protocol::headers::TAGGING,
+    protocol::headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL, TAGGING},
 };
 
 /// None if they are the same as in `request`.
@@ -27,7 +27,9 @@ pub(super) fn values(
     key: &Key,
     existing: Option<&Tags>,
 ) -> Option<Vec<String>> {
-    cx.grounds.work.spend(LOOKUP_STEPS);
+    cx.grounds.work.spend(LOOKUP_STEPS + 4 * cx.head.query.0.len());
+    let operation = cx.operation.name;
+    let of_header = |name: &str| header(cx, request, name).into_iter().map(str::to_owned).collect();
     Some(match key {
         Key::PrincipalType => vec![principal_type(cx.principal.credential()?).to_owned()],
         Key::Referer | Key::UserAgent => vec![request.value(key).unwrap_or_default().into_owned()],
@@ -35,11 +37,19 @@ pub(super) fn values(
             let of_source = || CopySource::parse(header(cx, request, SOURCE)?).ok()?.version_id;
             vec![cx.version_id().map(str::to_owned).or_else(of_source).unwrap_or_default()]
         }
-        Key::Header(name) => header(cx, request, name).into_iter().map(str::to_owned).collect(),
+        Key::Header(name) => of_header(name),
         Key::RequestTagKeys => tags(cx, request, existing).into_keys().collect(),
         Key::ExistingTag(name) | Key::RequestTag(name) => {
             tags(cx, request, existing).remove(name).into_iter().collect()
         }
+        Key::Parameter(name) if operation != "ListBuckets" => {
+            cx.head.query.get(name).into_iter().map(str::to_owned).collect()
+        }
+        Key::LegalHold => of_header(LEGAL_HOLD),
+        _ if operation == "PutObjectRetention" => return None,
+        Key::LockMode => of_header(LOCK_MODE),
+        Key::RetainUntil => of_header(RETAIN_UNTIL),
+        Key::RemainingRetentionDays => Vec::new(),
         _ => return None,
     })
 }

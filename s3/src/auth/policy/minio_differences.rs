@@ -58,8 +58,8 @@ pub(crate) fn stricter_operations(policy: &Policy) -> BTreeSet<&'static str> {
 /// Those in which its key may have another value there.
 fn of_condition(condition: &Condition) -> Vec<&'static str> {
     match condition.key {
-        Key::PrincipalType => vec!["every operation"],
-        Key::Referer | Key::UserAgent | Key::VersionId if condition.tells_empty_from_absent() => {
+        Key::Parameter(_) => vec!["GetObjectAttributes", "ListObjectVersions", "ListObjectsV2"],
+        Key::VersionId if condition.tells_empty_from_absent() => {
             vec!["every operation"]
         }
         Key::VersionId => {
@@ -68,11 +68,10 @@ fn of_condition(condition: &Condition) -> Vec<&'static str> {
         Key::ExistingTag(_) | Key::RequestTag(_) | Key::RequestTagKeys => {
             [UPLOADS, ON_VERSIONS].concat()
         }
-        Key::Header(_)
-        | Key::LockMode
-        | Key::LegalHold
-        | Key::RetainUntil
-        | Key::RemainingRetentionDays => UPLOADS.to_vec(),
+        Key::Header(_) => UPLOADS.to_vec(),
+        Key::LockMode | Key::LegalHold | Key::RetainUntil | Key::RemainingRetentionDays => {
+            [UPLOADS, &["PutObjectLegalHold"]].concat()
+        }
         _ => Vec::new(),
     }
 }
@@ -88,10 +87,7 @@ fn of_statement(statement: &Statement) -> Vec<&'static str> {
             relies_on_other(covers(ListBucket), covers_name(statement, "s3:headbucket")),
             &["HeadBucket"],
         ),
-        (
-            relies_on_other(covers(PutObjectRetention), covers(BypassGovernanceRetention)),
-            &["PutObjectRetention"],
-        ),
+        (covers(PutObjectRetention) != covers(BypassGovernanceRetention), &["PutObjectRetention"]),
     ];
     cases.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, names)| names).copied().collect()
 }

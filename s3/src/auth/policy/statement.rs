@@ -150,15 +150,20 @@ impl Statement {
         format!("{effect:?} {actions:?} {} {patterns:?} {conditions:?}", resources.is_negated)
     }
 
-    /// MinIO gives some keys other values, through which a request could evade a condition. So a statement that is
-    /// written for it allows only by both readings, and denies by either.
+    /// MinIO gives some keys of a request other values, through which it could evade a condition. So a statement that
+    /// is written for MinIO allows only by both readings, and denies by either.
     fn conditions_hold(&self, query: &Query<'_>) -> bool {
-        let here = self.conditions.iter().all(|condition| condition.holds(query));
-        let there = || self.conditions.iter().all(|condition| condition.holds_on_minio(query));
-        match (self.dialect, self.effect) {
-            (Dialect::Aws, _) => here,
-            (Dialect::Minio, Effect::Allow) => here && there(),
-            (Dialect::Minio, Effect::Deny) => here || there(),
+        if self.dialect == Dialect::Aws {
+            return self.conditions.iter().all(|condition| condition.holds(query));
+        }
+        let there = self.conditions.iter().all(|condition| condition.holds_on_minio(query));
+        let holds_here = |condition: &Condition| match condition.key.describes_caller() {
+            true => condition.holds_on_minio(query),
+            false => condition.holds(query),
+        };
+        match self.effect {
+            Effect::Allow => there && self.conditions.iter().all(holds_here),
+            Effect::Deny => there || self.conditions.iter().all(holds_here),
         }
     }
 
