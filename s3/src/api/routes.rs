@@ -26,7 +26,10 @@ use super::{
     },
     tagging::{self, TAGGING},
 };
-use crate::auth::policy::action::Action;
+use crate::auth::policy::{
+    action::Action,
+    minio_actions::OnMinio::{Asks, AsksForeign},
+};
 
 const ACL: Names = &[
     "x-amz-acl",
@@ -102,6 +105,7 @@ pub(super) const ON_BUCKET: &[Route] = &[
     operation("PutBucketCors", "PUT", "cors", Bucket(Action::PutBucketCORS))
         .xml(|cx| cors::put(cx).boxed()),
     operation("DeleteBucketCors", "DELETE", "cors", Bucket(Action::PutBucketCORS))
+        .on_minio(AsksForeign("s3:deletebucketcors"))
         .plain(|cx| CORS.delete(cx).boxed()),
     operation(
         "GetBucketEncryption",
@@ -234,10 +238,10 @@ pub(super) const ON_BUCKET: &[Route] = &[
     )
     .xml(|cx| object_lock::put_configuration(cx).boxed()),
     operation("GetBucketAccelerateConfiguration", "GET", "accelerate", Bucket(Action::ListBucket))
-        .where_minio_asks(Action::GetBucketPolicy)
+        .on_minio(Asks(Action::GetBucketPolicy))
         .plain(|_| absent_settings::acceleration().boxed()),
     operation("GetBucketLogging", "GET", "logging", Bucket(Action::ListBucket))
-        .where_minio_asks(Action::GetBucketPolicy)
+        .on_minio(Asks(Action::GetBucketPolicy))
         .plain(|_| absent_settings::logging().boxed()),
     operation(
         "GetBucketNotificationConfiguration",
@@ -284,10 +288,10 @@ pub(super) const ON_BUCKET: &[Route] = &[
     )
     .plain(|cx| replication::delete(cx).boxed()),
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket))
-        .where_minio_asks(Action::GetBucketPolicy)
+        .on_minio(Asks(Action::GetBucketPolicy))
         .plain(|_| absent_settings::request_payment().boxed()),
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket))
-        .where_minio_asks(Action::GetBucketPolicy)
+        .on_minio(Asks(Action::GetBucketPolicy))
         .plain(|_| absent_settings::website().boxed()),
     operation("DeleteObjects", "POST", "delete", Delete)
         .headers(&[BYPASS])

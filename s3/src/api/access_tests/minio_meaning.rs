@@ -100,3 +100,14 @@ async fn a_condition_allows_only_by_the_values_of_both_stores_and_denies_by_eith
             .denied();
     }
 }
+
+#[tokio::test]
+async fn deleting_cors_rules_has_its_own_action() {
+    let cluster = Cluster::new().await;
+    for (name, statement, status) in
+        [("ann", "Allow s3:Put* *", 403), ("bob", "Allow s3:Delete* *", 204)]
+    {
+        let user = cluster.minio_user(name, document(&[statement])).await;
+        assert_eq!(cluster.plain(&user, "DELETE /bucket?cors").await.status, status);
+    }
+}

@@ -77,8 +77,8 @@ impl Operation {
         Self { body, ..self }
     }
 
-    pub(crate) const fn where_minio_asks(self, action: Action) -> Self {
-        Self { on_minio: OnMinio::Asks(action), ..self }
+    pub(crate) const fn on_minio(self, on_minio: OnMinio<'static>) -> Self {
+        Self { on_minio, ..self }
     }
 
     pub(crate) const fn parameters(self, parameters: Names) -> Self {

@@ -9,7 +9,8 @@ use super::{
     action_set::{ActionSet, Expansions},
     arn::S3_ARN,
     json::{Json, Members, refuse_remaining},
-    minio_actions, minio_dialect,
+    minio_actions::{self, OnMinio},
+    minio_dialect,
     pattern::Pattern,
     prefix_index::PrefixIndex,
     query::Query,
@@ -155,6 +156,16 @@ impl Policy {
         query: &Query<'_>,
         may_grant: &dyn Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
+        if let OnMinio::AsksForeign(name) = query.on_minio {
+            let query = Query { arn: &query.on_minio.arn_for(query.action, query.arn), ..*query };
+            let applies = |it: &&Statement| {
+                (it.effect == Effect::Deny || may_grant(it))
+                    && query.work.spend(200 * it.action_names.items.len())
+                    && it.covers_foreign(name)
+                    && (0..it.resources.items.len()).any(|resource| it.applies_by(resource, &query))
+            };
+            return self.statements.iter().filter(applies).min_by_key(|it| it.effect);
+        }
         let ask = |action: Action, counts: &dyn Fn(&Statement) -> bool| {
             query.work.spend(20 + query.arn.len() / 8);
             let arn = query.on_minio.arn_for(action, query.arn);

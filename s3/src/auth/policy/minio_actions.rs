@@ -19,6 +19,8 @@ pub(crate) enum OnMinio<'a> {
     Asks(Action),
     /// An action on this key of the bucket.
     AsksOnKey(Action, &'a str),
+    /// An action that no request needs here, by its name in lower case.
+    AsksForeign(&'a str),
     /// It never does this: no ACL shares anything there.
     Never,
 }
@@ -55,12 +57,12 @@ fn counterpart(action: Action) -> Action {
 }
 
 impl OnMinio<'_> {
-    /// The action of MinIO's that allows it, if one does.
+    /// The action of MinIO's that allows it, if one does and exists here.
     pub(crate) fn action_for(self, action: Action) -> Option<Action> {
         match self {
             Self::Usual => Some(counterpart(action)),
             Self::Asks(other) | Self::AsksOnKey(other, _) => Some(other),
-            Self::Never => None,
+            Self::AsksForeign(_) | Self::Never => None,
         }
     }
 

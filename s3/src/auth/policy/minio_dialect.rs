@@ -85,7 +85,6 @@ fn actions_for(name: &str, restricts: bool) -> Vec<String> {
         return actions.iter().map(ToString::to_string).collect();
     }
     match &*lower {
-        "s3:deletebucketcors" if restricts => vec![PutBucketCORS.to_string()],
         "s3:getobjectversion" => vec![name.to_owned(), GetObject.to_string()],
         _ => vec![name.to_owned()],
     }

@@ -7,7 +7,6 @@ use super::{
     condition::Condition,
     document::Policy,
     key::Key,
-    pattern::Pattern,
     statement::{Effect, Statement},
 };
 
@@ -84,18 +83,10 @@ fn of_statement(statement: &Statement) -> Vec<&'static str> {
     let cases: [(bool, &[&str]); 3] = [
         (is_deny && covers(ListBucket) != covers(ListBucketVersions), &["ListObjectVersions"]),
         (
-            relies_on_other(covers(ListBucket), covers_name(statement, "s3:headbucket")),
+            relies_on_other(covers(ListBucket), statement.covers_foreign("s3:headbucket")),
             &["HeadBucket"],
         ),
         (covers(PutObjectRetention) != covers(BypassGovernanceRetention), &["PutObjectRetention"]),
     ];
     cases.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, names)| names).copied().collect()
-}
-
-/// For an action that no request needs here.
-fn covers_name(statement: &Statement, lowercase_name: &str) -> bool {
-    let names = &statement.action_names;
-    let mut patterns =
-        names.items.iter().map(|(name, _)| Pattern::wildcards(&name.to_ascii_lowercase()));
-    patterns.any(|pattern| pattern.matches_plain(lowercase_name)) != names.is_negated
 }

@@ -167,6 +167,14 @@ impl Statement {
         }
     }
 
+    /// For an action that no request needs here.
+    pub(super) fn covers_foreign(&self, lowercase_name: &str) -> bool {
+        let Selection { items, is_negated } = &self.action_names;
+        let mut patterns =
+            items.iter().map(|(name, _)| Pattern::wildcards(&name.to_ascii_lowercase()));
+        patterns.any(|pattern| pattern.matches_plain(lowercase_name)) != *is_negated
+    }
+
     /// Whether `Action` has this name, without a wildcard.
     pub(super) fn spells_out(&self, action: Action) -> bool {
         let Selection { items, is_negated } = &self.action_names;
