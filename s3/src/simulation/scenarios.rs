@@ -256,7 +256,7 @@ fn a_row_with_a_newer_format_or_an_unknown_field_is_never_rewritten() {
     let cluster = Simulation::new(UNVERSIONED);
     cluster.change(A, put("body")).unwrap();
     let row = codec::encode(&cluster.object(A)).unwrap();
-    for newer in [row.replace("\n2{", "\n4{"), row.replace("\"about\":{", "\"about\":{\"new\":1")] {
+    for newer in [row.replace("\n2{", "\n6{"), row.replace("\"about\":{", "\"about\":{\"new\":1")] {
         cluster.write_rows(vec![(keys::object(A), Some(newer.as_str().into()))]);
         for operation in
             [Operation::Tag("null".to_owned(), Some("x".to_owned())), put("b"), Operation::Delete]
