@@ -127,7 +127,7 @@ async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S
             Action::PutObject
         };
         // MinIO asks only for the write, which is already authorized.
-        let resource = Resource { on_minio: OnMinio::Asks(write), ..resource };
+        let resource = resource.where_minio_asks(write);
         require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)
     };
     if !cx.has_policies() && require_on(None).is_ok() {

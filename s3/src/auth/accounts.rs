@@ -175,7 +175,7 @@ pub(crate) async fn stage_member(
     txn.writes.put(Table::Users.key(name), &user)?;
     let keys = keys_of(store, name).await?;
     if keys.iter().any(|(_, key)| key.root.is_some()) {
-        return Err(entities::is_root_account(name));
+        return Err(entities::not_a_user(name));
     }
     if keys.len() >= MAX_KEYS_PER_USER {
         let mut expired = keys.iter().filter(|(_, key)| key.has_expired(now_ms(store)));

@@ -13,6 +13,7 @@ use super::{
         work::Work,
     },
     principals::Principal,
+    registry::names,
     roles::trust_policy,
 };
 use crate::{
@@ -22,12 +23,10 @@ use crate::{
             self, Entity,
             IdentityKind::{Provider, Role},
         },
-        keys::{self, Table},
+        keys::Table,
         store::Store,
     },
 };
-
-const NAMES_PER_READ: usize = 1_000;
 
 /// What a `RoleArn` means.
 pub(crate) enum Requested {
@@ -69,15 +68,6 @@ pub(crate) async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
 async fn exactly(store: &Store, name: &str) -> Result<Option<Requested>> {
     let role = identity::find::<Entity>(store.catalog(), Role, name).await?;
     Ok(role.map(|role| Requested::Role(name.to_owned(), Box::new(role))))
-}
-
-async fn names(store: &Store, table: Table) -> Result<Vec<String>> {
-    let (mut walk, mut names) =
-        (store.walk(table.prefix()).heads_only().page_size(NAMES_PER_READ), Vec::new());
-    while let Some((key, _)) = walk.next_row().await? {
-        names.push(keys::name_of(&key).to_owned());
-    }
-    Ok(names)
 }
 
 pub(crate) fn trust_in_key(

@@ -29,7 +29,7 @@ pub(crate) fn no_such_policy(kind: IdentityKind, holder: &str, name: &str) -> Er
     Error::Account(AccountFault::NotFound, format!("the {kind} {holder:?} has no policy {name:?}"))
 }
 
-pub(super) fn is_root_account(name: &str) -> Error {
+pub(super) fn not_a_user(name: &str) -> Error {
     registry::invalid(format!(
         "{name} is a service account of the root key, not a user: use `mc admin accesskey edit`, or create a user"
     ))
@@ -57,7 +57,7 @@ pub(super) async fn read_user(
     let Stored { key, mut value, .. } =
         key.ok_or_else(|| registry::missing(IdentityKind::User, name))?;
     if value.root.is_some() {
-        return Err(is_root_account(name));
+        return Err(not_a_user(name));
     }
     let rights = Some(std::mem::take(&mut value.rights));
     txn.writes.put(key, &AccessKey { user: Some(name.to_owned()), ..value })?;

@@ -61,15 +61,19 @@ pub(crate) fn joined<'a>(
     claimed.filter_map(|name| mapping.get(name).copied()).collect()
 }
 
+fn maps_to(role: &Entity, group: &str) -> bool {
+    of(role).into_values().any(|ours| ours == group)
+}
+
 /// Whether its sessions can join this group.
 pub(super) fn reaches(role: &Entity, group: &str) -> bool {
-    joins_namesakes(role) || of(role).into_values().any(|ours| ours == group)
+    joins_namesakes(role) || maps_to(role, group)
 }
 
 /// Before a group is deleted: sessions would lose its Deny statements, and join a later group of its name.
 pub(super) async fn refuse_mapped(store: &Store, group: &str) -> Result<()> {
     let roles = registry::all::<Entity>(store, Role).await?;
-    match roles.iter().find(|(_, role)| of(role).into_values().any(|ours| ours == group)) {
+    match roles.iter().find(|(_, role)| maps_to(role, group)) {
         Some((role, _)) => Err(registry::in_use(format!(
             "the role {role} maps a provider's group to {group}: remove that mapping first"
         ))),

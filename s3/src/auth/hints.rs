@@ -1,4 +1,4 @@
-//! What `can-i` adds to a denial: why something that looks like a grant is none. Pure.
+//! What `can-i` adds to a denial: why a policy, an ACL or ownership does not apply. Pure.
 
 use super::{
     authorize::Resource,

@@ -22,6 +22,8 @@ pub(crate) const GROUPS_CLAIM_TAG: &str = "dulse:groups-claim";
 pub(crate) const MAPPING_TAG: &str = "dulse:group:";
 /// The console offers to sign in with a provider that has both.
 pub(crate) const CONSOLE_TAGS: [&str; 2] = ["dulse:console-client-id", "dulse:console-role"];
+/// Of groups, of roles and of managed policies.
+const MAX_OF_A_KIND: usize = 5_000;
 const MAX_TAGS: usize = 20;
 /// Besides the other tags.
 const MAX_MAPPINGS: usize = 50;
@@ -123,6 +125,16 @@ pub(crate) fn mark_role_deleted(txn: &mut Transaction<'_>, name: &str) -> Result
     txn.writes.put(Table::IdentityChanges.key(name), &LastChange { nonce: 0 })
 }
 
+/// The names of all rows of a table, in order.
+pub(super) async fn names(store: &Store, table: Table) -> Result<Vec<String>> {
+    let mut walk = store.walk(table.prefix()).heads_only().page_size(MAX_OF_A_KIND);
+    let mut names = Vec::new();
+    while let Some((key, _)) = walk.next_row().await? {
+        names.push(keys::name_of(&key).to_owned());
+    }
+    Ok(names)
+}
+
 /// Fails unless there is room for a group, role, policy or provider of this name.
 pub(crate) async fn reserve(
     store: &Store,
@@ -131,16 +143,12 @@ pub(crate) async fn reserve(
     name: &str,
 ) -> Result<()> {
     serialize(txn).await?;
-    let limit = if kind == IdentityKind::Provider { 100 } else { 5_000 };
-    let (mut walk, mut count) =
-        (store.walk(kind.table().prefix()).heads_only().page_size(limit), 0);
-    while let Some((key, _)) = walk.next_row().await? {
-        if keys::name_of(&key) == name {
-            return Err(taken(kind, name));
-        }
-        count += 1;
+    let limit = if kind == IdentityKind::Provider { 100 } else { MAX_OF_A_KIND };
+    let existing = names(store, kind.table()).await?;
+    if existing.iter().any(|other| other == name) {
+        return Err(taken(kind, name));
     }
-    match count < limit {
+    match existing.len() < limit {
         true => Ok(()),
         false => {
             Err(over_limit(format!("cannot create the {kind}: a cluster can have at most {limit}")))

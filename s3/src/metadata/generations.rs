@@ -1,8 +1,8 @@
-//! Tells the successive holders of a name apart. A principal's id is its name with its *generation*.
+//! Distinguishes principals that have had the same name. A principal's id is its name with its *generation*.
 //!
 //! Deleting a principal begins the next generation of its name. A reference is stored with the name's current one,
-//! so it means the present holder, or the next if there is none. Principals from before feature level 5, and keys that
-//! are their own users, have generation 0.
+//! so it refers to the existing principal, or else to the next one created. Principals from before feature level 5,
+//! and keys that are their own users, have generation 0.
 
 use std::collections::BTreeMap;
 

@@ -145,21 +145,22 @@ impl Policy {
         query: &Query<'_>,
         may_grant: impl Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
+        let may_decide = |it: &Statement| it.effect == Effect::Deny || may_grant(it);
         if self.dialect == Dialect::Minio && query.action.is_s3() {
-            return self.deciding_as_minio(query, &may_grant);
+            return self.deciding_as_minio(query, &may_decide);
         }
-        self.first_applying(query.action, query, |it| it.effect == Effect::Deny || may_grant(it))
+        self.first_applying(query.action, query, may_decide)
     }
 
     fn deciding_as_minio(
         &self,
         query: &Query<'_>,
-        may_grant: &dyn Fn(&Statement) -> bool,
+        may_decide: &dyn Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
         if let OnMinio::AsksForeign(name) = query.on_minio {
             let query = Query { arn: &query.on_minio.arn_for(query.action, query.arn), ..*query };
             let applies = |it: &&Statement| {
-                (it.effect == Effect::Deny || may_grant(it))
+                may_decide(it)
                     && query.work.spend(200 * it.action_names.items.len())
                     && it.covers_foreign(name)
                     && (0..it.resources.items.len()).any(|resource| it.applies_by(resource, &query))
@@ -171,8 +172,7 @@ impl Policy {
             let arn = query.on_minio.arn_for(action, query.arn);
             // Each action there has the condition keys of its variant for versions.
             let keys_of = action.on_version(Some(""));
-            let counts =
-                |it: &Statement| counts(it) && (it.effect == Effect::Deny || may_grant(it));
+            let counts = |it: &Statement| counts(it) && may_decide(it);
             self.first_applying(action, &Query { action: keys_of, arn: &arn, ..*query }, counts)
         };
         let (action, denies) = (query.action, |it: &Statement| it.effect == Effect::Deny);
@@ -224,8 +224,8 @@ impl Policy {
 
     /// The users, roles and providers that it names.
     pub(crate) fn principals(&self) -> Vec<&str> {
-        let names = self.statements.iter().flat_map(|it| &it.principals).flat_map(|it| &it.items);
-        let names: BTreeSet<_> = names.map(String::as_str).filter(|name| *name != "*").collect();
+        let names = self.statements.iter().flat_map(Statement::principal_names);
+        let names: BTreeSet<_> = names.filter(|name| *name != "*").collect();
         names.into_iter().collect()
     }
 
@@ -237,9 +237,7 @@ impl Policy {
     /// For an edit of `old`. A name whose statements stay as they were keeps meaning the same principal.
     pub(crate) fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
         let about = |policy: &Self, name: &str| {
-            let names_it = |it: &&Statement| {
-                it.principals.iter().flat_map(|it| &it.items).any(|it| it == name)
-            };
+            let names_it = |it: &&Statement| it.principal_names().any(|it| it == name);
             policy
                 .statements
                 .iter()
@@ -262,8 +260,7 @@ impl Policy {
     /// The users and roles that its Deny statements name.
     pub(crate) fn denied_users(&self) -> BTreeSet<&str> {
         let denying = self.statements.iter().filter(|it| it.effect == Effect::Deny);
-        let names = denying.flat_map(|statement| &statement.principals).flat_map(|it| &it.items);
-        names.map(String::as_str).filter(|name| *name != "*").collect()
+        denying.flat_map(Statement::principal_names).filter(|name| *name != "*").collect()
     }
 
     /// Whether both have the same statements, in whatever order and spelling.

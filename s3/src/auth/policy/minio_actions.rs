@@ -1,6 +1,8 @@
 //! What MinIO's handlers ask a policy for: which action, on which resource. A policy that is written for MinIO is
 //! asked the same here.
 
+use std::borrow::Cow;
+
 use super::{
     action::{
         Action::{self, *},
@@ -67,14 +69,13 @@ impl OnMinio<'_> {
     }
 
     /// MinIO calls a bucket `BUCKET/`, and the service `/`.
-    pub(super) fn arn_for(self, action: Action, arn: &str) -> String {
+    pub(super) fn arn_for(self, action: Action, arn: &str) -> Cow<'_, str> {
         let bucket = arn.split('/').next().unwrap_or_default();
         match (action.target(), self) {
-            (_, OnMinio::AsksOnKey(_, key)) => [bucket, "/", key].concat(),
-            (Target::Service, _) => [S3_ARN, "/"].concat(),
-            (Target::Bucket, _) => [bucket, "/"].concat(),
-
-            _ => arn.to_owned(),
+            (_, OnMinio::AsksOnKey(_, key)) => [bucket, "/", key].concat().into(),
+            (Target::Service, _) => [S3_ARN, "/"].concat().into(),
+            (Target::Bucket, _) => [bucket, "/"].concat().into(),
+            _ => arn.into(),
         }
     }
 }

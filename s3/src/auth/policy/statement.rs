@@ -143,6 +143,11 @@ impl Statement {
             && self.applies_by(resource, &Query { user: query.service_account, ..*query })
     }
 
+    /// The names in `Principal` or `NotPrincipal`.
+    pub(super) fn principal_names(&self) -> impl Iterator<Item = &str> {
+        self.principals.iter().flat_map(|names| &names.items).map(String::as_str)
+    }
+
     /// Equal for statements that differ only in spelling and in their principals.
     pub(super) fn meaning(&self) -> String {
         let Self { effect, actions, resources, conditions, .. } = self;

@@ -94,10 +94,8 @@ impl TrustPolicy {
             return Trust::Refused(cause);
         }
         let admits_by_name = |statement: &Statement| {
-            let mut names = statement.principals.iter().flat_map(|names| &names.items);
-            let is_caller =
-                |name: &String| name == caller || Some(&**name) == query.service_account;
-            !is_successor && names.any(is_caller) && flaw(statement).is_none()
+            let is_caller = |name: &str| name == caller || Some(name) == query.service_account;
+            !is_successor && statement.principal_names().any(is_caller) && flaw(statement).is_none()
         };
         let trust = match self.0.deciding(query, admits_by_name) {
             Some(statement) if statement.effect == Effect::Allow => Trust::Named,

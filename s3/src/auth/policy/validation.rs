@@ -53,7 +53,7 @@ pub(crate) fn needs_level_4(policy: &Policy) -> bool {
             || pattern.variables().any(|key| key.needs_level_4())
     };
     policy.statements.iter().any(|statement| {
-        let mut principals = statement.principals.iter().flat_map(|it| &it.items);
+        let mut principals = statement.principal_names();
         let mut first_actions =
             statement.action_names.items.iter().filter_map(|(_, it)| it.iter().next());
         principals.any(|name| split_principal(name).0 != IdentityKind::User)
