@@ -24,7 +24,9 @@ const READY_LIMIT: Duration = Duration::from_secs(30);
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
 /// Drains and imports do real work, which takes long on a busy machine.
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(2);
+/// The bounds of the pause between two looks at something that is awaited.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// The binary under test: the one that cargo built, unless `DULSE_TEST_BINARY` names another.
 pub fn program() -> PathBuf {
@@ -75,8 +77,13 @@ pub fn eventually<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Opt
             return value;
         }
         assert!(clock.since(start) < limit, "not within {limit:?}: {what}");
-        sleep(POLL);
+        pause_after(clock.since(start));
     }
+}
+
+/// The pauses grow with the wait, so that a waiting test leaves the CPU to the servers.
+fn pause_after(waited: Duration) {
+    sleep((waited / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
 }
 
 fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
@@ -89,7 +96,7 @@ fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
         if clock.since(start) >= limit {
             return None;
         }
-        sleep(POLL);
+        pause_after(clock.since(start));
     }
 }
 
@@ -213,7 +220,7 @@ impl Process {
                 clock.since(start) < READY_LIMIT,
                 "the server was not ready within {READY_LIMIT:?}"
             );
-            sleep(POLL);
+            pause_after(clock.since(start));
         }
     }
 
