@@ -39,10 +39,13 @@ impl Cluster {
         Self { master, servers, files: BTreeMap::new() }
     }
 
-    /// A fid of volume 1. Without a location, the empty servers would get volumes too.
+    /// A fid of volume 1. A request that does not name its primary would create other volumes.
     pub(super) fn assign(&self) -> Assigned {
+        let lookup =
+            format!("http://{}/lookup?volumeId=1&write=true", self.master.master_cluster_address());
         eventually("a fid of volume 1", LIMIT, || {
-            let query = self.replica_urls().first()?.replace("http://", "dataNode=");
+            let found = http::get(&lookup).json();
+            let query = format!("dataNode={}", found["locations"][0]["url"].as_str()?);
             try_assign(&self.master, &query).ok().filter(|at| at.fid.starts_with("1,"))
         })
     }
