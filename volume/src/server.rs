@@ -251,6 +251,7 @@ impl VolumeServer {
             masters: self.masters.clone(),
             traffic: self.traffic.clone(),
             tokens: TokenKeeper::new(self.store.clone()),
+            redundancy: Arc::default(),
             is_beside_master: options.is_beside_master,
         };
         tasks.spawn("masters", report_to_all(reports));

@@ -48,6 +48,7 @@ pub(super) fn admit(
     let facts = DirectoryFacts {
         is_beside_master: facts.is_beside_master,
         outdated_volumes: facts.outdated_volumes.clone(),
+        redundant_volumes: facts.redundant_volumes.iter().copied().collect(),
     };
     // What is listed if the sender is refused.
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
@@ -58,8 +59,12 @@ pub(super) fn admit(
         true => (!is_in_service(known, &copy)).then(|| outdated(known, &copy)),
         false => cluster.log.read(|state| level_4::refusal(state, topology, known, &copy)),
     });
+    // Its remedy depends on its volumes, and a full report follows the refusal.
+    let is_described = heartbeat.since == 0 || !has_marks;
     if let Some(message) = refusal {
-        topology.copies.note(copy);
+        if is_described {
+            topology.copies.note(copy);
+        }
         return Err(Refusal::MustNotServe(message).into());
     }
     let rival_generation =
@@ -74,7 +79,9 @@ pub(super) fn admit(
     let is_due = is_new_run || has_news;
     let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
         Rejection::Twin { .. } => {
-            topology.copies.note(copy.clone());
+            if is_described {
+                topology.copies.note(copy.clone());
+            }
             HeartbeatError::from(Refusal::MustNotServe(rejection.to_string()))
         }
         Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()).into(),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use dulse_shared::{
     capacity::Work,
+    id::VolumeId,
     size::ByteSize,
     wire::{DirReport, FeatureLevel, FindingCode, MasterReport, bounded_sentence},
 };
@@ -148,19 +149,14 @@ fn valuable_copy_finding(
                 .on_host(host_of(url)),
         );
     }
-    let newer = copy.volumes.iter().filter(|(id, contents)| match state.volume(*id) {
-        Some(config) => topology.reports_of(config).all(|(_, report)| {
-            report.modified_at_secs < contents.modified_at_secs
-                || report.log_end.0 < contents.records
-        }),
-        None => !state.deleted.contains(*id),
-    });
-    let newer: Vec<_> = newer.map(|(id, _)| *id).collect();
-    (!newer.is_empty()).then(|| {
-        let sentence = format!(
-            "{fact}, and it has writes to {} that the cluster lacks. If they are from a rehearsal, stop \
+    let may_be_unique =
+        |id: &VolumeId| !copy.facts.redundant_volumes.contains(id) && !state.deleted.contains(*id);
+    let unique: Vec<_> = copy.volumes.iter().copied().filter(may_be_unique).collect();
+    (!unique.is_empty()).then(|| {
+let sentence = format!(
+            "{fact}, and it may have writes to {} that the cluster lacks. If they are from a rehearsal, stop \
              {url}. If they are wanted, {separation}",
-            named(newer)
+            named(unique)
         );
         Finding::new(FindingCode::ServerCopy, sentence)
     })

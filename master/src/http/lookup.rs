@@ -242,10 +242,13 @@ fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
     cluster.log.stray().cloned().or_else(lost).map(|finding| finding.sentence)
 }
 
+/// Whether a running server has files of the volume, whatever their state and its own.
 fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
     cluster.read(|state, topology| {
-        !state.deleted.contains(id)
-            && topology.alive().any(|server| server.volumes.contains_key(&id))
+        let has_files =
+            topology.alive().any(|it| it.volumes.contains_key(&id) || it.has_unusable_files(id))
+                || topology.copies.iter().any(|copy| copy.volumes.contains(&id));
+        has_files && !state.deleted.contains(id)
     })
 }
 

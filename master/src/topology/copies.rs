@@ -1,8 +1,10 @@
 //! The servers that are refused because they run on a copy of another server's directory.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use dulse_protocol::replicas::Contents;
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -23,6 +25,8 @@ pub(crate) struct DirectoryFacts {
     pub(crate) is_beside_master: bool,
     /// If there are any, only their files are older, and not the whole directory.
     pub(crate) outdated_volumes: Vec<VolumeId>,
+    /// Those of which a member has every record.
+    pub(crate) redundant_volumes: BTreeSet<VolumeId>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -35,7 +39,7 @@ pub(crate) struct RefusedCopy {
     pub(crate) dirs: Vec<String>,
     pub(crate) facts: DirectoryFacts,
     /// Those that were ever written. A refused server sends only full reports.
-    pub(crate) volumes: Vec<(VolumeId, Contents)>,
+    pub(crate) volumes: Vec<VolumeId>,
     last_seen: BootTime,
 }
 
@@ -60,7 +64,7 @@ impl RefusedCopy {
         let written =
             heartbeat.volumes.iter().filter(|it| heartbeat.since == 0 && !it.was_never_written());
         Self {
-            volumes: written.map(|report| (report.id, report.into())).collect(),
+            volumes: written.map(|report| report.id).collect(),
             server: heartbeat.server,
             entry: entry_of(heartbeat, claim),
             claim: claim.clone(),

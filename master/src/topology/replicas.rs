@@ -27,7 +27,7 @@ const END_OF_DATES_SECS: u64 = 253_402_300_799;
 pub(crate) enum Standing<'a> {
     /// A member of this epoch or of the last open one, with all acknowledged writes.
     Current,
-    /// Such a member without them, or without the sidecar that would show them.
+    /// A member of the last open epoch without them, or without the sidecar that would show them.
     Stale,
     /// On another server, or of a lost volume. Even if it contains the mark, it may lack later writes.
     Unassigned,
@@ -163,10 +163,17 @@ fn in_place<'a>(
     let lacks_mark = server.is_stale(config);
     let standing = match is_holder(state, config, server) {
         true if has_sidecar && !lacks_mark => Standing::Current,
+        true if has_sidecar && is_joining(config, server) => Standing::Unassigned,
         true => Standing::Stale,
         false => Standing::Unassigned,
     };
     Some(FoundReplica { server, standing, contents, has_sidecar, lacks_mark })
+}
+
+/// Whether a holder was not in the last open epoch. It calls itself stale until it learns that its repair has ended.
+fn is_joining(config: &VolumeConfig, server: &VolumeServer) -> bool {
+    let last = config.last_writable.as_ref();
+    last.is_some_and(|last| last.members.iter().all(|member| member.server != server.id))
 }
 
 fn is_holder(state: &ClusterState, config: &VolumeConfig, server: &VolumeServer) -> bool {
@@ -227,7 +234,7 @@ pub(crate) fn needed_from(
     marks: &Marks,
     copy: &RefusedCopy,
 ) -> Vec<VolumeId> {
-    let configs = copy.volumes.iter().filter_map(|(id, _)| marks.config(state, *id));
+    let configs = copy.volumes.iter().filter_map(|id| marks.config(state, *id));
     let needed = configs.filter(|config| !has_current_replica(state, topology, config));
     needed.map(|config| config.id).collect()
 }
@@ -240,4 +247,44 @@ pub(crate) fn has_current_replica(
     let holders = config.holders().filter_map(|holder| topology.server(holder.server));
     let mut found = holders.filter(|it| it.is_alive).filter_map(|it| in_place(state, it, config));
     found.any(|replica| replica.is_current())
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::Clock,
+        wire::{Incarnation, Member},
+    };
+
+    use super::*;
+    use crate::{
+        cluster_state::Command,
+        testing::{cluster, heartbeat, plain_layout, report, server, volume},
+    };
+
+    #[test]
+    fn only_a_member_of_the_last_open_epoch_is_called_stale() {
+        let (mut state, key, run) = (
+            ClusterState { cluster: Some(cluster()), ..ClusterState::default() },
+            plain_layout(),
+            Incarnation(1),
+        );
+        state.apply(&Command::CreateVolumes {
+            collection: key.collection,
+            placement: "001".parse().unwrap(),
+            ttl: key.ttl,
+            disk: key.disk,
+            members: vec![vec![(server(1), run), (server(2), run)]],
+        });
+        let mut config = state.volume(volume(1)).unwrap().clone();
+        config.members.push(Member { server: server(3), run });
+        let is_stale = |n| {
+            let now = Clock::manual(1).boot();
+            let mut known = VolumeServer::new(server(n), run, now);
+            known.apply(heartbeat(n, vec![report(1)]), now);
+            known.stale.insert(config.id, config.epoch);
+            in_place(&state, &known, &config).unwrap().standing == Standing::Stale
+        };
+        assert_eq!([2, 3].map(is_stale), [true, false]);
+    }
 }

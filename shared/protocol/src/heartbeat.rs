@@ -45,6 +45,8 @@ pub struct ServerFacts {
     pub tokens: Vec<u64>,
     /// At feature level 4, the volumes whose files are older than those that it had.
     pub outdated_volumes: Vec<VolumeId>,
+    /// While it is refused: its volumes of which a member was found to have every record.
+    pub redundant_volumes: Vec<VolumeId>,
     /// Whether a master of its process keeps its files in a data directory.
     pub is_beside_master: bool,
     /// The device number of each directory.

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs};
 
 use super::{
     LIMIT,
-    machines::{Machines, copy_dir, roll_back},
+    machines::{Machines, copy_dir, roll_back, volume_of},
 };
 use crate::{harness::eventually, http::get};
 
@@ -29,7 +29,7 @@ fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
     original.restart();
     machines.await_readable(&files);
 
-    let finding = machines.await_finding(0, "SERVER_COPY", "mv ");
+    let finding = machines.await_finding(0, "SERVER_COPY", "first run `mv ");
     assert!(finding["sentence"].to_string().contains(&machines.volume(1)), "{finding}");
     copy.kill9();
     machines.apply_remedy(&finding);
@@ -163,6 +163,48 @@ fn a_restored_server_reuses_no_volume_id_of_a_server_that_joined_later() {
     roll_back(&machines.dir(0), &machines.dir(2));
     first.restart();
     assert!(grow(&machines).is_disjoint(&forgotten));
+}
+
+#[test]
+fn a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writes() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let mut older = machines.volume_server(1, 1).start();
+    machines.upload(0, 1);
+    assert!(older.terminate().success() && master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(3));
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    master.restart();
+    let _newer = machines.volume_server(2, 2).start();
+    let files = machines.upload(0, 1);
+    master.kill9();
+    roll_back(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    older.restart();
+
+    // The directory in service then has more writes, and later ones.
+    machines.upload(0, 8);
+    let volume = format!("writes to volume {} that", volume_of(&files[0]));
+    let finding = machines.await_finding(0, "SERVER_COPY", &volume);
+    assert_eq!(finding["commands"], serde_json::json!([]));
+}
+
+#[test]
+fn restored_masters_do_not_deny_a_volume_of_a_server_that_they_refuse() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    assert!(machines.volume_server(1, 1).start().terminate().success());
+    assert!(master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(3));
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    master.restart();
+    let _moved = machines.volume_server(2, 2).start();
+    let files = machines.upload(0, 1);
+    master.kill9();
+    roll_back(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    machines.await_finding(0, "SERVER_COPY", "accept-copy");
+    assert_eq!(get(&format!("{}/{}", machines.url(0), files[0].0)).status, 503);
 }
 
 #[test]

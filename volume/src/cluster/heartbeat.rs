@@ -38,6 +38,7 @@ use super::{
     heartbeat_request,
     masters::{Masters, Outcome},
     orders::{self, PendingMarks},
+    redundancy::Redundancy,
     report_numbers::ReportNumbers,
     tokens::TokenKeeper,
     warnings::warnings,
@@ -96,6 +97,7 @@ pub(crate) struct ReportContext {
     /// Tracks the outcome of reports.
     pub(crate) masters: Arc<Masters>,
     pub(crate) tokens: Arc<TokenKeeper>,
+    pub(crate) redundancy: Arc<Redundancy>,
     pub(crate) is_beside_master: bool,
 }
 
@@ -248,6 +250,10 @@ impl Reporter {
             }
             Err(BeatError::Refused(reason)) => {
                 tracing::error!("master {} refuses this server: {reason}", self.master);
+                // The master keeps nothing of a refused server, so it needs full reports.
+                self.base = None;
+                let ReportContext { redundancy, replicator, .. } = &self.context;
+                redundancy.clone().compare(replicator, self.master.cluster());
                 self.context.masters.learn_from(&self.master, &self.context.peers).await;
                 (Outcome::Refused(reason), REFUSED_RETRY)
             }
@@ -322,6 +328,7 @@ impl Reporter {
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
             self.context.store.level().confirm();
+            self.context.redundancy.clear();
             self.context.numbers.note_received(response.acknowledged);
             self.context.masters.note_reachability(orders.unreachable);
         }

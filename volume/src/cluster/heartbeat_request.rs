@@ -43,6 +43,7 @@ pub(super) fn facts(
         generation: tokens.generation,
         tokens: tokens.values,
         outdated_volumes: context.tokens.outdated_volumes(),
+        redundant_volumes: context.redundancy.volumes(),
         is_beside_master: context.is_beside_master,
         file_systems: dirs().map(|dir| dir.device()).collect(),
         free_bytes: dirs().map(|dir| dir.free_bytes()).collect(),

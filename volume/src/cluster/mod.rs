@@ -2,6 +2,7 @@
 //!
 //! - `masters`: which masters it reports to. `heartbeat`: the reports. `orders`: what their responses cause.
 //! - `disk_work`: keeps heartbeats from waiting for a disk.
+//! - `redundancy`: what a refused copy holds that the cluster has too.
 //! - `watch`: the long poll that signals configuration changes one way, and a crash the other.
 //! - `warnings`: early signs of trouble that heartbeats include.
 //! - `admin`: the routes of the cluster port.
@@ -13,6 +14,7 @@ mod heartbeat_error;
 mod heartbeat_request;
 pub mod masters;
 mod orders;
+mod redundancy;
 pub(crate) mod report_numbers;
 pub(crate) mod tokens;
 mod warnings;

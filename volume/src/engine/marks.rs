@@ -147,6 +147,12 @@ pub(crate) fn disposal(volume: &Volume, member: &LogExtent) -> io::Result<Dispos
     }
 }
 
+/// Whether `member`, the log of a member, is known to have all the replica's records.
+pub(crate) fn is_contained_in(volume: &Volume, member: &LogExtent) -> io::Result<bool> {
+    let replica = &volume.try_lock_log()?.replica;
+    Ok(!is_damaged(volume) && replica.log().shared_end(member) >= replica.log().end)
+}
+
 /// Like [`Volume::withdraw`], but the files are set aside.
 pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
     let contents = Contents { base: base_of(volume), ..Contents::from(&volume.report()) };

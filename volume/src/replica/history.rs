@@ -123,7 +123,7 @@ impl LogExtent {
     }
 
     /// The index before which `other` is known to have all records of this log, imported ones included.
-    pub(super) fn shared_end(&self, other: &Self) -> LogIndex {
+    pub(crate) fn shared_end(&self, other: &Self) -> LogIndex {
         let first = self.history.0.first().map_or(self.end, |Entry(_, first, _)| *first);
         let imported = Some(first).filter(|first| other.contains(self.position_at(*first)));
         self.common_prefix_end(other).max(imported.unwrap_or_default())

@@ -4,13 +4,16 @@ use std::{io, time::Duration};
 
 use axum::{Json, extract::State};
 use dulse_protocol::replicas::{ChosenReplica, NamedReplica, SurplusReplica};
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Code, Problem},
+};
 use tokio::time::timeout;
 
 use super::{send::Replicator, transfer::download};
 use crate::{
     io::blocking::on_blocking_pool,
-    replica::Disposal,
+    replica::{Disposal, LogExtent},
     store::{Store, disposal},
 };
 
@@ -39,11 +42,20 @@ pub(crate) fn remove_surplus(replicator: &Replicator, orders: Vec<SurplusReplica
 }
 
 async fn remove_one(replicator: &Replicator, order: SurplusReplica) -> io::Result<()> {
-    let path = format!("/replica/file?volume={}&snapshot_only=true", order.mark.volume);
-    let (member, _) =
-        timeout(COMPARISON_TIMEOUT, download(replicator, &order.member, &path)).await??;
+    let member = member_log(replicator, &order.member, order.mark.volume).await?;
     let store = replicator.store.clone();
-    on_blocking_pool(move || disposal::remove_surplus(&store, &order, &member.log)).await
+    on_blocking_pool(move || disposal::remove_surplus(&store, &order, &member)).await
+}
+
+/// The log of a volume on the server with the cluster port `member`.
+pub(crate) async fn member_log(
+    replicator: &Replicator,
+    member: &str,
+    id: VolumeId,
+) -> io::Result<LogExtent> {
+    let path = format!("/replica/file?volume={id}&snapshot_only=true");
+    let (snapshot, _) = timeout(COMPARISON_TIMEOUT, download(replicator, member, &path)).await??;
+    Ok(snapshot.log)
 }
 
 pub(super) async fn choose(

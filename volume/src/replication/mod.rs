@@ -21,4 +21,8 @@ mod send;
 mod transfer;
 
 pub use self::send::Replicator;
-pub(crate) use self::{disposal::remove_surplus, exhausted::warn_primaries, receive::routes};
+pub(crate) use self::{
+    disposal::{member_log, remove_surplus},
+    exhausted::warn_primaries,
+    receive::routes,
+};

@@ -46,7 +46,7 @@ const MESSAGE_BYTES: u64 = 512 << 10;
 pub struct Replicator {
     pub(crate) store: Store,
     pub(crate) peers: PeerClient,
-    pub(super) tasks: Tasks,
+    pub(crate) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
     pub(super) repairing: Arc<InProgress>,
     /// Held while surplus replicas are removed.

@@ -1,0 +1,69 @@
+//! While this server is refused as a copy, compares its logs with those of their members. The masters advise moving
+//! a copy away only if it has no record that the cluster lacks. Sizes and times cannot show that.
+
+use std::{io, sync::Arc, time::Duration};
+
+use dulse_shared::{id::VolumeId, wire::PeerLookup};
+use parking_lot::Mutex;
+
+use crate::{
+    engine::{marks, volume::Volume},
+    io::blocking::on_blocking_pool,
+    replication::{Replicator, member_log},
+};
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause after a comparison, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(crate) struct Redundancy {
+    /// The result of the last comparison.
+    volumes: Mutex<Vec<VolumeId>>,
+    comparing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Redundancy {
+    /// The volumes of which a member has every record.
+    pub(super) fn volumes(&self) -> Vec<VolumeId> {
+        self.volumes.lock().clone()
+    }
+
+    /// Call it when the server is accepted, because its logs may then grow.
+    pub(super) fn clear(&self) {
+        self.volumes.lock().clear();
+    }
+
+    /// Starts a comparison in the background, unless one is running. `master` is a cluster port.
+    pub(super) fn compare(self: Arc<Self>, replicator: &Replicator, master: String) {
+        let Ok(turn) = self.comparing.clone().try_lock_owned() else { return };
+        let (tasks, replicator) = (&replicator.tasks, replicator.clone());
+        tasks.spawn_in_background(async move {
+            let Replicator { store, tasks, .. } = &replicator;
+            let (began, mut redundant) = (store.shared().clock.boot(), Vec::new());
+            for volume in store.volumes().into_iter().take_while(|_| !tasks.is_stopping()) {
+                let id = volume.id();
+                match is_redundant(&replicator, &master, volume).await {
+                    Ok(is_redundant) => redundant.extend(is_redundant.then_some(id)),
+                    Err(error) => tracing::debug!("cannot compare volume {id}: {error}"),
+                }
+            }
+            *self.volumes.lock() = redundant;
+            tasks.pause(store.shared().clock.since(began) * PAUSE_FACTOR).await;
+            drop(turn);
+        });
+    }
+}
+
+async fn is_redundant(
+    replicator: &Replicator,
+    master: &str,
+    volume: Arc<Volume>,
+) -> io::Result<bool> {
+    let path = format!("/lookup?volumeId={}", volume.id());
+    let found: PeerLookup =
+        replicator.peers.fetch(master, &path, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
+    let member = found.locations.into_iter().find_map(|location| location.cluster_url);
+    let log = member_log(replicator, &member.ok_or(io::ErrorKind::NotFound)?, volume.id()).await?;
+    on_blocking_pool(move || marks::is_contained_in(&volume, &log)).await
+}
