@@ -12,6 +12,7 @@ VOLUME_LIST = re.compile(r"\bvolumes? \(?(\d+(?:, \d+)*)\b(?!\.\d)")
 NO_REMEDY = re.compile(r"\b[A-Z]{2,}\b|masters add$|^dulse status")
 # Findings about files that are kept, but not served.
 SPARE_REPLICA_CODES = ("REPLICA_UNASSIGNED", "REPLICA_SET_ASIDE")
+UNIQUE_WRITES = "that the cluster lacks"
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,10 @@ class Finding:
 
     def volumes(self) -> set[int]:
         return {int(volume) for listed in VOLUME_LIST.findall(self.text) for volume in listed.split(", ")}
+
+    @property
+    def names_other_history(self) -> bool:
+        return self.code in SPARE_REPLICA_CODES or (self.code == "SERVER_COPY" and UNIQUE_WRITES in self.text)
 
     def __str__(self) -> str:
         return f"{self.code}: {self.text}" + ("" if self.is_prose else f" {list(self.commands)}")

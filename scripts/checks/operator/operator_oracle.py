@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from operator_claims import ADDRESS, SPARE_REPLICA_CODES, Finding, Status, is_ready
+from operator_claims import ADDRESS, Finding, Status, is_ready
 from operator_ledger import File, Response, send
 from operator_nodes import CLUSTER_PORT_OFFSET, Node, accepts
 from operator_site import Site
@@ -183,7 +183,7 @@ def _ready_addresses(site: Site) -> list[str]:
 
 def _contradictions(seen: Observation, statuses: dict[Node, Status], ready: list[str]) -> Iterator[Contradiction]:
     findings = [finding for status in statuses.values() for finding in status.findings]
-    disputed = {volume for it in findings if it.code in SPARE_REPLICA_CODES for volume in it.volumes()}
+    disputed = {volume for it in findings if it.names_other_history for volume in it.volumes()}
     for address in ready:
         # Masters that have lost their marks serve one history, and name the other.
         yield from _denials(seen, address, excused=disputed if seen.site.is_record_lost else set())

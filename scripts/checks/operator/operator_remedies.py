@@ -6,6 +6,7 @@ are for what cannot be undone. Only if that does not help are the other mistakes
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -102,12 +103,19 @@ def _confirm_health(site: Site) -> bool:
         return False
     site.cluster, site.is_record_lost = next(iter(statuses.values())).cluster, False
     site.undos.clear()
-    if all(node.is_in_order and not node.unopened and not node.set_aside() for node in site.nodes):
+    is_tidy = all(node.is_in_order and not node.unopened and not node.set_aside() for node in site.nodes)
+    if is_tidy and not any(_has_surplus_replica(site, status) for status in statuses.values()):
         site.has_gone_back = False
         for file in site.ledger.stored_in(disk for node in site.nodes for disk in node.disks):
             file.is_given_up = False
     site.note_health(statuses)
     return True
+
+
+def _has_surplus_replica(site: Site, status: Status) -> bool:
+    """One that a reset has left out is set aside only when it has been compared."""
+    counts = Counter(volume for node in site.nodes for volume in node.volumes())
+    return any(count > status.volume_replicas.get(volume, 0) for volume, count in counts.items())
 
 
 def _actions(site: Site, statuses: dict[Node, Status], findings: list[Finding], is_stalled: bool) -> Iterator[Action]:
@@ -122,6 +130,7 @@ def _actions(site: Site, statuses: dict[Node, Status], findings: list[Finding], 
         yield from (Action(*remedy) for remedy in choice_of_history(site))
         yield from (Action(*remedy) for remedy in remedies_in_words(site, findings))
         yield from _stop_refused_copies(site, statuses, named)
+        yield from _separate_copies(site, findings)
         yield from _new_machines(site, findings)
         yield from _give_up_volumes(site, findings)
         yield from (Action(*remedy, is_repeatable=False) for remedy in recovery_from_survivor(site, findings))
@@ -305,6 +314,12 @@ def _stop_refused_copies(site: Site, statuses: dict[Node, Status], named: list[N
         is_refused = node.volume_address not in connected and servers.get(node) in in_use
         if node.role == "volume" and is_refused and {node} not in map(set, holders):
             yield Action(f"stop {node}, the refused copy, for good", partial(site.discard, node))
+
+
+def _separate_copies(site: Site, findings: list[Finding]) -> Iterator[Action]:
+    """The writes of a refused copy are always wanted, because the operator rehearses nothing."""
+    copies = [it for it in findings if it.code == "SERVER_COPY" and it.names_other_history]
+    yield from _commands(site, [replace(it, commands=quoted_commands(it.text)) for it in copies])
 
 
 def _new_machines(site: Site, findings: list[Finding]) -> Iterator[Action]:
