@@ -120,7 +120,7 @@ finding_codes! {
     ServerUnreachable = "SERVER_UNREACHABLE", AtRisk,
         "Correct its `--ip` or `--advertise`, or open its ports to the masters";
     ServerCopy = "SERVER_COPY", AtRisk,
-        "Stop it, and move its directory aside. If the original is lost, run `dulse cluster \
+        "Stop it, and follow the message. If the original is lost, run `dulse cluster \
          accept-copy HOST:PORT`";
     ServerOtherCluster = "SERVER_OTHER_CLUSTER", AtRisk,
         "Correct its `--master`, or stop it";
