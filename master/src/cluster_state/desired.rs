@@ -444,20 +444,20 @@ mod tests {
     use dulse_shared::wire::Incarnation;
 
     use super::*;
-    use crate::testing::{plain_layout, server};
+    use crate::testing::server;
 
     fn default(placement: &str, is_implicit: bool) -> DefaultReplication {
         DefaultReplication { placement: placement.parse().unwrap(), is_implicit }
     }
 
     fn create(state: &mut ReplicatedState, collection: &str) {
-        let (key, members) = (plain_layout(), vec![vec![(server(1), Incarnation(1))]]);
+        let members = vec![vec![(server(1), Incarnation(1))]];
         let collection = collection.parse().unwrap();
         state.cluster.apply(&Command::CreateVolumes {
             collection,
-            placement: key.placement,
-            ttl: key.ttl,
-            disk: key.disk,
+            placement: Default::default(),
+            ttl: Default::default(),
+            disk: Default::default(),
             members,
         });
     }

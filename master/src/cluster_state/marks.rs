@@ -157,24 +157,21 @@ mod tests {
     use dulse_shared::wire::Incarnation;
     use serde_json::{Value, from_value, json};
 
-    use crate::{
-        cluster_state::{
-            Command,
-            desired::{Proposal, ReplicatedState},
-        },
-        testing::plain_layout,
+    use crate::cluster_state::{
+        Command,
+        desired::{Proposal, ReplicatedState},
     };
 
     #[test]
     fn stored_changes_give_the_stored_marks() {
         let stored: Value =
             serde_json::from_str(include_str!("../../../tests/fixtures/marks-1.json")).unwrap();
-        let (mut state, layout) = (ReplicatedState::default(), plain_layout());
+        let mut state = ReplicatedState::default();
         state.cluster.apply(&Command::CreateVolumes {
-            collection: layout.collection,
-            placement: layout.placement,
-            ttl: layout.ttl,
-            disk: layout.disk,
+            collection: Default::default(),
+            placement: Default::default(),
+            ttl: Default::default(),
+            disk: Default::default(),
             members: vec![vec![(5.into(), Incarnation(4))]; 2],
         });
         for change in stored["changes"].as_array().unwrap() {

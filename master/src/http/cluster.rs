@@ -1,4 +1,4 @@
-//! The routes of the cluster port: heartbeats, watches, forwarded requests and operator commands.
+//! The routes of the cluster port: heartbeats, watches and forwarded requests.
 
 use std::sync::Arc;
 
@@ -13,47 +13,36 @@ use axum::{
 use dulse_shared::{
     net::{address::ServerAddress, gateway::gateway_routes},
     wire::{
-        ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
-        CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Masters,
-        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Watch, WatchAnswer, route,
+        Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
+        WatchAnswer, route,
     },
 };
 
 use super::{
-    actions::{self, MAX_ACTION_BYTES},
     heartbeat::{heartbeat, legacy_heartbeat},
     lookup,
     render::JsonReply,
-    state::{HttpState, Serving},
+    state::HttpState,
 };
 use crate::{
-    admin::{
-        coding,
-        colocation::{self, COLOCATIONS, MOVE_MASTER},
-        dispatch,
-    },
     assign::{
         Assignment,
         forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     },
-    cluster::{
-        boards::{Colocations, ProcessInfo},
-        upgrade,
-    },
+    cluster::boards::ProcessInfo,
     cluster_state::desired::DefaultReplication,
     control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment},
-    recovery::{continuation, takeover},
 };
 
 /// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
 const MAX_HEARTBEAT_BYTES: usize = 64 << 20;
 
-const MAX_SMALL_BYTES: usize = 64 << 10;
+pub(crate) const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// The routes of the cluster port that are not Raft's.
-pub(crate) fn cluster_routes(state: HttpState) -> Router {
+pub(crate) fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Router {
     let for_gateways = Router::new().route("/dir/assign", any(super::assign::assign));
     let heartbeats = Router::new()
         .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
@@ -62,29 +51,17 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
     Router::new()
         .route(ASSIGN, post(assign))
         .route(GROW, post(grow))
-        .route(MOVE_MASTER, post(move_master))
-        .route(COLOCATIONS, get(colocations))
         .route(ASSESSMENT_ROUTE, post(assessment))
         .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
-        .route(route::RECOVER, post(recover))
-        .route(route::MASTERS, get(masters).post(change_masters))
-        .route(route::CHANGE_REPLICAS, post(change_replicas))
-        .route(ChangeCluster::ROUTE, post(change_cluster))
-        .route(ChangeCoding::ROUTE, post(change_coding))
+        .route(route::MASTERS, get(masters))
         .route(ServerLevels::ROUTE, get(levels))
-        .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
         .route(PROCESS_ROUTE, get(process))
         .route(GatewayReport::ROUTE, post(gateway_report))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup_for_peer))
         .route(route::VOLUME_SERVERS, get(lookup::volume_servers))
-        .merge(super::backup::routes())
-        .merge(super::restart::cluster_routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
-        .route(
-            actions::LEADER_ROUTE,
-            post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
-        )
+        .merge(administration)
         .merge(heartbeats)
         .with_state(state.clone())
         .merge(gateway_routes(for_gateways.with_state::<()>(state)))
@@ -105,16 +82,6 @@ async fn grow(State(state): State<HttpState>, body: JsonBody<GrowCall>) -> JsonR
     let call = parsed(body, "growth")?;
     state.cluster.log.require_leadership()?;
     forward::grow(&state.assigner, &call).await.map(Json)
-}
-
-async fn move_master(State(state): State<HttpState>, body: JsonBody<String>) -> JsonReply<()> {
-    colocation::permit_move(&state.cluster, &parsed(body, "master move")?).await.map(Json)
-}
-
-async fn colocations(State(state): State<HttpState>) -> JsonReply<Colocations> {
-    // A master that has just started may not have been told yet.
-    state.cluster.cluster_id()?;
-    Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
 
 /// Relayed by a follower.
@@ -148,70 +115,8 @@ async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
     Json(ServerLevels { active, supported: FeatureLevel::HIGHEST })
 }
 
-async fn finalize_upgrade(
-    State(state): State<HttpState>,
-    body: JsonBody<()>,
-) -> JsonReply<FinalizedUpgrade> {
-    parsed(body, "upgrade finalization")?;
-    upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
-}
-
-async fn masters(State(state): State<HttpState>) -> Json<Masters> {
+pub(crate) async fn masters(State(state): State<HttpState>) -> Json<Masters> {
     Json(Masters { masters: state.cluster.log.masters() })
-}
-
-/// Changes the masters. Operators' commands find the leader by themselves.
-async fn change_masters(
-    State(state): State<HttpState>,
-    body: JsonBody<ChangeMasters>,
-) -> JsonReply<Masters> {
-    let request = parsed(body, "membership change")?;
-    state.cluster.log.change_masters(request).await?;
-    Ok(masters(State(state)).await)
-}
-
-async fn change_replicas(
-    State(state): State<HttpState>,
-    body: JsonBody<ChangeCopies>,
-) -> JsonReply<CopiesChanged> {
-    let request = parsed(body, "replica change")?;
-    if let ChangeCopies::Forget { server, is_sure } = &request
-        && state.cluster.log.is_recovering()
-    {
-        return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
-    }
-    state.cluster.log.require_leadership()?;
-    dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
-}
-
-async fn change_cluster(
-    State(state): State<HttpState>,
-    body: JsonBody<ChangeCluster>,
-) -> JsonReply<CopiesChanged> {
-    let request = parsed(body, "cluster change")?;
-    state.cluster.log.require_leadership()?;
-    dispatch::change_cluster(&state.cluster, &state.peers, &request).await.map(Json)
-}
-
-async fn change_coding(
-    State(state): State<HttpState>,
-    body: JsonBody<Option<ChangeCoding>>,
-) -> JsonReply<CodingStatus> {
-    let request = parsed(body, "erasure coding")?;
-    state.cluster.log.require_leadership()?;
-    if let Some(change) = request {
-        coding::change_coding(&state.cluster, change).await?;
-    }
-    Ok(Json(state.coding_status().await))
-}
-
-async fn recover(
-    State(state): State<HttpState>,
-    body: JsonBody<StartRecovery>,
-) -> JsonReply<RecoveryOutcome> {
-    let request = parsed(body, "recovery")?;
-    let Serving { cluster, assigner, peers, .. } = &*state;
-    takeover::recover(cluster, assigner, peers, &request).await.map(Json)
 }
 
 async fn watch(

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use super::{Relay, Serving, cluster_routes, public_router};
+use super::{Relay, Serving, cluster_routes, operator_routes, page_routes, public_router};
 use crate::{
     assign::{Assigner, Combiner},
     cluster::Cluster,
@@ -217,8 +217,8 @@ impl Rig {
         // Past the time in which a started master waits for servers to join.
         clock.advance(std::time::Duration::from_secs(10));
         Self {
-            public: public_router(state.clone()),
-            cluster_port: cluster_routes(state),
+            public: public_router(state.clone(), page_routes(&state)),
+            cluster_port: cluster_routes(state, operator_routes()),
             log,
             cluster,
             provisioner,

@@ -1,61 +1,34 @@
 //! [`Master`]: opens the two ports, starts Raft, and spawns the background loops.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
-use axum::{
-    Extension, Router,
-    extract::{Request, State},
-    middleware::{self, Next},
-    response::Response,
-};
+use axum::{Extension, Router};
 use dulse_shared::{
     clock::Clock,
-    history::{History, Look},
     id::ReplicaPlacement,
     net::{
-        address::ServerAddress,
-        gateway::Caller,
-        metrics::{Metrics, RequestMetrics},
-        peer::PeerClient,
-        port::Port,
-        server::Answer,
-        tasks::Tasks,
+        address::ServerAddress, gateway::Caller, metrics::Metrics, peer::PeerClient, port::Port,
+        server::Answer, tasks::Tasks,
     },
 };
 use futures_util::future::BoxFuture;
 
-use super::{error::MasterStartError, gauges, graphs::ClusterTraffic};
+use super::{
+    assembly::{serve, serving, spawn_loops},
+    error::MasterStartError,
+};
 use crate::{
-    assign::{Assigner, Combiner},
     catalog_service::CatalogService,
-    cluster::{Cluster, boards::Settings, upgrade},
-    cluster_state::desired::DefaultReplication,
-    coding::{self, Coordinator},
+    cluster::upgrade,
     config::{MasterConfig, MasterOptions},
-    control::{
-        growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
-        replication::ReplicationController,
-    },
     convergence,
-    health::{Assessor, forecast::Forecaster},
-    http::{HttpState, LocalServer, Relay, Serving, cluster_routes, public_router},
+    http::{HttpState, LocalServer, operator_routes, page_routes, public_router},
     raft::{Raft, RaftConfig},
     recovery::continuation,
 };
 
-/// How often heartbeat timeouts are checked, and so the most by which one is detected late.
-const TICK: Duration = Duration::from_millis(500);
-/// How often the leader checks for interrupted creations and expired volumes.
-const UNFINISHED_TICK: Duration = Duration::from_secs(1);
 /// How often a starting master checks for a leader.
 const READY_PAUSE: Duration = Duration::from_millis(20);
-/// The pause between two rebuilds for applied entries. It batches changes, and delays a follower's
-/// lookups by as much.
-const APPLIED_PAUSE: Duration = Duration::from_millis(20);
 
 /// A master, which serves until its `Tasks` stop.
 pub struct Master {
@@ -128,11 +101,12 @@ impl Master {
         let raft = Raft::start(raft_config, tasks).await?;
         raft.register_metrics(&metrics);
         let http = serving(config, options, &raft, client.clone(), clock, metrics, tasks);
+        continuation::spawn(http.cluster.clone(), raft.clone(), client.clone(), tasks);
         let catalog =
             CatalogService::start(raft.clone(), http.cluster.clone(), client, has_peers, tasks);
-        spawn_loops(&http, tasks);
-        tasks.spawn_loop("applied changes", follow_applied(http.cluster.clone(), raft.clone()));
-        let public_routes = public_router(http.clone());
+        spawn_loops(&http, &raft, tasks);
+        let public_routes = public_router(http.clone(), page_routes(&http));
+        let cluster = (cluster, operator_routes());
         let cluster_routes =
             serve(http.clone(), (public, public_routes.clone()), cluster, &raft, &catalog, tasks);
         Ok(Self {
@@ -232,141 +206,6 @@ fn advertised(
 ) -> Result<ServerAddress, MasterStartError> {
     let address = format!("{host}:{}.{}", public.port(), cluster.port());
     address.parse().map_err(|_| MasterStartError::Advertise { address: host.to_owned() })
-}
-
-/// Assembles what the routes share, and starts the loops of replication, erasure coding,
-/// convergence and recovery.
-fn serving(
-    config: MasterConfig,
-    options: MasterOptions,
-    raft: &Raft,
-    peers: PeerClient,
-    clock: Clock,
-    metrics: Metrics,
-    tasks: &Tasks,
-) -> HttpState {
-    let limit_bytes = config.volume_size_limit_bytes;
-    let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
-    if let Some(tls) = &config.listening.tls {
-        cluster.masters.own_tls.get_or_init(|| tls.clone());
-    }
-    let default_replication = DefaultReplication {
-        placement: config.default_replication,
-        is_implicit: options.is_replication_implicit,
-    };
-    cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
-    let replication =
-        ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
-    tasks.spawn("replicas", replication.run(tasks.clone()));
-    tasks.spawn("marks", marks::run(cluster.clone(), tasks.clone()));
-    cluster.coding.configure(options.into());
-    coding::register_metrics(&metrics, cluster.clone());
-    let coordinator = Coordinator::new(cluster.clone(), peers.clone());
-    tasks.spawn_loop("erasure coding", coordinator.run());
-    let provisioner = Arc::new(Provisioner::new(cluster.clone(), peers.clone(), tasks.clone()));
-    tasks.spawn_loop("convergence", convergence::run(cluster.clone(), peers.clone()));
-    let recovery = continuation::run(cluster.clone(), raft.clone(), peers.clone(), tasks.clone());
-    tasks.spawn_in_background(recovery);
-    let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
-    tasks.spawn_loop("assessment", assessor.clone().keep_relaying());
-    let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner));
-    Arc::new(Serving {
-        assessor,
-        combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), tasks),
-        assigner,
-        relay: Relay::new(
-            config.listening.tls.as_ref().map(|tls| &tls.authorities),
-            config.dir.clone(),
-            raft.disk_progress().clone(),
-        ),
-        watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
-        cluster,
-        peers,
-        max_needle_bytes: config.max_needle_bytes,
-        access: config.listening.access_with(options.s3_only),
-        s3_only: options.s3_only,
-        tokens: config.listening.tokens,
-        dir: config.dir,
-        metrics,
-        tasks: tasks.clone(),
-        s3_port: OnceLock::new(),
-        history: History::default(),
-        s3_history: History::default(),
-        forecaster: Forecaster::default(),
-        admin_key: options.admin_key,
-    })
-}
-
-fn spawn_loops(http: &HttpState, tasks: &Tasks) {
-    let cluster = http.cluster.clone();
-    gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
-    tasks.spawn_loop("master tick", async move {
-        loop {
-            tokio::time::sleep(cluster.clock.until_tick(TICK)).await;
-            cluster.tick();
-        }
-    });
-    let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());
-    tasks.spawn("history", async move {
-        let look = || traffic.look(&http_too.cluster, &http_too.assessor);
-        http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
-    });
-    let (http_too, inner) = (http.clone(), tasks.clone());
-    tasks.spawn("S3 history", async move {
-        let look = || Look { traffic: http_too.cluster.gateways.traffic(), ..Look::default() };
-        http_too.s3_history.keep(http_too.cluster.clock.clone(), inner, look).await;
-    });
-    let (http_too, inner) = (http.clone(), tasks.clone());
-    tasks.spawn("forecast", async move {
-        http_too.forecaster.observe(&http_too.cluster, &inner).await;
-    });
-    tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
-    tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
-    let (assigner, inner) = (http.assigner.clone(), tasks.clone());
-    let clock = http.cluster.clock.clone();
-    tasks.spawn("unfinished volumes", async move {
-        while inner.pause(clock.until_tick(UNFINISHED_TICK)).await {
-            assigner.provisioner().complete_creations().await;
-            assigner.provisioner().delete_expired().await;
-        }
-    });
-}
-
-/// Every master serves lookups from its own layouts, so they are rebuilt as soon as an entry is
-/// applied.
-async fn follow_applied(cluster: Arc<Cluster>, raft: Raft) {
-    let mut seen = raft.applied.index();
-    loop {
-        seen = raft.applied.after(seen).await;
-        cluster.refresh();
-        tokio::time::sleep(APPLIED_PAUSE).await;
-    }
-}
-
-/// Starts to serve both ports. Raft's threads serve the cluster port and must stay responsive, so
-/// its other routes run in the background. Returns those routes.
-fn serve(
-    http: HttpState,
-    (public, public_routes): (Port, Router),
-    cluster: Port,
-    raft: &Raft,
-    catalog: &CatalogService,
-    tasks: &Tasks,
-) -> Router {
-    let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
-    let requests = RequestMetrics::register(&metrics, "master");
-    public.serve(public_routes, requests, clock.clone(), tasks);
-    let background = middleware::from_fn_with_state(tasks.clone(), in_background);
-    let routes = cluster_routes(http).merge(catalog.routes());
-    let routes = routes.layer(background);
-    let requests = RequestMetrics::register(&metrics, "master_cluster");
-    let tasks = tasks.on(raft.runtime().clone());
-    cluster.serve_cluster(routes.clone().merge(raft.routes()), requests, clock, &tasks);
-    routes
-}
-
-async fn in_background(State(tasks): State<Tasks>, request: Request, next: Next) -> Response {
-    tasks.done_in_background(next.run(request)).await
 }
 
 /// Other masters must reach this one at the address that it advertises.

@@ -11,17 +11,17 @@ use crate::{
         type_config::{LeaderId, LogId, NodeId, SnapshotMeta, Vote},
     },
     storage::simulated_file::SimulatedFile,
-    testing::{plain_layout, server},
+    testing::server,
 };
 
 #[test]
 fn a_change_of_a_position_or_of_the_vote_leaves_the_snapshot_in_place() {
-    let (key, mut state) = (plain_layout(), ClusterState::default());
+    let mut state = ClusterState::default();
     state.apply(&Command::CreateVolumes {
-        collection: key.collection,
-        placement: key.placement,
-        ttl: key.ttl,
-        disk: key.disk,
+        collection: Default::default(),
+        placement: Default::default(),
+        ttl: Default::default(),
+        disk: Default::default(),
         members: vec![vec![(server(1), Incarnation(1))]; 2_000],
     });
     let snapshot = || Box::new(SnapshotJson::new(&SnapshotMeta::default(), state.clone()));

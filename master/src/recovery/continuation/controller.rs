@@ -33,7 +33,11 @@ struct Controller {
 }
 
 /// Returns at once unless a recovery is pending.
-pub(crate) async fn run(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, tasks: Tasks) {
+pub(crate) fn spawn(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, tasks: &Tasks) {
+    tasks.spawn_in_background(run(cluster, raft, peers, tasks.clone()));
+}
+
+async fn run(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, tasks: Tasks) {
     let began = cluster.clock.boot();
     let mut controller = Controller { cluster, raft, peers, began, joined: BTreeMap::new() };
     while controller.cluster.log.is_recovering() && tasks.pause(ROUND_PAUSE).await {

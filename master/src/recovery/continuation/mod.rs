@@ -13,4 +13,4 @@ mod controller;
 mod model;
 mod plan;
 
-pub(crate) use controller::{forget, run};
+pub(crate) use controller::{forget, spawn};
