@@ -61,6 +61,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "s3/src/",
         &[
+            "port",
             "compat",
             "identity_admin",
             "access_admin",

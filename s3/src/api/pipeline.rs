@@ -7,12 +7,13 @@ use dulse_shared::{memory::Pool, net::tasks::Tasks};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::{
-    access, accounts,
+    access,
+    admin_api::{AdminApi, is_query},
     context::{Context, Grounds},
     errors::{S3Result, s3_error},
     handler::{Handler, Plain, Route},
     listen::listen,
-    minio_admin, notifications,
+    notifications,
     post::Success,
     put, quota, replication,
     request::{
@@ -46,6 +47,7 @@ fn max_buffered_form_bytes() -> u64 {
 
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
+    pub(super) admin: &'static AdminApi,
     tasks: Tasks,
     forms: Budget,
     documents: Budget,
@@ -53,11 +55,11 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(gateway: Gateway, tasks: Tasks) -> Self {
+    pub(super) fn new(gateway: Gateway, admin: &'static AdminApi, tasks: Tasks) -> Self {
         let forms = Budget::new(Pool::S3Forms.bytes(), max_buffered_form_bytes());
         let documents = Budget::new(Pool::S3Documents.bytes(), xml_body::MAX_XML_BYTES);
         let spools = DiskBudget::default();
-        Self { gateway, tasks, forms, documents, spools }
+        Self { gateway, admin, tasks, forms, documents, spools }
     }
 
     pub(super) async fn serve(
@@ -66,19 +68,19 @@ impl Pipeline {
         body: &RequestBody,
         entry: &mut Entry,
     ) -> S3Result<Response> {
-        if minio_admin::has_route(&head)
-            && Box::pin(minio_admin::is_meant(&self.gateway, &head)).await?
+        if self.admin.is_minio_route(&head)
+            && Box::pin(self.admin.is_for_minio(&self.gateway, &head)).await?
         {
             let origin = self.origin(entry);
-            return Box::pin(minio_admin::serve(&self.gateway, head, body, origin, entry)).await;
+            return (self.admin.serve_minio)(&self.gateway, head, body, origin, entry).await;
         }
         if is_form(&head) {
             entry.operation = "PostObject";
             return Box::pin(self.serve_form(head, body, entry)).await;
         }
-        if accounts::is_call(&head) {
+        if is_query(&head) {
             let origin = self.origin(entry);
-            return Box::pin(accounts::serve(&self.gateway, head, body, origin, entry)).await;
+            return (self.admin.serve_query)(&self.gateway, head, body, origin, entry).await;
         }
         let Route { operation, handler } = routes::find(&head)?;
         entry.operation = operation.name;

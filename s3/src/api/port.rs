@@ -3,16 +3,12 @@
 use std::sync::Arc;
 
 use axum::{extract::Request, response::Response};
-use dulse_shared::net::{
-    metrics::Metrics,
-    server::{Answer, RequestInfo},
-    tasks::Tasks,
-};
-use futures_util::FutureExt;
+use dulse_shared::net::{metrics::Metrics, server::RequestInfo, tasks::Tasks};
+use futures_util::{FutureExt, future::BoxFuture};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use super::{
-    accounts,
+    admin_api::AdminApi,
     cors::{self, CorsRequest},
     errors::{S3Error, S3Result, s3_error},
     pipeline::Pipeline,
@@ -23,7 +19,7 @@ use super::{
         proxies::{Client, TrustedProxies},
     },
     response::{
-        access_log::{AccessLog, Entry},
+        access_log::{AccessLog, Api, Entry},
         error_document::{self, RequestLine},
         observation::{Observation, Observer},
     },
@@ -32,7 +28,7 @@ use crate::gateway::Gateway;
 
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// The settings of an [`S3Port`].
+/// The settings of an `S3Port`.
 #[non_exhaustive]
 pub struct PortConfig {
     /// Lowercase host names under which `BUCKET.DOMAIN` addresses a bucket.
@@ -66,7 +62,7 @@ impl Default for PortConfig {
 }
 
 /// Serves a gateway over HTTP.
-pub struct S3Port {
+pub(crate) struct GatewayPort {
     pub(super) pipeline: Pipeline,
     domains: Vec<String>,
     is_tls: bool,
@@ -75,15 +71,8 @@ pub struct S3Port {
     served_metrics: Option<Metrics>,
 }
 
-impl S3Port {
-    /// A port with default settings, which serves `metrics` if there are any.
-    pub fn new(gateway: Gateway, metrics: Option<Metrics>) -> Self {
-        let (serves_metrics, metrics) = (metrics.is_some(), metrics.unwrap_or_default());
-        Self::with_config(gateway, PortConfig { metrics, serves_metrics, ..PortConfig::default() })
-    }
-
-    /// A port with these settings.
-    pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
+impl GatewayPort {
+    pub(crate) fn new(gateway: Gateway, admin: &'static AdminApi, config: PortConfig) -> Self {
         let PortConfig {
             domains,
             access_log,
@@ -95,7 +84,7 @@ impl S3Port {
         } = config;
         Self {
             observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
-            pipeline: Pipeline::new(gateway, tasks),
+            pipeline: Pipeline::new(gateway, admin, tasks),
             domains,
             is_tls,
             trusted_proxies,
@@ -145,22 +134,11 @@ impl S3Port {
         }
         self.pipeline.serve(head, body, entry).await
     }
-}
 
-impl Answer for S3Port {
-    /// Clients take the names of metadata as they come.
-    const HAS_TITLES: bool = false;
-    /// 2 KiB of metadata in the shortest possible entries, and the usual headers.
-    const MAX_HEADERS: Option<usize> = Some(1_200);
-    const MAX_HEAD_BYTES: usize = 64 << 10;
-    const NEEDS_REQUEST_INFO: bool = true;
-
-    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+    pub(crate) fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
         self.respond(request).boxed()
     }
-}
 
-impl S3Port {
     async fn respond(&self, request: Request) -> Response {
         let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
@@ -175,8 +153,13 @@ impl S3Port {
         // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
         if let Ok(head) = &head
             && probes::may_respond(head)
-            && let Some(response) =
-                Box::pin(probes::respond(gateway, self.served_metrics.as_ref(), head)).await
+            && let Some(response) = Box::pin(probes::respond(
+                gateway,
+                self.pipeline.admin,
+                self.served_metrics.as_ref(),
+                head,
+            ))
+            .await
         {
             return response;
         }
@@ -205,7 +188,9 @@ impl S3Port {
         if let Some(origin) = origin {
             Box::pin(cors::allow(gateway, &origin, response.headers_mut())).await;
         }
-        if accounts::is_open_to_pages(observation.entry.operation) {
+        if matches!(observation.entry.api, Api::Query)
+            && (self.pipeline.admin.is_open_to_pages)(observation.entry.operation)
+        {
             response
                 .headers_mut()
                 .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));

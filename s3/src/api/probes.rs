@@ -9,7 +9,7 @@ use axum::{
 use dulse_shared::net::metrics::Metrics;
 use http::StatusCode;
 
-use super::{minio_admin, request::head::Head};
+use super::{admin_api::AdminApi, request::head::Head};
 use crate::{
     gateway::Gateway,
     metadata::encryption::{
@@ -37,13 +37,14 @@ fn is_unsigned_read(head: &Head) -> bool {
 /// None if the request is for S3.
 pub(super) async fn respond(
     gateway: &Gateway,
+    admin: &AdminApi,
     metrics: Option<&Metrics>,
     head: &Head,
 ) -> Option<Response> {
     let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
     if is_minio_api(path)
-        && !minio_admin::has_route(head)
-        && minio_admin::is_meant(gateway, head).await == Ok(true)
+        && !admin.is_minio_route(head)
+        && admin.is_for_minio(gateway, head).await == Ok(true)
     {
         return Some(match path.starts_with("/minio/admin/v4/") {
             // Clients then use version 3.

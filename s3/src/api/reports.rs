@@ -18,7 +18,7 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{port::S3Port, response::observation::Observer};
+use super::{port::GatewayPort, response::observation::Observer};
 use crate::{
     auth::{
         authorize::{Resource, authorize},
@@ -37,10 +37,14 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// The last report delays a stop by at most this.
 const LAST_REPORT_LIMIT: Duration = Duration::from_millis(200);
 
-impl S3Port {
-    /// Reports to all masters until `tasks` stop. `masters` has the `host:port` of at least one's cluster
-    /// port, and `port` is this port's number.
-    pub fn spawn_reports(&self, masters: Vec<String>, at: &Listening, port: u16, tasks: &Tasks) {
+impl GatewayPort {
+    pub(crate) fn spawn_reports(
+        &self,
+        masters: Vec<String>,
+        at: &Listening,
+        port: u16,
+        tasks: &Tasks,
+    ) {
         let reporter = Reporter {
             gateway: self.pipeline.gateway.clone(),
             observer: self.observer.clone(),

@@ -17,4 +17,4 @@ mod users;
 pub(super) use call::Call;
 #[cfg(test)]
 pub(super) use operations::OPERATIONS;
-pub(super) use service::{is_call, is_open_to_pages, read_signed_body, serve};
+pub(super) use service::{is_open_to_pages, read_signed_body, serve};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use http::{HeaderValue, Method};
+use http::HeaderValue;
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -39,11 +39,6 @@ use crate::{
 
 /// The longest policy, percent-encoded, with the other parameters.
 const MAX_BODY_BYTES: usize = 64 << 10;
-
-pub(in crate::api) fn is_call(head: &Head) -> bool {
-    head.bucket.is_empty()
-        && (head.method == Method::POST || (head.method == Method::GET && head.query.has("Action")))
-}
 
 /// Whether any web page may read the response of this operation. It needs no credential that a browser adds.
 pub(in crate::api) fn is_open_to_pages(operation: &str) -> bool {

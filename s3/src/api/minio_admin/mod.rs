@@ -13,4 +13,4 @@ mod service;
 mod users;
 
 pub(super) use routes::has_route;
-pub(super) use service::{is_meant, serve};
+pub(super) use service::serve;

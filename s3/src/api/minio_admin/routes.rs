@@ -7,9 +7,7 @@ use super::{
     request::{GROUP, KEY, POLICY, Reply, Request, USER},
     users,
 };
-use crate::api::{errors::S3Result, request::head::Head};
-
-const PREFIX: &str = "/minio/admin/v3/";
+use crate::api::{admin_api::MINIO_PREFIX, errors::S3Result, request::head::Head};
 
 pub(in crate::api) struct Route {
     pub(in crate::api) method: &'static str,
@@ -65,7 +63,7 @@ pub(in crate::api) const ROUTES: &[Route] = routes! {
 };
 
 pub(super) fn find(head: &Head) -> Option<&'static Route> {
-    let path = head.uri.path().strip_prefix(PREFIX).filter(|_| !head.is_virtual_hosted)?;
+    let path = head.uri.path().strip_prefix(MINIO_PREFIX).filter(|_| !head.is_virtual_hosted)?;
     ROUTES.iter().find(|route| route.path == path && route.method == head.method)
 }
 

@@ -23,28 +23,9 @@ use crate::{
         signing::authenticate::authenticate,
     },
     auth::policy::work::Work,
-    error::{Error, Result},
+    error::Error,
     gateway::Gateway,
-    metadata::{keys::ObjectPath, objects},
 };
-
-/// Whether a request for a path of MinIO's APIs means those. Any tenant can create a bucket named `minio`, so that
-/// gets no request of `mc admin`, and of other clients only those that can be for its objects.
-pub(in crate::api) async fn is_meant(gateway: &Gateway, head: &Head) -> Result<bool> {
-    let has_route = routes::has_route(head);
-    // A change that was stored as an object would seem to have succeeded.
-    if (has_route && !head.method.is_safe())
-        || head.header("user-agent").is_some_and(|agent| agent.contains("madmin"))
-    {
-        return Ok(true);
-    }
-    let path = ObjectPath { bucket: "minio", key: &head.key };
-    match objects::find(gateway.store(), path, head.query.get("versionId")).await {
-        Err(Error::NoSuchBucket) => Ok(true),
-        Err(error) if error.is_absence() => Ok(has_route),
-        found => found.map(|_| false),
-    }
-}
 
 pub(in crate::api) async fn serve(
     gateway: &Gateway,

@@ -1,0 +1,45 @@
+//! The S3 port: a gateway's own operations, and the administrative APIs beside them.
+
+use axum::{extract::Request, response::Response};
+use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
+
+use crate::{
+    api::{GatewayPort, PortConfig, hook::ADMIN_API},
+    gateway::Gateway,
+};
+
+/// Serves a gateway over HTTP.
+pub struct S3Port(GatewayPort);
+
+impl S3Port {
+    /// A port with default settings, which serves `metrics` if there are any.
+    pub fn new(gateway: Gateway, metrics: Option<Metrics>) -> Self {
+        let mut config = PortConfig::default();
+        (config.serves_metrics, config.metrics) = (metrics.is_some(), metrics.unwrap_or_default());
+        Self::with_config(gateway, config)
+    }
+
+    /// A port with these settings.
+    pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
+        Self(GatewayPort::new(gateway, &ADMIN_API, config))
+    }
+
+    /// Reports to all masters until `tasks` stop. `masters` has the `host:port` of at least one's cluster
+    /// port, and `port` is this port's number.
+    pub fn spawn_reports(&self, masters: Vec<String>, at: &Listening, port: u16, tasks: &Tasks) {
+        self.0.spawn_reports(masters, at, port, tasks);
+    }
+}
+
+impl Answer for S3Port {
+    /// Clients take the names of metadata as they come.
+    const HAS_TITLES: bool = false;
+    /// 2 KiB of metadata in the shortest possible entries, and the usual headers.
+    const MAX_HEADERS: Option<usize> = Some(1_200);
+    const MAX_HEAD_BYTES: usize = 64 << 10;
+    const NEEDS_REQUEST_INFO: bool = true;
+
+    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+        self.0.answer(request)
+    }
+}
