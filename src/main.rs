@@ -20,11 +20,6 @@ mod roles;
 
 use std::process::ExitCode;
 
-/// With the system allocator an upload takes a tenth more CPU time. Huge pages are off (`no_thp`),
-/// because they double the memory of an idle server.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     dulse_shared::version::set(env!("BUILD_VERSION"));
     match cli::Cli::read(std::env::args_os()).and_then(cli::run) {

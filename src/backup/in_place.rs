@@ -70,7 +70,7 @@ impl InPlaceRestore {
         let mut restores = Vec::new();
         for (path, contents) in self.0 {
             tracing::info!("restoring the backup in {}", path.display());
-            let restore = Restore::new(&admin, contents, &path)?;
+            let restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents, &path);
             while let Err(error) = inventory(&restore.client).await {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;

@@ -23,7 +23,7 @@ use super::{
     catalog_import::{CatalogImport, ImportState},
     contents::Contents,
 };
-use crate::{admin::failed, flags::S3AdminArgs, process::Exit};
+use crate::{admin::failed, process::Exit};
 
 /// A volume is admitted within a few heartbeats.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(60);
@@ -43,10 +43,14 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
-    pub(crate) fn new(admin: &S3AdminArgs, contents: Contents, dir: &Path) -> Result<Self, Exit> {
-        let (client, catalog) = (admin.cluster.connect()?, admin.catalog()?);
+    pub(crate) fn new(
+        client: Client,
+        catalog: Arc<dyn Catalog>,
+        contents: Contents,
+        dir: &Path,
+    ) -> Self {
         let Contents { manifest, settings, .. } = contents;
-        Ok(Self { client, catalog, manifest, settings, dir: dir.to_owned() })
+        Self { client, catalog, manifest, settings, dir: dir.to_owned() }
     }
 
     pub(crate) fn import(&self) -> CatalogImport<'_> {

@@ -1,5 +1,6 @@
 //! What every command and role needs from the operating system: exit codes, signals, threads and limits.
 
+mod allocator;
 mod exit;
 mod resources;
 mod signals;

@@ -114,7 +114,7 @@ async fn serve(
     config.serves_metrics = !is_server;
     let s3 = S3Port::with_config(gateway, config);
     s3.spawn_reports(masters, at, address.port(), tasks);
-    listener.hand_over(s3);
+    listener.gateway.hand_over(s3);
     Ok(ports)
 }
 

@@ -9,6 +9,7 @@ mod mounts;
 mod ready;
 mod s3_listener;
 mod server;
+mod starting_gateway;
 mod volume;
 
 pub(crate) use gateway::run_gateway;

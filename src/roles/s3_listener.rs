@@ -1,39 +1,22 @@
-//! The S3 port, which answers liveness probes while its gateway still waits for the cluster, and the console's.
+//! Opens the S3 port and the console's.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::net::SocketAddr;
 
-use axum::{
-    extract::Request,
-    http::{StatusCode, header},
-    response::{IntoResponse, Response},
-};
-use dulse_s3::S3Port;
 use dulse_shared::{
     clock::Clock,
     net::{
         listening::Listening,
         metrics::{Metrics, RequestMetrics},
         port::Port,
-        server::Answer,
         tasks::Tasks,
     },
 };
-use futures_util::future::Either;
 
+use super::starting_gateway::StartingGateway;
 use crate::{
     flags::S3Settings,
     process::{Exit, one_line},
 };
-
-/// Scripts take an open port for a started server, so their first request waits this long for it.
-const START_WAIT: Duration = Duration::from_secs(10);
-const POLL_PAUSE: Duration = Duration::from_millis(20);
-const STARTING: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>ServiceUnavailable</Code>\
-    <Message>the server is starting, and waits for its cluster: try again</Message></Error>";
 
 /// Where a gateway listens.
 #[derive(Clone, Copy)]
@@ -42,12 +25,11 @@ pub(super) struct GatewayPorts {
     pub(super) console: Option<SocketAddr>,
 }
 
-#[derive(Clone)]
 pub(super) struct S3Listener {
     pub(super) ports: GatewayPorts,
     /// Its connections, and the work that their requests have begun.
     pub(super) requests: Tasks,
-    gateway: Arc<OnceLock<S3Port>>,
+    pub(super) gateway: StartingGateway,
 }
 
 impl S3Listener {
@@ -74,62 +56,9 @@ impl S3Listener {
                 tasks,
             );
         }
-        let listener = Self { ports, requests: tasks.independent(), gateway: Arc::default() };
-        port.serve(
-            listener.clone(),
-            RequestMetrics::register(metrics, "s3"),
-            Clock::System,
-            &listener.requests,
-        );
-        Ok(listener)
-    }
-
-    /// Passes all requests to the gateway from now on.
-    pub(super) fn hand_over(self, gateway: S3Port) {
-        self.gateway.get_or_init(|| gateway);
-    }
-
-    async fn respond_while_starting(&self, request: Request) -> Response {
-        let unavailable = (
-            StatusCode::SERVICE_UNAVAILABLE,
-            [(header::CONTENT_TYPE, "application/xml")],
-            STARTING,
-        );
-        let is_probe = request.method().is_safe()
-            && request.uri().query().is_none()
-            && !request.headers().contains_key(header::AUTHORIZATION);
-        // MinIO's liveness route waits too: compose files start their applications when it passes.
-        match request.uri().path() {
-            "/healthz" if is_probe => return StatusCode::OK.into_response(),
-            "/readyz" if is_probe => return unavailable.into_response(),
-            _ => {}
-        }
-        match tokio::time::timeout(START_WAIT, self.started()).await {
-            Ok(gateway) => gateway.answer(request).await,
-            Err(_) => unavailable.into_response(),
-        }
-    }
-
-    async fn started(&self) -> &S3Port {
-        loop {
-            match self.gateway.get() {
-                Some(gateway) => return gateway,
-                None => tokio::time::sleep(POLL_PAUSE).await,
-            }
-        }
-    }
-}
-
-impl Answer for S3Listener {
-    const HAS_TITLES: bool = S3Port::HAS_TITLES;
-    const MAX_HEADERS: Option<usize> = S3Port::MAX_HEADERS;
-    const MAX_HEAD_BYTES: usize = S3Port::MAX_HEAD_BYTES;
-    const NEEDS_REQUEST_INFO: bool = S3Port::NEEDS_REQUEST_INFO;
-
-    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
-        match self.gateway.get() {
-            Some(gateway) => Either::Left(gateway.answer(request)),
-            None => Either::Right(Box::pin(self.respond_while_starting(request))),
-        }
+        let requests = tasks.independent();
+        let gateway =
+            StartingGateway::serve(port, RequestMetrics::register(metrics, "s3"), &requests);
+        Ok(Self { ports, requests, gateway })
     }
 }

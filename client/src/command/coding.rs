@@ -12,20 +12,8 @@ use dulse_shared::{
 use super::{Bar, Outcome, say, table::add_table};
 use crate::{error::ClientError, files::client::Client, retry::poll_progress};
 
-/// The leader retries a busy volume for some seconds.
-const LIMIT: Duration = Duration::from_secs(30);
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
-
-impl Client {
-    /// Begins to encode or decode a volume if `change` says so, and returns the leader's status.
-    pub async fn erasure_coding(
-        &self,
-        change: Option<ChangeCoding>,
-    ) -> Result<CodingStatus, ClientError> {
-        self.post_to_the_leader(ChangeCoding::ROUTE, &change, LIMIT).await
-    }
-}
 
 /// Encodes or decodes volumes one after the other, and waits for each.
 pub async fn change_coding(

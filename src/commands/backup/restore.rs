@@ -46,7 +46,9 @@ impl RestoreArgs {
         if self.replication.is_some() {
             contents.forget_replication();
         }
-        let restore = Restore::new(&self.data.admin, contents, dir.path())?;
+        let admin = &self.data.admin;
+        let restore =
+            Restore::new(admin.cluster.connect()?, admin.catalog()?, contents, dir.path());
         if restore.import().state().await? == ImportState::Finished {
             let message = "nothing was restored: this cluster was already restored from this backup. To \
                            return to it, restore into a new cluster; for a lost volume, use `dulse volume \

@@ -8,6 +8,7 @@ mod args;
 mod command;
 mod fid_target;
 mod histogram;
+mod measurement;
 mod payload;
 mod report;
 mod s3_target;

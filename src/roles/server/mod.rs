@@ -11,6 +11,7 @@
 
 mod assembly;
 mod disks;
+mod local;
 mod one_disk;
 mod plan;
 mod storage;

@@ -2,13 +2,12 @@
 //!
 //! Both run as tasks of the process, which ends if either fails.
 
-use std::{path::Path, sync::Arc};
+use std::path::Path;
 
 use dulse_master::{Colocation, Master, MasterConfig};
 use dulse_s3::GatewayConfig;
 use dulse_shared::net::{
-    address::ServerAddress, gateway::LocalVolumes, listening::Listening, metrics::Metrics,
-    tasks::Tasks,
+    address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
 };
 use dulse_volume::{
     config::DirConfig,
@@ -17,6 +16,7 @@ use dulse_volume::{
 };
 
 use super::{
+    local,
     plan::{ServerPlan, volumes_beside},
     storage::{BoundPorts, Storage},
 };
@@ -60,9 +60,7 @@ impl OneDisk {
         let config = plan.volume_config(dirs, &plan.volume, masters);
         let volume = start_volume(config, plan.volume_options, metrics, tasks).await?;
         report_colocation(&master, dir, listening)?;
-        if let Some((port, routes)) = volume.public_routes().zip(volume.metered_routes()) {
-            master.attach_volume_server(port.url(), routes);
-        }
+        local::attach_volume_server(&master, &volume);
         volume.ready().await;
         master.finalize_upgrade_if_alone().await;
         restore.finish().await?;
@@ -72,18 +70,7 @@ impl OneDisk {
 
 impl Storage for OneDisk {
     fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
-        let volumes = self.volume.door().ok_or_else(|| {
-            Exit::Failed(
-                "cannot start the S3 gateway: the local volume server is not running".to_owned(),
-            )
-        })?;
-        let mut config = GatewayConfig::new(
-            Arc::new(self.master.catalog().clone()),
-            Arc::new(self.master.door()),
-            Arc::new(volumes.clone()),
-        );
-        config.local_volumes = Some(Arc::new(volumes));
-        Ok(config)
+        local::gateway_config(&self.master, &self.volume)
     }
 
     fn note_s3(&self, port: u16) {

@@ -18,13 +18,16 @@ use axum::{
 };
 use dulse_catalog::{Catalog, CommitOutcome, Export};
 use dulse_master::Master;
-use dulse_s3::HttpTransport;
+use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
-    id::ClusterId,
-    id::{Fid, VolumeId},
+    clock::Clock,
+    id::{ClusterId, Fid, VolumeId},
     net::{
         gateway::{Caller, LocalVolumes, SpoolSpace, WholeNeedle},
+        metrics::{Metrics, RequestMetrics},
+        port::Port,
         server::Answer,
+        tasks::Tasks,
     },
     wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
@@ -133,6 +136,35 @@ impl LiveRoles {
     }
 }
 
+/// Serves the process's ports: the volume servers', and the masters' public and cluster ports.
+pub(super) fn serve(
+    live: &Arc<LiveRoles>,
+    volume: Port,
+    master: Option<(Port, Port)>,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) {
+    let requests = |listener| RequestMetrics::register(metrics, listener);
+    let (live, clock) = (|| live.clone(), || Clock::System);
+    volume.serve(VolumeProxy(live(), Caller::Public), requests("volume"), clock(), tasks);
+    if let Some((public, cluster)) = master {
+        public.serve(MasterProxy(live()), requests("master"), clock(), tasks);
+        cluster.serve_cluster(
+            master_cluster_proxy(live()),
+            requests("master_cluster"),
+            clock(),
+            tasks,
+        );
+    }
+}
+
+pub(super) fn gateway_config(masters: Arc<AnyMaster>, disks: Arc<LocalDisks>) -> GatewayConfig {
+    let volumes = Arc::new(VolumeProxy(disks.live.clone(), Caller::Gateway));
+    let mut config = GatewayConfig::new(masters.clone(), masters, volumes);
+    config.local_volumes = Some(disks);
+    config
+}
+
 fn none_running(role: &str) -> Response {
     let message =
         format!("no {role} is running here, because disks have failed: see the server log");
@@ -140,7 +172,7 @@ fn none_running(role: &str) -> Response {
 }
 
 /// The master's public port.
-pub(super) struct MasterProxy(pub(super) Arc<LiveRoles>);
+struct MasterProxy(Arc<LiveRoles>);
 
 impl Answer for MasterProxy {
     async fn answer(&self, request: Request) -> Response {
@@ -152,7 +184,7 @@ impl Answer for MasterProxy {
 }
 
 /// The master's cluster port.
-pub(super) fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
+fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
     let handler = async move |mut request: Request| {
         // The master's own router must not see what this one matched.
         request.extensions_mut().clear();
@@ -165,7 +197,7 @@ pub(super) fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
 }
 
 /// The volume server's public port, or the same routes for the S3 gateway.
-pub(super) struct VolumeProxy(pub(super) Arc<LiveRoles>, pub(super) Caller);
+struct VolumeProxy(Arc<LiveRoles>, Caller);
 
 impl VolumeProxy {
     /// The process has started once every running disk has.

@@ -9,15 +9,8 @@ use std::{
 
 use dulse_s3::GatewayConfig;
 use dulse_shared::{
-    clock::Clock,
     id::ReplicaPlacement,
-    net::{
-        address::ServerAddress,
-        gateway::Caller,
-        metrics::{Metrics, RequestMetrics},
-        port::Port,
-        tasks::Tasks,
-    },
+    net::{address::ServerAddress, metrics::Metrics, port::Port, tasks::Tasks},
 };
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -28,7 +21,7 @@ use super::{
     maintenance,
     plan::DiskPlan,
     ports::reserve,
-    routing::{AnyMaster, LiveRoles, LocalDisks, MasterProxy, VolumeProxy, master_cluster_proxy},
+    routing::{self, AnyMaster, LiveRoles, LocalDisks},
     supervisor::Supervisor,
 };
 use crate::{
@@ -107,11 +100,7 @@ impl SeveralDisks {
 
 impl Storage for SeveralDisks {
     fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
-        let volumes = Arc::new(VolumeProxy(self.machine.live.clone(), Caller::Gateway));
-        let mut config =
-            GatewayConfig::new(self.any_master.clone(), self.any_master.clone(), volumes);
-        config.local_volumes = Some(self.local_disks.clone());
-        Ok(config)
+        Ok(routing::gateway_config(self.any_master.clone(), self.local_disks.clone()))
     }
 
     fn note_s3(&self, port: u16) {
@@ -183,18 +172,7 @@ impl ProcessPorts {
     }
 
     fn serve(self, machine: &Machine, tasks: &Tasks) {
-        let requests = |listener| RequestMetrics::register(&machine.metrics, listener);
-        let (live, clock) = (|| machine.live.clone(), || Clock::System);
-        self.volume.serve(VolumeProxy(live(), Caller::Public), requests("volume"), clock(), tasks);
-        if let Some((public, cluster)) = self.master {
-            public.serve(MasterProxy(live()), requests("master"), clock(), tasks);
-            cluster.serve_cluster(
-                master_cluster_proxy(live()),
-                requests("master_cluster"),
-                clock(),
-                tasks,
-            );
-        }
+        routing::serve(&machine.live, self.volume, self.master, &machine.metrics, tasks);
     }
 }
 
