@@ -3,19 +3,15 @@
 //! - [`cli`]: parses arguments, environment and configuration file, and dispatches the command.
 //! - [`commands`]: the commands that do a job and exit.
 //! - [`roles`]: the servers: `dulse server`, `master`, `volume` and `s3`.
-//! - [`backup`]: backup rounds and restores, for both of those.
-//! - [`admin`]: access to a running cluster through its ports.
+//! - [`admin`]: access to a running cluster's S3 data.
 //! - [`flags`]: the flags of the roles, shared flags, and the parsers of their values.
-//! - [`process`]: exit codes, signals, threads and limits.
 //!
 //! Storage, replication and S3 are implemented in the other crates.
 
 mod admin;
-mod backup;
 mod cli;
 mod commands;
 mod flags;
-mod process;
 mod roles;
 
 use std::process::ExitCode;

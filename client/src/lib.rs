@@ -20,40 +20,49 @@
 //! program that only stores and reads files can turn it off.
 
 #![deny(missing_docs)]
-#![cfg_attr(not(feature = "commands"), expect(dead_code, reason = "the commands use the rest"))]
 
-mod admin;
 #[cfg(feature = "commands")]
 pub mod backup;
 #[cfg(feature = "commands")]
 pub mod command;
-mod deprecated;
-mod error;
-mod files;
-#[cfg(feature = "commands")]
-mod progress_bar;
-mod retry;
 
 #[cfg(feature = "commands")]
-pub use admin::catalog::S3Catalog;
+pub use dulse_client_core::admin::catalog::S3Catalog;
 #[expect(deprecated, reason = "released names stay exported")]
-pub use admin::volume_work::WorkAt;
-pub use admin::{
-    cluster_health::{ClusterHealth, Finding, HealthyServer},
-    copies_work::Comparison,
-    volume_work::{VolumeWork, Work, WorkProgress, WorkingServer},
-};
+pub use dulse_client_core::admin::volume_work::WorkAt;
 #[expect(deprecated, reason = "released names stay exported")]
-pub use deprecated::{
-    Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
-    ServerStatus, UnservedStatus, VolumeState, VolumeStatus,
+pub use dulse_client_core::deprecated::Assigned;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::ClusterMasters;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::ClusterStatus;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::DiskStatus;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::MAX_NEEDLE_BYTES;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::MasterRole;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::ServerStatus;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::UnservedStatus;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::VolumeState;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use dulse_client_core::deprecated::VolumeStatus;
+pub use dulse_client_core::{
+    admin::{
+        cluster_health::{ClusterHealth, Finding, HealthyServer},
+        copies_work::Comparison,
+        volume_work::{VolumeWork, Work, WorkProgress, WorkingServer},
+    },
+    error::ClientError,
+    files::{
+        client::{AssignOptions, Client},
+        download::Download,
+        needle_info::NeedleInfo,
+        source::Source,
+        upload::{Progress, Stored, UploadOptions},
+    },
 };
 pub use dulse_shared::net::public_tls::Authorities;
-pub use error::ClientError;
-pub use files::{
-    client::{AssignOptions, Client},
-    download::Download,
-    needle_info::NeedleInfo,
-    source::Source,
-    upload::{Progress, Stored, UploadOptions},
-};

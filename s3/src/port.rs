@@ -1,12 +1,12 @@
 //! The S3 port: a gateway's own operations, and the administrative APIs beside them.
 
 use axum::{extract::Request, response::Response};
-use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
-
-use crate::{
-    api::{GatewayPort, PortConfig, hook::ADMIN_API},
+use dulse_s3_admin::hook::ADMIN_API;
+use dulse_s3_gateway::{
+    api::{GatewayPort, PortConfig},
     gateway::Gateway,
 };
+use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
 
 /// Serves a gateway over HTTP.
 pub struct S3Port(GatewayPort);

@@ -20,4 +20,4 @@ for argument in "$@"; do
 done
 name=simulation::life_cycle::runs::every_seed
 DULSE_LIFE_CYCLE_SEEDS=$seeds scripts/lib/selected_tests.sh --locked --quiet "${profile[@]}" \
-  --package dulse --package dulse-master --lib "$name" -- --nocapture || exit 1
+  --package dulse --package dulse-master-core --lib "$name" -- --nocapture || exit 1

@@ -13,8 +13,9 @@ case ${2:-} in
 esac
 shards=$(nproc)
 # Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.
-options=(--locked --quiet --package dulse --package dulse-s3 --lib
-  --config profile.dev.package.dulse-s3.opt-level=3
+options=(--locked --quiet --package dulse --package dulse-s3-gateway --lib
+  --config profile.dev.package.dulse-s3-gateway.opt-level=3
+  --config profile.dev.package.dulse-s3-store.opt-level=3
   --config profile.dev.package.dulse-catalog.opt-level=3)
 cargo test "${options[@]}" --no-run
 pids=()

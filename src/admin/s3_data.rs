@@ -3,15 +3,13 @@
 use std::cell::Cell;
 
 use dulse_client::{Client, S3Catalog};
+use dulse_process::{Exit, failed, request_failed};
+use dulse_routing::remote;
 use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
 use dulse_shared::{id::VolumeId, net::tasks::Tasks};
 
-use super::{
-    error::{failed, request_failed},
-    progress::with_progress,
-    remote,
-};
-use crate::{flags::DataArgs, process::Exit};
+use super::progress::with_progress;
+use crate::flags::DataArgs;
 
 /// The catalog and the needles of a cluster, through a gateway that serves no port.
 pub(crate) struct S3Data {

@@ -1,6 +1,7 @@
 //! Maps each command to the role or the code that runs it.
 
 use clap::CommandFactory;
+use dulse_process::Exit;
 use dulse_shared::net::telemetry;
 
 use super::{
@@ -9,7 +10,6 @@ use super::{
 };
 use crate::{
     commands::{MinioArgs, benchmark, run_interruptible, run_with_signals},
-    process::Exit,
     roles,
 };
 

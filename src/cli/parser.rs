@@ -9,6 +9,7 @@ use clap::{
     ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ErrorKind},
 };
+use dulse_process::Exit;
 
 use super::{
     config_file, defaults, help, seaweedfs_flags, server_file::Roles, service_links,
@@ -21,7 +22,6 @@ use crate::{
         benchmark::BenchmarkArgs, refuse_master_flag,
     },
     flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in},
-    process::Exit,
 };
 
 /// A volume-based distributed object store.

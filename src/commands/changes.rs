@@ -4,12 +4,10 @@ use std::{io::ErrorKind, path::PathBuf, time::Duration};
 
 use clap::Args;
 use dulse_client::command::{self, ChangesRequest};
+use dulse_process::Exit;
 
 use super::runtime::SIGPIPE;
-use crate::{
-    flags::{ChangesTokenArgs, ClientArgs, parse_duration},
-    process::Exit,
-};
+use crate::flags::{ChangesTokenArgs, ClientArgs, parse_duration};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -2,16 +2,14 @@
 
 use clap::Subcommand;
 use dulse_client::command;
+use dulse_process::Exit;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
     wire::{ChangeCluster, ChangeCopies},
 };
 
 use super::runtime::to_exit;
-use crate::{
-    flags::{ClientArgs, ConfirmArgs, OutputArgs},
-    process::Exit,
-};
+use crate::flags::{ClientArgs, ConfirmArgs, OutputArgs};
 
 /// Administer collections.
 #[derive(Debug, Subcommand)]

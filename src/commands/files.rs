@@ -4,13 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use dulse_client::{AssignOptions, command};
+use dulse_process::{Exit, Signals};
 use dulse_shared::id::{Collection, Fid, ReplicaPlacement, Ttl};
 
 use super::runtime::to_exit;
-use crate::{
-    flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl},
-    process::{Exit, Signals},
-};
+use crate::flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl};
 
 /// Upload files and print their fids.
 #[derive(Debug, Args)]

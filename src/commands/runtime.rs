@@ -3,8 +3,7 @@
 use std::io::ErrorKind;
 
 use dulse_client::{ClientError, command::Outcome};
-
-use crate::process::{Exit, Signals, one_line};
+use dulse_process::{Exit, Signals, one_line};
 
 /// The signal that ends other programs when their output is closed.
 pub(super) const SIGPIPE: i32 = 13;

@@ -2,12 +2,10 @@
 
 use clap::Args;
 use dulse_client::command;
+use dulse_process::Exit;
 
 use super::runtime::to_exit;
-use crate::{
-    flags::{ClientArgs, OutputArgs},
-    process::Exit,
-};
+use crate::flags::{ClientArgs, OutputArgs};
 
 /// Show cluster health, disk usage, masters, volume servers, gateways and their versions.
 #[derive(Debug, Args)]

@@ -2,16 +2,14 @@
 
 use clap::{Args, Subcommand};
 use dulse_client::command;
+use dulse_process::Exit;
 use dulse_shared::{
     id::VolumeId,
     wire::{ChangeCluster, ChangeCoding, ChangeCopies, ErasureCode},
 };
 
 use super::{backup::RestoreVolumeArgs, runtime::to_exit};
-use crate::{
-    flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio},
-    process::Exit,
-};
+use crate::flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio};
 
 /// Run a volume server, or administer volumes.
 #[derive(Debug, Args)]

@@ -6,10 +6,10 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::Exit;
 use dulse_shared::net::admin_key::AdminKey;
 
 use super::secrets::read_file;
-use crate::process::Exit;
 
 /// Too long to guess, and short enough for a header.
 const LENGTHS: RangeInclusive<usize> = 16..=1_024;

@@ -6,10 +6,10 @@ use clap::Args;
 use dulse_catalog::Catalog;
 use dulse_client::S3Catalog;
 use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
+use dulse_process::Exit;
 use dulse_shared::text_file;
 
 use super::{AdminArgs, TokenArgs};
-use crate::process::Exit;
 
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
 const FILE_VARIABLE: &str = "DULSE_CATALOG_URL_FILE";

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use dulse_client::Client;
+use dulse_process::{Exit, one_line};
 use dulse_shared::net::{
     address::ServerAddress, cluster_identity::ClusterIdentity, peer::PeerClient,
 };
 
 use super::{ListenArgs, secrets::SecretArgs, tls::AuthorityArgs};
-use crate::process::{Exit, one_line};
 
 /// What a command needs to reach public ports.
 #[derive(Debug, Args)]

@@ -4,11 +4,11 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_postgres::Database;
+use dulse_process::Exit;
 use dulse_s3::{AccessLog, KeyFile, Keys, PortConfig, TrustedProxies, check_bucket_name};
 use dulse_shared::net::address::DEFAULT_S3_PORT;
 
 use super::{CatalogArgs, KeyFileArgs, parse_interval, root_key::RootKeyArgs};
-use crate::process::Exit;
 
 /// A gateway's port, credentials and settings.
 #[derive(Debug, Args)]

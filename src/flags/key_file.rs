@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use dulse_process::Exit;
 use dulse_s3::KeyFile;
-
-use crate::process::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyFileArgs {

@@ -1,10 +1,10 @@
 //! The memory limit, which every role takes.
 
 use clap::Args;
+use dulse_process::Exit;
 use dulse_shared::{memory::MemoryLimit, size::ByteSize};
 
 use super::parse_bytes;
-use crate::process::Exit;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct MemoryArgs {

@@ -13,9 +13,8 @@ use clap::{
     Arg, Command,
     builder::{PathBufValueParser, TypedValueParser},
 };
+use dulse_process::Exit;
 use dulse_shared::text_file;
-
-use crate::process::Exit;
 
 /// The text of a file that a setting names.
 pub(crate) fn read_text(path: &Path) -> Result<String, Exit> {

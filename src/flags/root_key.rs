@@ -8,10 +8,10 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::Exit;
 use dulse_s3::Keys;
 
 use super::paths::read_text;
-use crate::process::Exit;
 
 #[derive(Debug, Args)]
 pub(crate) struct RootKeyArgs {

@@ -11,6 +11,7 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::{Exit, one_line};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -22,7 +23,6 @@ use dulse_shared::{
 };
 
 use super::paths::unreadable;
-use crate::process::{Exit, one_line};
 
 /// Bytes beyond this are not part of the key: a secret is one line.
 const MAX_BYTES: usize = 4 << 10;

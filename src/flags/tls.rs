@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use dulse_process::{Exit, one_line};
 use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
-
-use crate::process::{Exit, one_line};
 
 /// The CAs that a client trusts.
 #[derive(Clone, Debug, Default, Args)]

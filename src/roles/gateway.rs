@@ -5,6 +5,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use dulse_client::Client;
 use dulse_postgres::SelectedCatalog;
+use dulse_process::{Exit, one_line};
+use dulse_routing::remote::wait_for_cluster;
 use dulse_s3::{Gateway, GatewayConfig, S3Port, check_spool_directory};
 use dulse_shared::net::{
     address::master_address, listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks,
@@ -16,11 +18,7 @@ use super::{
     ready::ReadyText,
     s3_listener::{GatewayPorts, S3Listener},
 };
-use crate::{
-    admin::wait_for_cluster,
-    flags::{GatewayArgs, S3Settings},
-    process::{Exit, one_line},
-};
+use crate::flags::{GatewayArgs, S3Settings};
 
 /// Between attempts to create a bucket while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -6,17 +6,16 @@
 
 use std::{env, io::IsTerminal, os::unix::process::CommandExt, process::Command, time::Duration};
 
+use dulse_process::{
+    Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
+    restrict_file_permissions,
+};
 use dulse_protocol::heartbeat::REVERTED;
 use dulse_shared::{
     clock::Clock,
     net::{public_tls::PublicTls, tasks::Tasks},
 };
 use tokio::signal::unix::{Signal, SignalKind};
-
-use crate::process::{
-    Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
-    restrict_file_permissions,
-};
 
 /// Requests in progress when the process stops have this long to finish.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@ use std::{
     path::PathBuf,
 };
 
+use dulse_process::Exit;
 use dulse_shared::net::{
     address::{ServerAddress, bare, default_cluster_port, is_loopback},
     listening::Listening,
@@ -13,10 +14,7 @@ use dulse_shared::net::{
 };
 
 use super::ready::reachable_host;
-use crate::{
-    flags::{FidApiArgs, ListenArgs},
-    process::Exit,
-};
+use crate::flags::{FidApiArgs, ListenArgs};
 
 /// For a server without `--peers`.
 pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {

@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, path::PathBuf};
 
 use dulse_master::{Master, MasterConfig, MasterOptions, MasterStartError};
+use dulse_process::{Exit, one_line};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -16,10 +17,7 @@ use super::{
     ready::ReadyText,
     volume::MAX_NEEDLE_BYTES,
 };
-use crate::{
-    flags::{ClusterArgs, FidApiArgs, MasterArgs, data_dir},
-    process::{Exit, one_line},
-};
+use crate::flags::{ClusterArgs, FidApiArgs, MasterArgs, data_dir};
 
 /// Runs a master until it is told to stop.
 pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {

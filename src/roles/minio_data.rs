@@ -5,8 +5,9 @@
 
 use std::path::PathBuf;
 
+use dulse_process::Exit;
+
 use super::mounts::is_initialized;
-use crate::process::Exit;
 
 const MARKER: &str = ".minio.sys";
 const IMPORT: &str =

@@ -1,6 +1,7 @@
 //! The servers that a process can run: how each is configured, started and stopped.
 
 mod gateway;
+mod in_place_restore;
 mod lifetime;
 mod listening;
 mod master;
@@ -9,7 +10,6 @@ mod mounts;
 mod ready;
 mod s3_listener;
 mod server;
-mod starting_gateway;
 mod volume;
 
 pub(crate) use gateway::run_gateway;

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use dulse_process::{Exit, one_line};
+use dulse_routing::starting_gateway::StartingGateway;
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -12,11 +14,7 @@ use dulse_shared::{
     },
 };
 
-use super::starting_gateway::StartingGateway;
-use crate::{
-    flags::S3Settings,
-    process::{Exit, one_line},
-};
+use crate::flags::S3Settings;
 
 /// Where a gateway listens.
 #[derive(Clone, Copy)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dulse_process::{Exit, failed};
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
@@ -14,17 +15,13 @@ use dulse_volume::{
 };
 
 use super::{
+    in_place_restore::InPlaceRestore,
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
     minio_data, mounts,
     ready::ReadyText,
 };
-use crate::{
-    admin::failed,
-    backup::InPlaceRestore,
-    flags::{CatalogArgs, FidApiArgs, ListenArgs, StoreArgs, VolumeDir, VolumeServerArgs},
-    process::Exit,
-};
+use crate::flags::{CatalogArgs, FidApiArgs, ListenArgs, StoreArgs, VolumeDir, VolumeServerArgs};
 
 /// The size limit of a needle: 256 MB.
 pub(super) const MAX_NEEDLE_BYTES: u64 = 256 << 20;

@@ -79,7 +79,8 @@ impl Visit<'_> for AxumRoutes {
                 assert!(!methods.is_empty(), "cannot tell the methods of {path}");
                 self.routes.extend(methods.into_iter().map(|method| (path.clone(), method)));
             }
-            "merge" => self.merged.push(called(&call.args[0]).remove(0)),
+            // A parameter is the other file's router.
+            "merge" => self.merged.extend(called(&call.args[0]).into_iter().next()),
             name @ ("nest" | "nest_service" | "route_service") => panic!("cannot follow {name}"),
             _ => {}
         }
@@ -88,10 +89,13 @@ impl Visit<'_> for AxumRoutes {
 }
 
 fn master_routes() -> BTreeSet<(String, String)> {
-    let (text, mut found) = (source("master/src/http/routes.rs"), AxumRoutes::default());
-    found.visit_file(&syn::parse_file(&text).unwrap());
-    for name in found.merged {
-        assert!(text.contains(&format!("fn {name}(")), "move the routes of {name} to routes.rs");
+    let mut found = AxumRoutes::default();
+    for path in ["master/core/src/http/routes.rs", "master/admin/src/http/page_routes.rs"] {
+        let text = source(path);
+        found.visit_file(&syn::parse_file(&text).unwrap());
+        for name in found.merged.drain(..) {
+            assert!(text.contains(&format!("fn {name}(")), "move the routes of {name} to {path}");
+        }
     }
     found.routes.into_iter().filter(|(path, _)| !is_page(path)).collect()
 }

@@ -9,35 +9,9 @@ use crate::{
 };
 
 /// Each crate's source directory and its top-level modules, top layer first. `lib.rs` or `main.rs` is
-/// above them all.
+/// above them all. A crate that lists none is a single layer.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("src/", &["cli", "commands", "roles", "backup", "admin", "flags", "process"]),
-    (
-        "master/src/",
-        &[
-            "server",
-            "http",
-            "recovery",
-            "admin",
-            "health",
-            "catalog_service",
-            "assign",
-            "convergence",
-            "coding",
-            "control",
-            "cluster",
-            "plan",
-            "volume_layout",
-            "placement",
-            "topology",
-            "raft",
-            "catalog",
-            "cluster_state",
-            "storage",
-            "finding",
-            "config",
-        ],
-    ),
+    ("src/", &["cli", "commands", "roles", "admin", "flags"]),
     (
         "catalog/src/",
         &[
@@ -52,34 +26,91 @@ const LAYERS: &[(&str, &[&str])] = &[
             "contract",
         ],
     ),
+    ("client/src/", &["command", "backup"]),
+    ("client/backup/directory/src/", &[]),
     (
-        "client/src/",
-        &["command", "backup", "progress_bar", "deprecated", "admin", "files", "retry", "error"],
-    ),
-    ("codec/src/", &["code", "kernel", "error", "field", "md5"]),
-    ("postgres/src/", &["migration", "selection", "database"]),
-    (
-        "s3/src/",
+        "client/backup/rounds/src/",
         &[
-            "port",
-            "compat",
+            "round",
+            "restore",
+            "catalog_import",
+            "contents",
+            "hold",
+            "references",
+            "tail",
+            "needles",
+        ],
+    ),
+    (
+        "client/benchmark/src/",
+        &[
+            "measurement",
+            "report",
+            "workload",
+            "fid_target",
+            "s3_target",
+            "target",
+            "statistics",
+            "histogram",
+            "payload",
+        ],
+    ),
+    ("client/core/src/", &["progress_bar", "deprecated", "admin", "files", "retry", "error"]),
+    ("codec/src/", &["code", "kernel", "error", "field", "md5"]),
+    ("master/src/", &["server", "plan", "cluster_state"]),
+    ("master/admin/src/", &["http", "recovery", "commands"]),
+    (
+        "master/core/src/",
+        &[
+            "assembly",
+            "gauges",
+            "graphs",
+            "http",
+            "health",
+            "catalog_service",
+            "assign",
+            "convergence",
+            "coding",
+            "control",
+            "cluster",
+            "plan",
+            "volume_layout",
+            "placement",
+            "topology",
+        ],
+    ),
+    (
+        "master/raft/src/",
+        &[
+            "key_range",
+            "cluster_log",
+            "raft",
+            "catalog",
+            "cluster_state",
+            "storage",
+            "finding",
+            "config",
+        ],
+    ),
+    ("postgres/src/", &["migration", "selection", "database"]),
+    ("routing/src/", &["starting_gateway", "disks", "local", "remote", "primaries"]),
+    ("s3/src/", &["port"]),
+    (
+        "s3/admin/src/",
+        &[
+            "hook",
+            "minio_admin",
+            "accounts",
             "identity_admin",
             "access_admin",
             "target_admin",
-            "admin",
-            "import",
+            "user_import",
             "declaration",
-            "api",
-            "gateway",
-            "workers",
-            "remote",
-            "auth",
-            "data",
-            "metadata",
-            "protocol",
-            "error",
         ],
     ),
+    ("s3/console/src/", &["assets"]),
+    ("s3/gateway/src/", &["compat", "admin", "import", "api", "gateway", "workers"]),
+    ("s3/store/src/", &["remote", "auth", "data", "metadata", "protocol", "error"]),
     (
         "shared/src/",
         &[
@@ -102,6 +133,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "clock",
             "platform",
         ],
+    ),
+    ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
+    (
+        "shared/protocol/src/",
+        &["legacy_heartbeat", "heartbeat", "replicas", "disk_progress", "marks", "status"],
     ),
     (
         "volume/src/",
@@ -132,7 +168,7 @@ const EXPORTED_MACROS: [&str; 2] = ["crate::json_text", "crate::random_id"];
 /// Checks each crate of [`LAYERS`] that is among `files`.
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
     let is_present = |root: &str| files.iter().any(|file| file.path.starts_with(root));
-    let crates = LAYERS.iter().filter(|(root, _)| is_present(root));
+    let crates = LAYERS.iter().filter(|(root, layers)| is_present(root) && !layers.is_empty());
     crates.flat_map(|(root, layers)| check_crate(root, layers, files)).collect()
 }
 
@@ -194,10 +230,7 @@ fn upward_imports<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        assert_tidy,
-        source::{parse, root},
-    };
+    use crate::{assert_tidy, crates::CRATES, source::parse};
 
     const ORDER: [&str; 3] = ["server", "store", "disk"];
 
@@ -287,9 +320,7 @@ mod tests {
 
     #[test]
     fn the_table_has_exactly_the_crates_of_the_product() {
-        let entries = std::fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().path());
-        let crates = entries.filter(|dir| dir.join("src/lib.rs").is_file());
-        let dirs = crates.map(|dir| format!("{}/src/", dir.file_name().unwrap().display()));
+        let dirs = CRATES.iter().map(|(dir, _)| format!("{dir}/src/"));
         let present: BTreeSet<String> = dirs.chain(["src/".to_owned()]).collect();
         assert_eq!(present, LAYERS.iter().map(|(dir, _)| dir.to_string()).collect());
     }

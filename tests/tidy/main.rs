@@ -13,6 +13,7 @@
 )]
 
 mod borders;
+mod crates;
 mod documents;
 mod exhaustive;
 mod layers;
@@ -23,7 +24,7 @@ mod modules;
 mod paths;
 mod platforms;
 mod profiles;
-mod s3_layers;
+mod s3_cycles;
 mod source;
 
 /// Fails with every violation, one a line.
@@ -45,7 +46,7 @@ fn the_code_follows_every_rule() {
         let mut found: Vec<String> = rules.flat_map(|rule| files.iter().flat_map(rule)).collect();
         found.extend(methods::violations(files));
         found.extend(layers::violations(files));
-        found.extend(s3_layers::violations(files));
+        found.extend(s3_cycles::violations(files));
         found
     }));
 }

@@ -140,7 +140,8 @@ fn is_test_only(attributes: &[Attribute]) -> bool {
         };
         let condition = list.tokens.to_string();
         attribute.path().is_ident("cfg")
-            && (condition == "test" || condition.starts_with("all (test"))
+            && (condition == "test"
+                || ["all (test", "any (test"].iter().any(|it| condition.starts_with(it)))
     })
 }
 

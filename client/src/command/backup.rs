@@ -2,14 +2,11 @@
 
 use std::path::Path;
 
+use dulse_backup_directory::{BackupWriter, CopySummary, Manifest, Verify};
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::plural::counted;
 
 use super::{Outcome, say};
-use crate::{
-    backup::{BackupWriter, CopySummary, Manifest, Verify},
-    error::ClientError,
-    files::client::Client,
-};
 
 /// Copies every volume into a directory, except those that are unchanged since the last run.
 ///

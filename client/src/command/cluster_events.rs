@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chrono::DateTime;
+use dulse_client_core::{error::ClientError, files::client::Client};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say};
-use crate::{error::ClientError, files::client::Client};
 
 /// The polling interval when following events.
 const PAUSE: Duration = Duration::from_secs(1);

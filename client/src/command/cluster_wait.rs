@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use dulse_client_core::{
+    admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
+};
 use dulse_shared::wire::FindingCode;
 use tokio::time::Instant;
 
 use super::Outcome;
-use crate::{admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client};
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -80,8 +82,9 @@ fn unreachable(health: &ClusterHealth) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use dulse_client_core::admin::cluster_health::{Finding, HealthyServer};
+
     use super::*;
-    use crate::admin::cluster_health::{Finding, HealthyServer};
 
     #[test]
     fn unmet_conditions_are_listed() {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dulse_client_core::{error::ClientError, files::client::Client, retry::poll_progress};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -10,7 +11,6 @@ use dulse_shared::{
 };
 
 use super::{Bar, Outcome, say, table::add_table};
-use crate::{error::ClientError, files::client::Client, retry::poll_progress};
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(100);

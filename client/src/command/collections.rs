@@ -1,10 +1,10 @@
 //! `dulse collection list`: all collections with their sizes, and the trash.
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::{plural::counted, size::ByteSize};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say, table::add_table};
-use crate::{error::ClientError, files::client::Client};
 
 #[derive(Serialize, Deserialize)]
 struct CollectionList {

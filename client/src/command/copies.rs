@@ -2,15 +2,15 @@
 
 use std::{fmt::Write, time::Duration};
 
+use dulse_client_core::{
+    admin::copies_work::Comparison, error::ClientError, files::client::Client, retry::poll_progress,
+};
 use dulse_shared::{
     id::VolumeId,
     wire::{ChangeCluster, ChangeCopies, Condition, CopiesChanged},
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{
-    admin::copies_work::Comparison, error::ClientError, files::client::Client, retry::poll_progress,
-};
 
 /// The polling interval for long-running operations.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -1,10 +1,10 @@
 //! `dulse delete`: deletes needles and prints their fids.
 
+use dulse_client_core::files::client::Client;
 use dulse_shared::id::Fid;
 use serde::Serialize;
 
 use super::{Outcome, say};
-use crate::files::client::Client;
 
 #[derive(Serialize)]
 struct Deleted {

@@ -1,9 +1,9 @@
 //! `dulse cluster finalize-upgrade`: raises the cluster's feature level.
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::wire::FinalizedUpgrade;
 
 use super::{Outcome, say};
-use crate::{error::ClientError, files::client::Client};
 
 /// Finalizes the upgrade and prints the resulting level.
 pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, ClientError> {

@@ -9,12 +9,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use dulse_client_core::{
+    error::ClientError, files::client::Client, progress_bar::Bar, retry::BACKOFF,
+};
 use dulse_shared::{disk, id::Fid};
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncSeekExt, AsyncWrite};
 
 use super::Outcome;
-use crate::{error::ClientError, files::client::Client, progress_bar::Bar, retry::BACKOFF};
 
 /// The mode of a new file, before the umask is applied.
 const FILE_MODE: u32 = 0o666;

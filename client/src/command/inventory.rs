@@ -1,10 +1,12 @@
 //! The disk usage, gateways and versions in `dulse status`.
 
 use chrono::DateTime;
+use dulse_client_core::admin::inventory::{
+    DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage,
+};
 use dulse_shared::size::ByteSize;
 
 use super::table::add_table;
-use crate::admin::inventory::{DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage};
 
 pub(super) fn usage_line(usage: &DiskUsage) -> String {
     let [live, garbage, trash, free] = sizes(&usage.total);

@@ -1,12 +1,12 @@
 //! `dulse lookup`: which servers hold a volume.
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::{
     id::{Fid, VolumeId},
     wire::LookupResponse,
 };
 
 use super::{Outcome, say};
-use crate::{error::ClientError, files::client::Client};
 
 /// A volume, or a needle in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,5 +1,6 @@
 //! `dulse cluster masters`: lists the masters, and changes their membership.
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_protocol::status::is_silent;
 use dulse_shared::{
     net::pages::in_words,
@@ -7,7 +8,6 @@ use dulse_shared::{
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{error::ClientError, files::client::Client};
 
 /// Prints the masters, after `change` if there is one.
 pub async fn masters(

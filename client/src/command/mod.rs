@@ -41,6 +41,8 @@ pub use coding::{change_coding, shards};
 pub use collections::list_collections;
 pub use copies::{change_cluster, change_copies, repair};
 pub use delete::delete;
+pub use dulse_backup_directory::Verify;
+pub use dulse_client_core::progress_bar::Bar;
 pub use finalize_upgrade::finalize_upgrade;
 pub use get::{GetRequest, get};
 pub use lookup::{LookupSubject, lookup, parse_subject};
@@ -55,5 +57,3 @@ pub use status::status;
 pub use table::add_table;
 pub use vacuum::vacuum;
 pub use volume_detail::show_volume;
-
-pub use crate::{backup::Verify, progress_bar::Bar};

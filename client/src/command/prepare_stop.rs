@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::wire::{Code, PREPARE_STOP_ROUTE};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Outcome;
-use crate::{error::ClientError, files::client::Client};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any election. After that the whole cluster is probably stopping, and waiting protects nothing.

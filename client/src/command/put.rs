@@ -8,11 +8,7 @@ use std::{
     pin::pin,
 };
 
-use futures_util::{StreamExt, stream};
-use serde::Serialize;
-
-use super::{Outcome, say};
-use crate::{
+use dulse_client_core::{
     error::ClientError,
     files::{
         client::{AssignOptions, Client},
@@ -21,6 +17,10 @@ use crate::{
     },
     progress_bar::Bar,
 };
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+
+use super::{Outcome, say};
 
 /// Concurrent uploads. A small one spends most of its time waiting for a disk.
 const CONCURRENCY: usize = 32;

@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::{
     plural::counted,
     wire::{AbsentServer, RecoveredServer, RecoveryReport, StartRecovery},
 };
 
 use super::{Outcome, say, table::add_table};
-use crate::{error::ClientError, files::client::Client};
 
 /// Runs a recovery or a dry run. Returns `Partial` if any volume or server was left out.
 pub async fn recover(

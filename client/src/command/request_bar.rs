@@ -1,8 +1,7 @@
 //! A progress bar that counts requests, shown when stderr is a terminal.
 
+use dulse_client_core::progress_bar::styled;
 use indicatif::ProgressBar;
-
-use crate::progress_bar::styled;
 
 /// Counts completed requests on stderr. It draws nothing unless stderr is a terminal.
 #[derive(Debug)]

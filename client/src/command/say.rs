@@ -2,9 +2,8 @@
 
 use std::io::Write;
 
+use dulse_client_core::error::ClientError;
 use serde::Serialize;
-
-use crate::error::ClientError;
 
 /// Prints a line to stdout. Unlike `println!`, it returns an error if the pipe is closed.
 pub(super) fn data(line: &str) -> Result<(), ClientError> {

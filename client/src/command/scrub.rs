@@ -1,5 +1,10 @@
 //! `dulse volume scrub`: verifies volumes on disk, and prints any corruption.
 
+use dulse_client_core::{
+    admin::volume_work::{WorkProgress, WorkingServer},
+    error::ClientError,
+    files::client::Client,
+};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -8,11 +13,6 @@ use dulse_shared::{
 };
 
 use super::{Outcome, work::report};
-use crate::{
-    admin::volume_work::{WorkProgress, WorkingServer},
-    error::ClientError,
-    files::client::Client,
-};
 
 /// Scrubs one volume or all, and prints a line for each finding.
 pub async fn scrub(

@@ -2,6 +2,15 @@
 
 use std::fmt::Write;
 
+use dulse_client_core::{
+    admin::{
+        cluster_health,
+        cluster_health::{ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
+    },
+    deprecated::status_json,
+    error::ClientError,
+    files::client::Client,
+};
 use dulse_protocol::status::Safety;
 use dulse_shared::{
     plural::counted,
@@ -16,12 +25,6 @@ use super::{
     masters::add_masters,
     say,
     table::add_table,
-};
-use crate::{
-    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
-    deprecated::status_json,
-    error::ClientError,
-    files::client::Client,
 };
 
 /// Prints the cluster's health, leader and servers.
@@ -225,7 +228,7 @@ mod tests {
             space: None,
             unreachable_masters: vec!["b:9333".to_owned()],
             unreported_servers: Vec::new(),
-            inventory: crate::admin::inventory::Inventory::default(),
+            inventory: dulse_client_core::admin::inventory::Inventory::default(),
             mirrors: Vec::new(),
         });
         let lines: Vec<&str> = text.lines().collect();

@@ -1,5 +1,8 @@
 //! `dulse volume vacuum`: compacts volumes, and prints the reclaimed space.
 
+use dulse_client_core::{
+    admin::volume_work::WorkProgress, error::ClientError, files::client::Client,
+};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
@@ -8,7 +11,6 @@ use dulse_shared::{
 };
 
 use super::{Outcome, work::report};
-use crate::{admin::volume_work::WorkProgress, error::ClientError, files::client::Client};
 
 /// Compacts a volume, or all with enough garbage, and prints a line for each.
 pub async fn vacuum(
@@ -58,13 +60,13 @@ fn in_words(last: &VacuumOutcome) -> String {
 
 #[cfg(test)]
 mod tests {
+    use dulse_client_core::admin::volume_work::WorkingServer;
     use dulse_shared::{
         id::Collection,
         wire::{JobPhase, VolumeJob},
     };
 
     use super::*;
-    use crate::admin::volume_work::WorkingServer;
 
     fn vacuum(volume: u32, expired: u64, error: Option<&str>) -> VolumeVacuum {
         VolumeVacuum {

@@ -1,10 +1,10 @@
 //! `dulse volume show`: one volume with its replicas and shards.
 
+use dulse_client_core::{error::ClientError, files::client::Client};
 use dulse_shared::{id::VolumeId, size::ByteSize, wire::VolumeReport};
 use serde::Deserialize;
 
 use super::{Outcome, collections::label, say, table::add_table};
-use crate::{error::ClientError, files::client::Client};
 
 #[derive(Deserialize)]
 struct Volume {

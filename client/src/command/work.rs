@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
-use super::{Outcome, say};
-use crate::{
+use dulse_client_core::{
     admin::volume_work::{VolumeWork, Work, WorkProgress},
     error::ClientError,
     progress_bar::Bar,
 };
+use serde_json::json;
+
+use super::{Outcome, say};
 
 /// The polling interval. It starts short, because small volumes finish quickly.
 const PAUSES: [Duration; 3] =

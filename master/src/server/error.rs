@@ -1,8 +1,7 @@
 //! Why a master cannot start. Each message names the cause and the remedy.
 
+use dulse_master_raft::raft::RaftStartError;
 use dulse_shared::net::port::BindError;
-
-use crate::raft::RaftStartError;
 
 /// Why a master cannot start.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,21 @@
 use std::{net::SocketAddr, time::Duration};
 
 use axum::{Extension, Router};
+use dulse_master_admin::{
+    http::{operator_routes, page_routes},
+    recovery::continuation,
+};
+use dulse_master_core::{
+    assembly::{serve, serving, spawn_loops},
+    catalog_service::CatalogService,
+    cluster::upgrade,
+    convergence,
+    http::{HttpState, LocalServer, public_router},
+};
+use dulse_master_raft::{
+    config::{MasterConfig, MasterOptions},
+    raft::{Raft, RaftConfig},
+};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -13,19 +28,7 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::{
-    assembly::{serve, serving, spawn_loops},
-    error::MasterStartError,
-};
-use crate::{
-    catalog_service::CatalogService,
-    cluster::upgrade,
-    config::{MasterConfig, MasterOptions},
-    convergence,
-    http::{HttpState, LocalServer, operator_routes, page_routes, public_router},
-    raft::{Raft, RaftConfig},
-    recovery::continuation,
-};
+use super::error::MasterStartError;
 
 /// How often a starting master checks for a leader.
 const READY_PAUSE: Duration = Duration::from_millis(20);

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Router;
+use dulse_master_admin::commands::colocation::{MOVE_MASTER, REQUEST_LIMIT};
+use dulse_master_core::cluster::{boards::Colocation, forward::forwarding_error};
 use dulse_shared::{
     id::{Collection, ServerId},
     net::address::ServerAddress,
@@ -10,10 +12,6 @@ use dulse_shared::{
 };
 
 use super::Master;
-use crate::{
-    admin::colocation::{MOVE_MASTER, REQUEST_LIMIT},
-    cluster::{boards::Colocation, forward::forwarding_error},
-};
 
 impl Master {
     /// What the public port serves, for a process that serves it on another port too.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use dulse_master_core::testing::{foreign, heartbeat, report};
+use dulse_master_raft::config::MasterConfig;
 use dulse_shared::{
     clock::Clock,
     net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks},
@@ -10,10 +12,6 @@ use dulse_shared::{
 use serde_json::Value;
 
 use super::*;
-use crate::{
-    config::MasterConfig,
-    testing::{foreign, heartbeat, report},
-};
 
 struct Running {
     master: Master,

@@ -41,7 +41,7 @@ from programs import find_program, read_version
 from s3_endpoints import Minio
 from s3_server import ACCESS_KEY
 
-ROUTES = Path(__file__).resolve().parents[3] / "s3/src/api/routes.rs"
+ROUTES = Path(__file__).resolve().parents[3] / "s3/gateway/src/api/routes.rs"
 FULL_RUN = 200
 # Without a limit, an import that copied nothing, or warned of everything, would pass.
 MAX_EXCUSED_SHARE = 0.05

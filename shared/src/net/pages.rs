@@ -36,43 +36,6 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/fid-memory.js", SCRIPT, include_str!("../../pages/fids/fid-memory.js")),
     ("/ui/fid-upload.js", SCRIPT, include_str!("../../pages/fids/fid-upload.js")),
     ("/ui/fid-view.js", SCRIPT, include_str!("../../pages/fids/fid-view.js")),
-    ("/ui/console.css", CSS, include_str!("../../pages/console/console.css")),
-    ("/ui/access-keys.js", SCRIPT, include_str!("../../pages/console/access-keys.js")),
-    ("/ui/access.js", SCRIPT, include_str!("../../pages/console/access.js")),
-    ("/ui/acl.js", SCRIPT, include_str!("../../pages/console/acl.js")),
-    ("/ui/archive.js", SCRIPT, include_str!("../../pages/console/archive.js")),
-    ("/ui/buckets.js", SCRIPT, include_str!("../../pages/console/buckets.js")),
-    ("/ui/deletion.js", SCRIPT, include_str!("../../pages/console/deletion.js")),
-    ("/ui/details.js", SCRIPT, include_str!("../../pages/console/details.js")),
-    ("/ui/dom.js", SCRIPT, include_str!("../../pages/console/dom.js")),
-    ("/ui/downloads.js", SCRIPT, include_str!("../../pages/console/downloads.js")),
-    ("/ui/events.js", SCRIPT, include_str!("../../pages/console/events.js")),
-    ("/ui/files.js", SCRIPT, include_str!("../../pages/console/files.js")),
-    ("/ui/iam.js", SCRIPT, include_str!("../../pages/console/iam.js")),
-    ("/ui/identities.js", SCRIPT, include_str!("../../pages/console/identities.js")),
-    ("/ui/identity.js", SCRIPT, include_str!("../../pages/console/identity.js")),
-    ("/ui/lifecycle.js", SCRIPT, include_str!("../../pages/console/lifecycle.js")),
-    ("/ui/listing.js", SCRIPT, include_str!("../../pages/console/listing.js")),
-    ("/ui/objects.js", SCRIPT, include_str!("../../pages/console/objects.js")),
-    ("/ui/paths.js", SCRIPT, include_str!("../../pages/console/paths.js")),
-    ("/ui/policies.js", SCRIPT, include_str!("../../pages/console/policies.js")),
-    ("/ui/policy-lists.js", SCRIPT, include_str!("../../pages/console/policy-lists.js")),
-    ("/ui/restore.js", SCRIPT, include_str!("../../pages/console/restore.js")),
-    ("/ui/routes.js", SCRIPT, include_str!("../../pages/console/routes.js")),
-    ("/ui/s3.js", SCRIPT, include_str!("../../pages/console/s3.js")),
-    ("/ui/selection.js", SCRIPT, include_str!("../../pages/console/selection.js")),
-    ("/ui/session.js", SCRIPT, include_str!("../../pages/console/session.js")),
-    ("/ui/settings.js", SCRIPT, include_str!("../../pages/console/settings.js")),
-    ("/ui/sha256.js", SCRIPT, include_str!("../../pages/console/sha256.js")),
-    ("/ui/sharing.js", SCRIPT, include_str!("../../pages/console/sharing.js")),
-    ("/ui/sign-in.js", SCRIPT, include_str!("../../pages/console/sign-in.js")),
-    ("/ui/signing.js", SCRIPT, include_str!("../../pages/console/signing.js")),
-    ("/ui/sso.js", SCRIPT, include_str!("../../pages/console/sso.js")),
-    ("/ui/uploads.js", SCRIPT, include_str!("../../pages/console/uploads.js")),
-    ("/ui/usage.js", SCRIPT, include_str!("../../pages/console/usage.js")),
-    ("/ui/versions.js", SCRIPT, include_str!("../../pages/console/versions.js")),
-    ("/ui/xml.js", SCRIPT, include_str!("../../pages/console/xml.js")),
-    ("/ui/zip.js", SCRIPT, include_str!("../../pages/console/zip.js")),
 ];
 
 /// The layout that surrounds every page, and the formatting helpers for templates.
@@ -165,7 +128,13 @@ impl Frame {
 
 /// The response for a static asset, if `path` is one.
 pub fn asset(path: &str) -> Option<Response> {
-    let (_, kind, contents) = ASSETS.iter().find(|(known, ..)| *known == path)?;
+    asset_among(ASSETS, path)
+}
+
+/// The same for other assets, each with its path, content type and contents.
+#[doc(hidden)]
+pub fn asset_among(assets: &'static [(&str, &str, &str)], path: &str) -> Option<Response> {
+    let (_, kind, contents) = assets.iter().find(|(known, ..)| *known == path)?;
     // Cache briefly, because an upgrade changes the assets but not their URLs.
     let headers = [(header::CONTENT_TYPE, *kind), (header::CACHE_CONTROL, "max-age=60")];
     Some((headers, *contents).into_response())

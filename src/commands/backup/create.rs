@@ -3,18 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use dulse_backup_rounds::{
+    LossArgs, OUTDATED, Rounds, remind_of_master_key, show_in_status, verify_volume,
+};
 use dulse_client::{
     backup::{BackupWriter, inventory},
     command::{Outcome, report_backup},
 };
+use dulse_process::{Exit, failed, restrict_file_permissions};
 use dulse_shared::clock::Clock;
 
-use crate::{
-    admin::failed,
-    backup::{LossArgs, OUTDATED, Rounds, remind_of_master_key, show_in_status, verify_volume},
-    flags::S3AdminArgs,
-    process::{Exit, restrict_file_permissions},
-};
+use crate::flags::S3AdminArgs;
 
 /// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
 ///

@@ -10,11 +10,13 @@ use std::{
 };
 
 use clap::Args;
+use dulse_backup_rounds::{LossArgs, Published, Rounds, remind_of_master_key, show_in_status};
 use dulse_client::{
     Client, ClientError,
     backup::{BackupDir, BackupWriter, inventory, report_mirror},
     command::Outcome,
 };
+use dulse_process::{Exit, failed, restrict_file_permissions};
 use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
@@ -28,12 +30,7 @@ use dulse_shared::{
 };
 use tokio::time::sleep;
 
-use crate::{
-    admin::failed,
-    backup::{LossArgs, Published, Rounds, remind_of_master_key, show_in_status},
-    flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval},
-    process::{Exit, restrict_file_permissions},
-};
+use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
 
 /// Garbage collection runs only between rounds.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);

@@ -5,7 +5,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use dulse_backup_rounds::{Contents, ImportState, Restore, await_served};
 use dulse_client::command::Outcome;
+use dulse_process::{Exit, damaged, failed};
 use dulse_shared::{id::ReplicaPlacement, wire::RestoreVolume};
 
 use super::{
@@ -13,10 +15,8 @@ use super::{
     verify::open_backup,
 };
 use crate::{
-    admin::{damaged, failed, quarantine_orphans},
-    backup::{Contents, ImportState, Restore, await_served},
+    admin::quarantine_orphans,
     flags::{DataArgs, parse_replication},
-    process::Exit,
 };
 
 /// Restore a backup into a new, empty cluster: its volumes, S3 catalog and access keys.

@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use dulse_backup_rounds::{await_served, descends_from, open_files, require_inventory};
 use dulse_catalog::Catalog;
 use dulse_client::{
     Client,
     backup::{Manifest, VolumeEntry, assign_volume, upload_volume},
     command::Outcome,
 };
+use dulse_process::{Exit, damaged, failed};
 use dulse_shared::{
     id::VolumeId,
     wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload},
@@ -16,12 +18,7 @@ use dulse_shared::{
 use tokio::task::spawn_blocking;
 
 use super::verify::open_backup;
-use crate::{
-    admin::{damaged, failed},
-    backup::{await_served, descends_from, open_files, require_inventory},
-    flags::S3AdminArgs,
-    process::Exit,
-};
+use crate::flags::S3AdminArgs;
 
 /// Put lost or deleted volumes back from a backup, as they were then.
 ///

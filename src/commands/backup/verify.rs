@@ -6,19 +6,16 @@ use std::{
 };
 
 use clap::Args;
+use dulse_backup_rounds::{ReferenceCheck, ScannedNeedles};
 use dulse_client::{
     backup::{BackupDir, CatalogRows, Manifest, NeedleSet, VolumeEntry},
     command::{Bar, Outcome},
 };
+use dulse_process::{Exit, failed};
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
-use crate::{
-    admin::failed,
-    backup::{ReferenceCheck, ScannedNeedles},
-    flags::OutputArgs,
-    process::Exit,
-};
+use crate::flags::OutputArgs;
 
 /// Verify a backup offline: every file's checksum, every needle, and every reference of the S3 catalog.
 ///

@@ -3,23 +3,21 @@
 use std::{env, path::PathBuf, time::Duration};
 
 use clap::{Args, value_parser};
+use dulse_benchmark::{
+    s3_target::Endpoint,
+    workload::{MAX_OBJECTS, Plan},
+};
 use dulse_client::AssignOptions;
+use dulse_process::Exit;
 use dulse_s3::Keys;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
     size::ByteSize,
 };
 
-use super::{
-    s3_target::Endpoint,
-    workload::{MAX_OBJECTS, Plan},
-};
-use crate::{
-    flags::{
-        AdminArgs, CatalogArgs, KeyFileArgs, OutputArgs, parse_bytes, parse_duration,
-        parse_replication, read_text,
-    },
-    process::Exit,
+use crate::flags::{
+    AdminArgs, CatalogArgs, KeyFileArgs, OutputArgs, parse_bytes, parse_duration,
+    parse_replication, read_text,
 };
 
 const DEFAULT_COUNT: u32 = 10_000;

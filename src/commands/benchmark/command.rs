@@ -1,18 +1,16 @@
 //! Starts the benchmark's threads, and connects to its target.
 
-use dulse_shared::net::peer::PeerClient;
-use tokio::runtime::Builder;
-
-use super::{
-    args::BenchmarkArgs,
+use dulse_benchmark::{
     fid_target::FidTarget,
     measurement::{measure_fids, measure_s3},
     s3_target::{Endpoint, S3Target},
 };
-use crate::{
-    commands::s3::{await_first_start, find_endpoint, find_full_access_key},
-    process::{Exit, raise_open_files},
-};
+use dulse_process::{Exit, raise_open_files};
+use dulse_shared::net::peer::PeerClient;
+use tokio::runtime::Builder;
+
+use super::args::BenchmarkArgs;
+use crate::commands::s3::{await_first_start, find_endpoint, find_full_access_key};
 
 pub(crate) fn run(args: &BenchmarkArgs) -> Result<(), Exit> {
     let plan = args.plan()?;

@@ -6,14 +6,5 @@
 
 mod args;
 mod command;
-mod fid_target;
-mod histogram;
-mod measurement;
-mod payload;
-mod report;
-mod s3_target;
-mod statistics;
-mod target;
-mod workload;
 
 pub(crate) use self::{args::BenchmarkArgs, command::run};

@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use dulse_client::command;
+use dulse_process::Exit;
 use dulse_shared::{
     id::ReplicaPlacement,
     net::address::{ServerAddress, master_address},
@@ -20,7 +21,6 @@ use crate::{
         runtime::to_exit,
     },
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
-    process::Exit,
 };
 
 /// Inspect and administer the cluster.

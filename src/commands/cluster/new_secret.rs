@@ -8,12 +8,11 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::{Exit, failed};
 use dulse_shared::{
     disk::{fsync_dir, parent},
     net::cluster_secret::ClusterSecret,
 };
-
-use crate::{admin::failed, process::Exit};
 
 /// Readable and writable only by the owner.
 const MODE: u32 = 0o600;

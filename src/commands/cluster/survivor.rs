@@ -4,6 +4,7 @@ use std::{path::Path, time::Duration};
 
 use clap::{ArgMatches, parser::ValueSource};
 use dulse_master::Survivor;
+use dulse_process::Exit;
 use dulse_shared::{
     net::{
         address::ServerAddress,
@@ -11,8 +12,6 @@ use dulse_shared::{
     },
     wire::{Masters, route},
 };
-
-use crate::process::Exit;
 
 const PROBE_LIMIT: Duration = Duration::from_secs(3);
 

@@ -8,13 +8,14 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::Exit;
 
 use super::{
     arguments::{Arguments, parse_address},
     directories,
     variables::Variables,
 };
-use crate::{flags::DEFAULTS_VARIABLE, process::Exit};
+use crate::flags::DEFAULTS_VARIABLE;
 
 /// MinIO listens on every address, and stores nothing without a key.
 const DEFAULTS: &str = "bind=0.0.0.0 advertise=127.0.0.1 s3-port=9000 s3-only=true";

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, env, path::Path};
 
-use crate::{
-    flags::{read_minio_secret, read_text},
-    process::Exit,
-};
+use dulse_process::Exit;
+
+use crate::flags::{read_minio_secret, read_text};
 
 /// The root key of a MinIO that is given none.
 const DEFAULT_KEY: &str = "minioadmin";

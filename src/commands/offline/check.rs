@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_client::command::Bar;
+use dulse_process::{Exit, failed};
 use dulse_shared::clock::Clock;
 use dulse_volume::{
     disk::{Disk, RealDisk},
@@ -14,8 +15,6 @@ use dulse_volume::{
     },
 };
 use serde_json::{Value, json};
-
-use crate::{admin::failed, process::Exit};
 
 /// Verify the volumes in the data directories of a stopped server.
 ///

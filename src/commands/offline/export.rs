@@ -7,6 +7,7 @@ use std::{
 
 use clap::Args;
 use dulse_client::command::Bar;
+use dulse_process::{Exit, failed};
 use dulse_shared::{
     clock::Clock,
     id::{Collection, VolumeId},
@@ -18,8 +19,6 @@ use dulse_volume::{
         export::{ExportOptions, ShardOptions, export_with_shards},
     },
 };
-
-use crate::{admin::failed, process::Exit};
 
 /// Export the needles of a stopped server as files.
 ///

@@ -4,17 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use dulse_client::command::Bar;
+use dulse_process::{Exit, failed, one_line};
 use dulse_shared::id::VolumeId;
 use dulse_volume::{
     disk::RealDisk,
     offline::seaweedfs_ec::{
         EcVolume, ImportOptions, ImportReport, Importer, Outcome, Phase, Progress, find_volumes,
     },
-};
-
-use crate::{
-    admin::failed,
-    process::{Exit, one_line},
 };
 
 /// Convert SeaweedFS's erasure-coded volumes to ordinary volumes.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::Args;
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{
     AccessAdmin, Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider,
     DeclaredRole, DeclaredUser, Keys, Permission, Quota,
@@ -15,11 +16,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{KeyFileArgs, RootKeyArgs, S3AdminArgs, parse_interval},
-    process::Exit,
-};
+use crate::flags::{KeyFileArgs, RootKeyArgs, S3AdminArgs, parse_interval};
 
 /// Create or update the buckets, users, groups, roles, policies and providers that a file declares.
 ///

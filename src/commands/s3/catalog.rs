@@ -5,13 +5,10 @@ use std::sync::Arc;
 use clap::{Subcommand, ValueEnum};
 use dulse_client::S3Catalog;
 use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
+use dulse_process::{Exit, request_failed};
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{OutputArgs, S3AdminArgs},
-    process::Exit,
-};
+use crate::flags::{OutputArgs, S3AdminArgs};
 
 /// Show where the catalog is, or move it between the masters and PostgreSQL.
 #[derive(Debug, Subcommand)]

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use clap::{Args, Subcommand};
 use dulse_catalog::Catalog;
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_access_keys};
 use tokio::net::TcpStream;
 
@@ -23,9 +24,8 @@ use super::{
     users::{self, UserCommand},
 };
 use crate::{
-    admin::{S3Data, request_failed},
+    admin::S3Data,
     flags::{AdminArgs, DataArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
-    process::Exit,
 };
 
 /// A running gateway accepts a connection within this time.

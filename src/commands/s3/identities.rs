@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::{ArgGroup, Args, Subcommand};
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{
     AccessAdmin, Declaration, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
     IdentityKind::{self, Group, Policy, Provider, Role, User},
@@ -14,11 +15,7 @@ use dulse_s3::{
 use serde_json::Value;
 
 use super::{keys::connect, output::print_line};
-use crate::{
-    admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_interval, read_text},
-    process::Exit,
-};
+use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_interval, read_text};
 
 /// List, create or delete groups, and change their members.
 #[derive(Debug, Subcommand)]

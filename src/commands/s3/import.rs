@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
+use dulse_process::Exit;
 use dulse_s3::{
     AccessAdmin, Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys,
     check_bucket_name,
@@ -14,7 +15,6 @@ use super::output::print_line;
 use crate::{
     admin::{S3Data, with_progress},
     flags::{DataArgs, KeyFileArgs, OutputArgs, read_secret, read_text},
-    process::Exit,
 };
 
 /// Copy buckets from MinIO or another running S3 store, with versions, tags, locks and settings.

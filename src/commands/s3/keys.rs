@@ -3,16 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval},
-    process::Exit,
-};
+use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval};
 
 /// List, create, rotate or delete access keys.
 #[derive(Debug, Subcommand)]

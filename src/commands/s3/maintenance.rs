@@ -5,14 +5,12 @@ use std::{collections::BTreeSet, slice};
 use clap::Args;
 use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_client::backup::inventory;
+use dulse_process::{Exit, failed, request_failed};
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
 
 use super::output::print_line;
-use crate::{
-    admin::{S3Data, Scanned, failed, request_failed, with_progress},
-    process::Exit,
-};
+use crate::admin::{S3Data, Scanned, with_progress};
 
 /// What a rebuild restores.
 #[derive(Debug, Args)]

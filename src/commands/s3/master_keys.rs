@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
     replace_master_key,
@@ -10,11 +11,7 @@ use dulse_s3::{
 use serde_json::json;
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{OutputArgs, S3AdminArgs},
-    process::Exit,
-};
+use crate::flags::{OutputArgs, S3AdminArgs};
 
 /// Add or list the master keys of server-side encryption.
 #[derive(Debug, Subcommand)]

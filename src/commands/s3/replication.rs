@@ -1,16 +1,13 @@
 //! The commands for bucket replication.
 
 use clap::{Args, Subcommand};
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{ReplicationReport, TargetAdmin};
 use dulse_shared::plural::counted;
 use serde_json::json;
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs},
-    process::Exit,
-};
+use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs};
 
 /// Verify the replication of a bucket. `dulse s3 target` defines its destination.
 #[derive(Debug, Subcommand)]

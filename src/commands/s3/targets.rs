@@ -4,14 +4,11 @@ use std::{num::NonZeroU64, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use dulse_client::command::add_table;
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
 
 use super::output::print_line;
-use crate::{
-    admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, read_text},
-    process::Exit,
-};
+use crate::flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes, read_text};
 
 /// Manage the webhooks and NATS streams that get events, and the S3 stores that get replicas.
 #[derive(Debug, Subcommand)]

@@ -2,16 +2,13 @@
 
 use clap::{ArgGroup, Subcommand};
 use dulse_client::command::add_table;
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{BucketUsage, Quota};
 use dulse_shared::size::ByteSize;
 use serde_json::json;
 
 use super::{keys::connect, output::print_line};
-use crate::{
-    admin::request_failed,
-    flags::{OutputArgs, S3AdminArgs},
-    process::Exit,
-};
+use crate::flags::{OutputArgs, S3AdminArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UsageCommand {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use dulse_process::{Exit, request_failed};
 use dulse_s3::{IdentityKind, Question, UserInfo};
 use dulse_shared::wire::Code;
 use serde_json::json;
@@ -12,11 +13,7 @@ use super::{
     keys::{PermissionArgs, connect, describe_permissions},
     output::print_line,
 };
-use crate::{
-    admin::request_failed,
-    flags::{OutputArgs, S3AdminArgs, read_text},
-    process::Exit,
-};
+use crate::flags::{OutputArgs, S3AdminArgs, read_text};
 
 const DEFAULT_POLICY: &str = "default";
 

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use dulse_process::Exit;
 use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
 use dulse_volume::config::check_volume_size_limit;
 
@@ -14,11 +15,12 @@ use super::{
 };
 use crate::{
     flags::{S3Settings, ServerArgs, server_dirs},
-    process::Exit,
     roles::{
         gateway::start_in_server,
-        lifetime::{self, Running},
-        listening::{self, default_dir},
+        lifetime,
+        lifetime::Running,
+        listening,
+        listening::default_dir,
         minio_data, mounts,
         ready::ReadyText,
         s3_listener::{GatewayPorts, S3Listener},

@@ -11,7 +11,6 @@
 
 mod assembly;
 mod disks;
-mod local;
 mod one_disk;
 mod plan;
 mod storage;

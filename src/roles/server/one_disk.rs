@@ -5,6 +5,8 @@
 use std::path::Path;
 
 use dulse_master::{Colocation, Master, MasterConfig};
+use dulse_process::Exit;
+use dulse_routing::local;
 use dulse_s3::GatewayConfig;
 use dulse_shared::net::{
     address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
@@ -16,19 +18,15 @@ use dulse_volume::{
 };
 
 use super::{
-    local,
     plan::{ServerPlan, volumes_beside},
     storage::{BoundPorts, Storage},
 };
-use crate::{
-    backup::InPlaceRestore,
-    process::Exit,
-    roles::{
-        lifetime::Running,
-        master::start_master,
-        ready::{ReadyText, reachable_host},
-        volume::start_volume,
-    },
+use crate::roles::{
+    in_place_restore::InPlaceRestore,
+    lifetime::Running,
+    master::start_master,
+    ready::{ReadyText, reachable_host},
+    volume::start_volume,
 };
 
 pub(super) struct OneDisk {

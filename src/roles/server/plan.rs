@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use dulse_master::{MasterConfig, MasterOptions, VolumesBeside};
+use dulse_process::Exit;
 use dulse_shared::{
     id::ClusterId,
     net::{address::ServerAddress, listening::Listening},
@@ -12,9 +13,9 @@ use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
 
 use crate::{
     flags::{ServerArgs, VolumeDir},
-    process::Exit,
     roles::{
-        listening::{self, cluster_port},
+        listening,
+        listening::cluster_port,
         master::{master_config, master_options},
         volume::{volume_config, volume_options, with_limits},
     },

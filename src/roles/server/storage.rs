@@ -2,12 +2,10 @@
 
 use std::net::SocketAddr;
 
+use dulse_process::Exit;
 use dulse_s3::GatewayConfig;
 
-use crate::{
-    process::Exit,
-    roles::{lifetime::Running, ready::ReadyText},
-};
+use crate::roles::{lifetime::Running, ready::ReadyText};
 
 /// The masters and volume servers of a process, once they are ready.
 pub(super) trait Storage: Running {

@@ -7,6 +7,18 @@ use std::{
 
 use super::snapshot::Names;
 
+const SOURCES: [&str; 10] = [
+    "master/src",
+    "master/admin/src",
+    "master/core/src",
+    "master/raft/src",
+    "s3/src",
+    "s3/admin/src",
+    "s3/gateway/src",
+    "s3/store/src",
+    "shared/src/wire",
+    "volume/src",
+];
 /// Words that a finding replaces in the commands that it suggests.
 const PLACEHOLDERS: [&str; 2] = ["BUCKET", "NAME"];
 
@@ -14,7 +26,7 @@ pub(super) fn names() -> Names {
     let root = env::var_os("DULSE_INTERFACE_SOURCE");
     let root = root.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
     let mut names = error_codes(&root.join("shared/src/wire/problem.rs"));
-    for dir in ["master/src", "volume/src", "s3/src", "shared/src/wire"].map(|dir| root.join(dir)) {
+    for dir in SOURCES.map(|dir| root.join(dir)) {
         add_finding_codes(&dir, &mut names);
     }
     names

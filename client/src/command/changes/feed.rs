@@ -6,13 +6,12 @@ use axum::{
     body::{Body, to_bytes},
     http::{Request, header},
 };
+use dulse_client_core::files::client::Client;
 use dulse_shared::id::{Collection, VolumeId};
 use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::files::client::Client;
 
 /// Longer than a server waits for a volume's primary.
 const CALL_LIMIT: Duration = Duration::from_secs(30);

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use dulse_client_core::files::client::Client;
 use dulse_shared::{id::VolumeId, platform};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
@@ -24,7 +25,6 @@ use super::{
     cursor_file::{CursorFile, Cursors},
     feed::{Feed, FeedError, ListedVolume, Page},
 };
-use crate::files::client::Client;
 
 /// Bounds what a restart repeats, and how long a backlog delays the changes of idle volumes.
 const PAGES_PER_ROUND: usize = 20;

@@ -10,6 +10,7 @@ use std::{
 };
 
 use dulse_client::backup::BackupDir;
+use dulse_process::Exit;
 use dulse_shared::{disk::lock_dir, id::ServerId};
 use dulse_volume::disk::DataDirError;
 
@@ -19,7 +20,7 @@ use super::{
     roster::{ROSTER_FILE, Roster},
     state::State,
 };
-use crate::{process::Exit, roles::mounts};
+use crate::roles::mounts;
 
 /// The directories that could be read.
 type Found<'a> = Vec<(&'a Path, Contents)>;

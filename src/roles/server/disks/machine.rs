@@ -3,14 +3,12 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use dulse_master::{MasterConfig, MasterOptions};
+use dulse_routing::disks::LiveRoles;
 use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
 use dulse_volume::{VolumeServerConfig, server::VolumeOptions};
 use parking_lot::Mutex;
 
-use super::{
-    routing::LiveRoles,
-    state::{Condition, State},
-};
+use super::state::{Condition, State};
 
 /// The interval at which tasks poll the state.
 pub(super) const TICK: Duration = Duration::from_millis(100);

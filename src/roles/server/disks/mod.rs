@@ -22,7 +22,6 @@ mod ownership;
 mod plan;
 mod ports;
 mod roster;
-mod routing;
 mod start;
 mod state;
 mod supervisor;

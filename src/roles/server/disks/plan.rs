@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use dulse_master::{MasterConfig, MasterStartError};
+use dulse_process::{Exit, one_line};
 use dulse_shared::{
     id::ReplicaPlacement,
     net::{address::ServerAddress, listening::Listening},
@@ -12,7 +13,6 @@ use dulse_volume::VolumeServerConfig;
 use super::ports::following;
 use crate::{
     flags::ServerArgs,
-    process::{Exit, one_line},
     roles::server::plan::{ServerPlan, dir_configs},
 };
 

@@ -1,8 +1,7 @@
 //! The ports of each disk's roles, which follow those of the process.
 
+use dulse_process::{Exit, one_line};
 use dulse_shared::net::{address::ServerAddress, listening::Listening, port::Port};
-
-use crate::process::{Exit, one_line};
 
 /// The addresses of `count` roles, after the two ports of the process at `base`.
 pub(super) fn following(

@@ -7,6 +7,12 @@ use std::{
     time::Duration,
 };
 
+use dulse_process::{Exit, one_line};
+use dulse_routing::{
+    disks,
+    disks::{AnyMaster, LiveRoles, LocalDisks},
+    remote::remote_masters,
+};
 use dulse_s3::GatewayConfig;
 use dulse_shared::{
     id::ReplicaPlacement,
@@ -21,13 +27,10 @@ use super::{
     maintenance,
     plan::DiskPlan,
     ports::reserve,
-    routing::{self, AnyMaster, LiveRoles, LocalDisks},
     supervisor::Supervisor,
 };
 use crate::{
-    admin::remote_masters,
     flags::AdminArgs,
-    process::{Exit, one_line},
     roles::{
         lifetime::Running,
         ready::ReadyText,
@@ -100,7 +103,7 @@ impl SeveralDisks {
 
 impl Storage for SeveralDisks {
     fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
-        Ok(routing::gateway_config(self.any_master.clone(), self.local_disks.clone()))
+        Ok(disks::gateway_config(self.any_master.clone(), self.local_disks.clone()))
     }
 
     fn note_s3(&self, port: u16) {
@@ -172,7 +175,7 @@ impl ProcessPorts {
     }
 
     fn serve(self, machine: &Machine, tasks: &Tasks) {
-        routing::serve(&machine.live, self.volume, self.master, &machine.metrics, tasks);
+        disks::serve(&machine.live, self.volume, self.master, &machine.metrics, tasks);
     }
 }
 

@@ -6,6 +6,8 @@
 use std::{sync::Arc, time::Duration};
 
 use dulse_master::{Master, MasterConfig, VolumesBeside};
+use dulse_process::Exit;
+use dulse_routing::disks::LiveVolume;
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, metrics::Metrics, tasks::Tasks},
@@ -17,18 +19,15 @@ use tokio::{
 };
 
 use super::{
-    directory::{self, MASTER_DIR},
+    directory,
+    directory::MASTER_DIR,
     discovery::name_of,
     evacuation,
     machine::{Machine, TICK},
     monitor::monitor,
-    routing::LiveVolume,
     state::{MountedDisk, State},
 };
-use crate::{
-    process::Exit,
-    roles::{master::start_master, server::plan, volume::start_volume},
-};
+use crate::roles::{master::start_master, server::plan, volume::start_volume};
 
 /// Before a role that failed on a working disk starts again; it doubles with each failure.
 const FIRST_RESTART_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,62 @@
+//! Appends a volume's new records to its copy, in place.
+//!
+//! They count only once a manifest has the new lengths. Until then, opening the directory removes them.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_shared::wire::FileDigest;
+use tokio::task::spawn_blocking;
+
+use super::{BackupDir, FileEntry, VolumeEntry, digest, download::Download};
+
+/// Verifies the records in a directory's `.dat` file beyond the entry's length, and appends their rows to its
+/// index. Returns the digest of the volume's live needles, or `InvalidData` if the records are unusable.
+pub type IndexTail = fn(&VolumeEntry, &Path) -> io::Result<u64>;
+
+/// A copy that may grow.
+pub(crate) struct Appender {
+    pub(crate) entry: VolumeEntry,
+    pub(crate) dir: PathBuf,
+    pub(crate) index_tail: IndexTail,
+    /// Keeps the next run out while a thread of a cancelled one still writes.
+    pub(crate) _lock: Arc<BackupDir>,
+}
+
+impl Appender {
+    /// Whether its files also belong to another backup, as after `cp -al`.
+    pub(crate) fn is_shared(&self) -> bool {
+        let is_linked = |path| fs::metadata(path).is_ok_and(|file| file.nlink() > 1);
+        self.entry.paths(&self.dir).into_iter().any(is_linked)
+    }
+
+    /// Returns the longer entry, and the digest of its live needles.
+    pub(crate) async fn append(
+        self,
+        mut download: Download,
+        bytes: u64,
+    ) -> io::Result<(VolumeEntry, u64)> {
+        self.entry.check_lengths(&self.dir)?;
+        let ([dat, idx, vif], [dat_path, idx_path, _]) =
+            (self.entry.files, self.entry.paths(&self.dir));
+        let written = FileDigest { bytes: dat.bytes, crc32c: dat.crc32c.unwrap_or_default() };
+        let dat = download.append_to(&dat_path, written, bytes, drop).await?;
+        let indexed = spawn_blocking(move || {
+            let (idx, needles) = self.extend_index(idx, &idx_path)?;
+            Ok((VolumeEntry { files: [dat.into(), idx, vif], ..self.entry.clone() }, needles))
+        });
+        indexed.await?
+    }
+
+    fn extend_index(&self, idx: FileEntry, path: &Path) -> io::Result<(FileEntry, u64)> {
+        idx.verify(path).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let needles = (self.index_tail)(&self.entry, &self.dir)?;
+        File::open(path)?.sync_all()?;
+        Ok((digest::of_file(path)?.into(), needles))
+    }
+}

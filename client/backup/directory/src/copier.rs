@@ -1,0 +1,306 @@
+//! One pass over a cluster's volumes: appends new records to the copies, then replaces those that cannot grow.
+//!
+//! A volume that has lost records never changes its copy, unless the operator accepts that.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_client_core::{admin::cluster_health::HealthyServer, files::client::Client};
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::{ClusterId, VolumeId},
+    wire::{
+        VolumeSpec,
+        mirror::{TailCursor, TailHeader, TailRequest},
+    },
+};
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+
+use super::{
+    VolumeEntry,
+    append::IndexTail,
+    directory::remove,
+    download::{Download, SnapshotHeader},
+    volume_set::VolumeSet,
+};
+
+pub(crate) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
+
+/// Hides the round trips to a distant site. Each volume that grows has its index in memory.
+const PARALLEL_TAILS: usize = 8;
+/// A copy keeps the garbage that a vacuum removes, until it is this many times the volume's size.
+const MAX_BLOAT: u64 = 2;
+/// A corrupt volume is downloaded again after this many times the duration of the attempt.
+const CORRUPT_BACKOFF: u32 = 10;
+
+/// How a run treats the volumes. A mirror uses clones of one value for all its rounds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// Without it, a volume that changed is copied in full.
+    pub index_tail: Option<IndexTail>,
+    /// Volumes that are copied in full, even if they have lost records.
+    pub accept: BTreeSet<VolumeId>,
+    /// Whether to drop the volumes that the cluster no longer has.
+    pub prune: bool,
+    corrupt: Arc<Mutex<BTreeMap<VolumeId, Backoff>>>,
+}
+
+#[derive(Debug)]
+struct Backoff {
+    since: BootTime,
+    pause: Duration,
+    cause: String,
+}
+
+/// The bytes that a volume's copy received, or why it is out of date.
+pub(crate) type Transferred = io::Result<u64>;
+
+/// The result of asking for a volume's new records.
+enum Tail {
+    Current { entry: VolumeEntry, cursor: TailCursor, bytes: u64, volume_bytes: u64 },
+    NeedsWhole,
+    Diverged,
+}
+
+pub(crate) struct Copier<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) cluster: ClusterId,
+    pub(crate) servers: &'a [HealthyServer],
+    pub(crate) set: &'a mut VolumeSet,
+    pub(crate) options: &'a mut CopyOptions,
+    pub(crate) verify: VerifyEntry,
+}
+
+impl<'a> Copier<'a> {
+    pub(crate) async fn update(mut self, specs: &[VolumeSpec]) -> BTreeMap<VolumeId, Transferred> {
+        let this = &self;
+        let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
+        let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(PARALLEL_TAILS);
+        let mut tails: Vec<_> = tails.collect().await;
+        tails.sort_by_key(|(_, spec)| spec.id);
+        let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
+        for (tail, spec) in tails {
+            if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
+                && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
+            {
+                bloated.push((spec.clone(), *volume_bytes));
+            }
+            results.insert(spec.id, self.complete(&spec, tail).await);
+        }
+        for (spec, volume_bytes) in bloated {
+            let shed = self.shed_garbage(&spec, volume_bytes).await;
+            let appended = results.remove(&spec.id).and_then(Result::ok).unwrap_or_default();
+            results.insert(spec.id, shed.map(|whole| appended + whole));
+        }
+        for spec in specs {
+            if let Some((entry, _)) = self.set.copies.get_mut(&spec.id) {
+                (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
+            }
+        }
+        results
+    }
+
+    async fn complete(&mut self, spec: &VolumeSpec, tail: io::Result<Tail>) -> Transferred {
+        match tail? {
+            Tail::Diverged => Err(diverged(spec.id)),
+            Tail::NeedsWhole => self.replace_from_any(spec).await,
+            Tail::Current { entry, cursor, bytes, .. } => {
+                self.set.copies.entry(spec.id).and_modify(|(known, _)| *known = entry);
+                self.set.cursors.insert(spec.id, cursor);
+                Ok(bytes)
+            }
+        }
+    }
+
+    /// Only publishing frees the old copy, and that needs space for new records. So this comes last, and
+    /// leaves as much as it takes.
+    async fn shed_garbage(&mut self, spec: &VolumeSpec, volume_bytes: u64) -> Transferred {
+        let replaced = match self.set.require_space(volume_bytes.saturating_mul(2)) {
+            Ok(()) => self.replace_from_any(spec).await,
+            Err(error) => Err(error),
+        };
+        match replaced {
+            Err(error) if self.set.intact(spec.id).is_some() => {
+                eprintln!("volume {} keeps its garbage: {error}", spec.id);
+                Ok(0)
+            }
+            result => result,
+        }
+    }
+
+    /// The servers that clients are sent to: other replicas may be stale.
+    async fn holders(&self, id: VolumeId) -> io::Result<Vec<&'a HealthyServer>> {
+        let locations = self.client.ask(id).await.map_err(io::Error::other)?;
+        let is_holder = |server: &&HealthyServer| locations.iter().any(|it| server.is_at(it));
+        Ok(self.servers.iter().filter(is_holder).collect())
+    }
+
+    fn request(&self, volume: VolumeId, whole: bool) -> TailRequest {
+        let copy = self.set.describe(volume).filter(|_| !self.options.accept.contains(&volume));
+        TailRequest { cluster: self.cluster, volume, copy, whole }
+    }
+
+    /// Replicas are vacuumed, and rot, independently. So one may have the records that another lacks.
+    async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<Tail> {
+        let request = self.request(spec.id, false);
+        let has_full_index = request.copy.is_some_and(|copy| copy.cursor.digest.is_some());
+        let copy = self.set.intact(spec.id).filter(|(it, _)| it.collection == spec.collection);
+        let Some((entry, dir)) = copy.filter(|_| has_full_index) else {
+            return Ok(Tail::NeedsWhole);
+        };
+        let mut verdict = Err(unreachable());
+        for server in self.holders(spec.id).await? {
+            let tail = self.follow(&server.cluster_url, &request, entry).await;
+            verdict = match (verdict, tail.map_err(from(server))) {
+                (_, current @ Ok(Tail::Current { .. })) => return current,
+                (earlier @ Ok(Tail::Diverged), _) | (earlier @ Ok(_), Err(_)) => earlier,
+                (_, latest) => latest,
+            };
+            entry.truncate(dir)?;
+        }
+        verdict
+    }
+
+    async fn follow(
+        &self,
+        url: &str,
+        request: &TailRequest,
+        entry: &VolumeEntry,
+    ) -> io::Result<Tail> {
+        let Some((header, download)) = Download::tail(self.client, url, request).await? else {
+            return Ok(Tail::NeedsWhole);
+        };
+        let TailHeader::Records { bytes, cursor, volume_bytes } = header else {
+            return Ok(if header == TailHeader::Diverged {
+                Tail::Diverged
+            } else {
+                Tail::NeedsWhole
+            });
+        };
+        let current = |entry, digest| match digest == cursor.digest {
+            true => Tail::Current { entry, cursor, bytes, volume_bytes },
+            false => Tail::Diverged,
+        };
+        if bytes == 0 {
+            return Ok(current(entry.clone(), request.copy.and_then(|copy| copy.cursor.digest)));
+        }
+        let appender = self.options.index_tail.and_then(|index| self.set.appender(entry.id, index));
+        let Some(appender) = appender else { return Ok(Tail::NeedsWhole) };
+        self.set.require_space(bytes)?;
+        match appender.append(download, bytes).await {
+            Ok((longer, digest)) => Ok(current(longer, Some(digest))),
+            // Corrupt garbage is never repaired, but does no harm in a whole copy.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                eprintln!("cannot append to volume {} from {url}: {error}", entry.id);
+                Ok(Tail::NeedsWhole)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn replace_from_any(&mut self, spec: &VolumeSpec) -> Transferred {
+        if let Some(Backoff { since, pause, cause }) = self.options.corrupt.lock().get(&spec.id)
+            && Clock::System.since(*since) < *pause
+        {
+            return Err(io::Error::other(cause.clone()));
+        }
+        let (begun, mut last) = (Clock::System.boot(), unreachable());
+        for server in self.holders(spec.id).await? {
+            let replaced = self.replace(&server.cluster_url, spec).await;
+            remove(&self.set.part())?;
+            match replaced.map_err(from(server)) {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => last = error,
+            }
+        }
+        if last.kind() == io::ErrorKind::InvalidData {
+            let pause = Clock::System.since(begun) * CORRUPT_BACKOFF;
+            let backoff = Backoff { since: Clock::System.boot(), pause, cause: last.to_string() };
+            self.options.corrupt.lock().insert(spec.id, backoff);
+        }
+        Err(last)
+    }
+
+    async fn replace(&mut self, url: &str, spec: &VolumeSpec) -> Transferred {
+        let (id, request) = (spec.id, self.request(spec.id, true));
+        let ((snapshot, download), cursor) =
+            match Download::tail(self.client, url, &request).await? {
+                Some((TailHeader::Whole { snapshot, cursor }, body)) => {
+                    ((snapshot, body), Some(cursor))
+                }
+                Some(_) => return Err(diverged(id)),
+                None => (Download::snapshot(self.client, url, id).await?, None),
+            };
+        let header: SnapshotHeader = serde_json::from_str(&snapshot)?;
+        let mut entry = VolumeEntry::new(id, spec.collection.clone());
+        entry.snapshot = Some(snapshot);
+        if request.copy.is_some() && self.has_same_snapshot(&entry, &header) {
+            self.set.cursors.extend(cursor.map(|cursor| (id, cursor)));
+            return Ok(0);
+        }
+        let bytes = header.dat_len.saturating_add(header.idx_len);
+        self.set.require_space(bytes)?;
+        fs::create_dir(self.set.part())?;
+        entry.files = download.save(&header, &entry, &self.set.part()).await?;
+        self.stage_verified(entry, cursor).await?;
+        self.options.accept.remove(&id);
+        Ok(bytes)
+    }
+
+    /// How an unchanged volume is recognized if its server or its copy is from before cursors.
+    fn has_same_snapshot(&self, entry: &VolumeEntry, header: &SnapshotHeader) -> bool {
+        self.set.intact(entry.id).is_some_and(|(known, _)| {
+            (&known.collection, &known.snapshot, known.files[0].bytes)
+                == (&entry.collection, &entry.snapshot, header.dat_len)
+        })
+    }
+
+    async fn stage_verified(
+        &mut self,
+        entry: VolumeEntry,
+        cursor: Option<TailCursor>,
+    ) -> io::Result<()> {
+        let (id, verify, saved, part) =
+            (entry.id, self.verify.clone(), entry.clone(), self.set.part());
+        let Err(damage) = spawn_blocking(move || verify(&saved, &part)).await? else {
+            return self.set.stage(entry, cursor);
+        };
+        let kept = if self.set.intact(id).is_some() {
+            "an older copy stays"
+        } else {
+            self.set.stage(VolumeEntry { snapshot: None, ..entry }, cursor)?;
+            "it is kept despite the damage"
+        };
+        let message = format!(
+            "{damage}; {kept}; list the corrupt needles with `dulse volume scrub --volume {id}`, \
+             then upload them again or delete them"
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
+    }
+}
+
+fn unreachable() -> io::Error {
+    io::Error::other("cannot back up the volume: no server with a replica is reachable")
+}
+
+fn diverged(id: VolumeId) -> io::Error {
+    io::Error::other(format!(
+        "it has lost writes that the backup has, as after a restore or rollback, so its copy stays; \
+         to give those writes up, run once with `--accept {id}`"
+    ))
+}
+
+/// Adds the server to an error.
+fn from(server: &HealthyServer) -> impl Fn(io::Error) -> io::Error {
+    move |error| {
+        io::Error::new(error.kind(), format!("cannot copy the volume from {}: {error}", server.url))
+    }
+}

@@ -1,0 +1,245 @@
+//! A backup directory, and how one backup in it succeeds another.
+//!
+//! A run appends to volumes, and writes all else below `backup.next/`. A crash leaves one of two states:
+//!
+//! 1. There is no `backup.next/backup.json`. Opening the directory truncates the volumes to the
+//!    lengths in the manifest, which gives the previous backup.
+//! 2. There is one: its rename published the new backup, whose files are all synced. Opening the
+//!    directory moves the remaining ones up, the manifest last.
+//!
+//! Pruning publishes the previous backup without some volumes in the same way, from `backup.pruned/`.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::disk::{self, replace_file};
+
+use super::{
+    Decisions, Manifest, VolumeEntry,
+    catalog_file::CATALOG,
+    manifest::{Annex, at},
+};
+
+pub(crate) const MANIFEST: &str = "backup.json";
+pub(crate) const STAGING: &str = "backup.next";
+const PRUNING: &str = "backup.pruned";
+/// Where a server that starts on the directory leaves the volumes that the cluster had deleted.
+const DELETED: &str = "backup.deleted";
+/// A file in the place of `dulse server`'s master directory. It stops versions that would serve the volumes
+/// and ignore the catalog.
+pub(crate) const VERSION_GUARD: &str = "master";
+/// The manifest's name in a directory that has become a server's.
+const RESTORED_MANIFEST: &str = "backup.restored.json";
+/// Only a server's directory has this file.
+const SERVER_IDENTITY: &str = "dulse.json";
+/// The extension of the file that a server adds to each volume before it writes to it.
+const SIDECAR: &str = "dulse";
+/// The added extension of an empty staged file that stands for the removal of a published one.
+pub(crate) const REMOVAL: &str = "removed";
+/// A volume takes about a kilobyte.
+const MAX_MANIFEST_BYTES: u64 = 1 << 30;
+
+/// A backup directory, locked against servers and other commands until it is dropped.
+#[derive(Debug)]
+pub struct BackupDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl BackupDir {
+    /// Whether a directory holds a backup, finished or not, that no server has finished restoring.
+    pub fn is_at(path: &Path) -> bool {
+        let has = |name| path.join(name).exists();
+        if has(SERVER_IDENTITY) {
+            has(MANIFEST) && has(CATALOG)
+        } else {
+            has(MANIFEST) || has(STAGING) || (has(CATALOG) && path.join(VERSION_GUARD).is_file())
+        }
+    }
+
+    /// Locks a directory, and puts the files of its last published backup in place.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let lock = disk::lock_dir(path).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => io::Error::new(
+                error.kind(),
+                "cannot lock the backup directory: it is in use by a server or another backup \
+                     command",
+            ),
+            _ => error,
+        });
+        let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
+        for staging in [path.join(PRUNING), dir.staging()] {
+            dir.promote(&staging).map_err(at(&staging))?;
+        }
+        dir.truncate_unpublished().map_err(|error| {
+            let message = format!(
+                "cannot remove the records of an unfinished run: {error}; if the backup is \
+                 read-only, use a writable copy of it"
+            );
+            io::Error::new(error.kind(), message)
+        })?;
+        Ok(dir)
+    }
+
+    fn truncate_unpublished(&self) -> io::Result<()> {
+        // An unreadable manifest is reported later, by the caller that needs it.
+        let Ok((manifest, Annex { cursors, .. })) = self.manifest_with_annex() else {
+            return Ok(());
+        };
+        for volume in manifest.volumes.iter().filter(|volume| cursors.contains_key(&volume.id)) {
+            let [dat, ..] = volume.paths(&self.path);
+            if !self.is_served() && !dat.with_extension(SIDECAR).try_exists()? {
+                volume.truncate(&self.path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn staging(&self) -> PathBuf {
+        self.path.join(STAGING)
+    }
+
+    /// Whether a server was ever started on it, and so may have changed its volumes.
+    pub fn is_served(&self) -> bool {
+        self.path.join(SERVER_IDENTITY).exists()
+    }
+
+    /// The published manifest; `NotFound` if no run has finished.
+    pub fn manifest(&self) -> io::Result<Manifest> {
+        self.manifest_with_annex().map(|(manifest, _)| manifest)
+    }
+
+    /// The operator decisions in the published manifest. Formats before 4 have none.
+    pub fn decisions(&self) -> io::Result<Decisions> {
+        Ok(self.manifest_with_annex()?.1.decisions.unwrap_or_default())
+    }
+
+    pub(crate) fn manifest_with_annex(&self) -> io::Result<(Manifest, Annex)> {
+        let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
+        if !path.try_exists()? {
+            let mut message =
+                format!("{} holds no finished backup: {MANIFEST} is missing", self.path.display());
+            if self.path.join(CATALOG).exists() {
+                message += " (copy it from the original; without it, a server can start on a copy of the volume \
+                            files alone, and `dulse s3 rebuild` recovers the objects)";
+            }
+            return Err(io::Error::new(io::ErrorKind::NotFound, message));
+        }
+        let read =
+            File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
+        read.and_then(|_| Manifest::decode(&text, &self.path)).map_err(at(&path))
+    }
+
+    /// Makes the staged files the backup. Nothing else may be staged.
+    pub(crate) fn publish(&self, manifest: &str) -> io::Result<()> {
+        self.publish_from(&self.staging(), manifest)
+    }
+
+    /// Replaces the manifest by one without these volumes, and removes their files. Staged files stay.
+    pub(crate) fn drop_volumes(&self, manifest: &str, volumes: &[VolumeEntry]) -> io::Result<()> {
+        let staging = self.path.join(PRUNING);
+        remove(&staging)?;
+        disk::create_dir(&staging)?;
+        for path in volumes.iter().flat_map(|volume| volume.paths(&staging)) {
+            File::create(path.with_added_extension(REMOVAL))?;
+        }
+        self.publish_from(&staging, manifest)
+    }
+
+    fn publish_from(&self, staging: &Path, manifest: &str) -> io::Result<()> {
+        disk::fsync_dir(staging)?;
+        replace_file(&staging.join(MANIFEST), manifest.as_bytes())?;
+        self.promote(staging)
+    }
+
+    fn promote(&self, staging: &Path) -> io::Result<()> {
+        if !staging.join(MANIFEST).try_exists()? {
+            return Ok(());
+        }
+        for file in fs::read_dir(staging)?.collect::<io::Result<Vec<_>>>()? {
+            let target = self.path.join(file.file_name());
+            if target.extension().is_some_and(|extension| extension == REMOVAL) {
+                remove(&target.with_extension(""))?;
+                disk::fsync_dir(&self.path)?;
+                fs::remove_file(file.path())?;
+            } else if file.file_name() != MANIFEST {
+                fs::rename(file.path(), target)?;
+            }
+        }
+        disk::fsync_dir(&self.path)?;
+        fs::rename(staging.join(MANIFEST), self.path.join(MANIFEST))?;
+        fs::remove_dir(staging)?;
+        disk::fsync_dir(&self.path)
+    }
+
+    /// Unlocks the directory for a server that restores from it, and removes what is in its way.
+    pub fn hand_over(self) -> io::Result<()> {
+        let (Manifest { mut volumes, .. }, annex) = match self.manifest_with_annex() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
+            found => found?,
+        };
+        let deleted = annex.decisions.unwrap_or_default().intent.deleted;
+        for volume in volumes.extract_if(.., |volume| deleted.contains(&volume.id)) {
+            self.set_aside(&volume)?;
+        }
+        for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
+            self.unshare(&path).map_err(at(&path))?;
+        }
+        let guard = self.path.join(VERSION_GUARD);
+        if guard.is_file() {
+            remove(&guard)?;
+        }
+        remove(&self.staging())
+    }
+
+    /// Once a server has run, such files are there because the operator has moved them back.
+    fn set_aside(&self, volume: &VolumeEntry) -> io::Result<()> {
+        let aside = self.path.join(DELETED);
+        for (from, to) in volume.paths(&self.path).iter().zip(volume.paths(&aside)) {
+            if !self.is_served() && from.try_exists()? {
+                disk::create_dir(&aside)?;
+                fs::rename(from, to).map_err(at(from))?;
+                disk::fsync_dir(&aside).and_then(|()| disk::fsync_dir(&self.path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces a file that has other hard links by a copy. The backup that it shares them with would get the
+    /// server's writes, and truncate them as an unfinished run's.
+    fn unshare(&self, path: &Path) -> io::Result<()> {
+        if !fs::metadata(path).is_ok_and(|file| file.nlink() > 1) {
+            return Ok(());
+        }
+        disk::create_dir(&self.staging())?;
+        let copy = self.staging().join("unshared.tmp");
+        remove(&copy)?;
+        fs::copy(path, &copy)?;
+        File::open(&copy)?.sync_all()?;
+        fs::rename(copy, path)?;
+        disk::fsync_dir(&self.path)
+    }
+
+    /// Records that the server has finished restoring: the directory is no longer a backup.
+    pub fn mark_restored(path: &Path) -> io::Result<()> {
+        fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
+        disk::fsync_dir(path)
+    }
+}
+
+/// Removes a file or a directory, if it exists.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
+        _ => Ok(()),
+    }
+}

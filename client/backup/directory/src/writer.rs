@@ -1,0 +1,412 @@
+//! One backup run: adds what changed to the previous backup, then publishes it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_catalog::Export;
+use dulse_client_core::{
+    admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
+};
+use dulse_shared::{
+    clock::Clock,
+    disk::{self, replace_file},
+    id::VolumeId,
+    wire::{FeatureLevel, Inventory, VolumeSpec},
+};
+
+use super::{
+    BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry,
+    catalog_file::{self, CATALOG},
+    cluster_calls::{intent, inventory, volumes_of_servers},
+    copier::{Copier, CopyOptions},
+    directory::{REMOVAL, STAGING, VERSION_GUARD, remove},
+    manifest::{Annex, MasterKeyEntry},
+    volume_set::{PART, VolumeSet},
+};
+
+/// Reads the volume in a directory; an error says what is wrong with it.
+pub type Verify = fn(&Path) -> Result<(), String>;
+
+const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores its S3 catalog.\n";
+
+/// A backup that is not published yet.
+#[derive(Debug)]
+pub struct BackupWriter {
+    client: Client,
+    dir: Arc<BackupDir>,
+    previous: Option<Manifest>,
+    /// Its volumes are filled in when it is published.
+    next: Manifest,
+    set: VolumeSet,
+    options: CopyOptions,
+    /// The bytes that each changed volume has received.
+    received: BTreeMap<VolumeId, u64>,
+    /// Why volumes were not copied in the last pass.
+    errors: BTreeMap<VolumeId, io::Error>,
+    master_keys: Vec<MasterKeyEntry>,
+    /// None before feature level 4.
+    decisions: Option<Decisions>,
+}
+
+/// The volume counts of a backup run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct CopySummary {
+    /// Volumes in the backup.
+    pub total: usize,
+    /// Those that this run downloaded, in full or in part.
+    pub copied: usize,
+    /// Those that the cluster no longer has.
+    pub retained: usize,
+    /// Volumes of the cluster that could not be copied.
+    pub failed: usize,
+    /// The bytes that this run added to the volumes.
+    pub bytes: u64,
+}
+
+impl BackupWriter {
+    /// Starts a run in an empty directory, or in one with a backup of this cluster.
+    pub async fn open(client: &Client, path: &Path) -> Result<Self, ClientError> {
+        let unnamed =
+            || sink(path)(io::Error::new(io::ErrorKind::NotConnected, "the cluster has no id yet"));
+        let cluster = client.health().await?.cluster.ok_or_else(unnamed)?;
+        let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
+        let (dir, (previous, annex)) = (Arc::new(dir), previous.unzip());
+        let Annex { cursors, decisions, .. } = annex.unwrap_or_default();
+        let set = VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors);
+        let set = set.await.map_err(sink(path))?;
+        let started_ms = Clock::System.wall_ns() / 1_000_000;
+        let next = Manifest { cluster, started_ms, ..Manifest::default() };
+        Ok(Self {
+            client: client.clone(),
+            dir,
+            previous,
+            next,
+            set,
+            options: CopyOptions::default(),
+            received: BTreeMap::new(),
+            errors: BTreeMap::new(),
+            master_keys: Vec::new(),
+            decisions,
+        })
+    }
+
+    /// Sets how volumes are copied.
+    pub fn set_options(&mut self, options: CopyOptions) {
+        self.options = options;
+    }
+
+    /// The backup that this one replaces.
+    pub fn previous(&self) -> Option<&Manifest> {
+        self.previous.as_ref()
+    }
+
+    /// Lists a version of an S3 master key that the backup needs in its manifest.
+    pub fn require_master_key(&mut self, name: &str, fingerprint: &str) {
+        let (name, fingerprint) = (name.to_owned(), fingerprint.to_owned());
+        self.master_keys.push(MasterKeyEntry { name, fingerprint });
+    }
+
+    /// The missing needles whose loss an earlier run has accepted.
+    pub fn accepted_missing(&self) -> NeedleSet {
+        self.decisions.as_ref().map(|it| it.accepted_missing.clone()).unwrap_or_default()
+    }
+
+    /// Replaces them. Those of a volume that could not be copied may still exist, and do not count.
+    pub fn accept_missing(&mut self, mut needles: NeedleSet) {
+        if let Some(Decisions { accepted_missing, .. }) = &mut self.decisions {
+            for id in &self.next.failed_volumes {
+                needles.remove(id);
+                needles.extend(accepted_missing.remove_entry(id));
+            }
+            *accepted_missing = needles;
+        }
+    }
+
+    /// Sets the run's place in its series.
+    pub fn set_series(&mut self, series: Series) {
+        self.next.series = Some(series);
+    }
+
+    /// The directory of staged files, the catalog among them.
+    pub fn staging(&self) -> PathBuf {
+        self.dir.staging()
+    }
+
+    /// The volumes so far, each with the directory that has its files.
+    pub fn volumes(&self) -> impl Iterator<Item = &(VolumeEntry, PathBuf)> {
+        self.set.copies.values()
+    }
+
+    /// The volumes that the last pass could not copy, and why.
+    pub fn errors(&self) -> impl Iterator<Item = (VolumeId, &io::Error)> {
+        self.errors.iter().map(|(id, error)| (*id, error))
+    }
+
+    /// Removes the volumes that this run drops from the previous backup at once, so that the run has their space.
+    /// S3's go only with `includes_s3`: the catalog may still need them, which shows only at the end.
+    pub async fn prune_early(&mut self, includes_s3: bool) -> Result<(), ClientError> {
+        let Some(listed) = inventory(&self.client).await? else { return Ok(()) };
+        self.check_cluster(&listed)?;
+        let spared = self.volumes().filter(|(entry, _)| entry.collection.is_s3() && !includes_s3);
+        let kept = spared.map(|(entry, _)| entry.id).chain(ids_of(&listed)).collect();
+        let pruned = self.set.prune(&kept, self.options.prune).and_then(|()| self.drop_pruned());
+        pruned.map_err(sink(self.dir.path()))
+    }
+
+    fn drop_pruned(&mut self) -> io::Result<()> {
+        let is_pruned = |entry: &VolumeEntry| self.set.pruned.contains(&entry.id);
+        if !self.previous.iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
+            return Ok(());
+        }
+        let (mut manifest, mut annex) = self.dir.manifest_with_annex()?;
+        let dropped: Vec<_> = manifest.volumes.extract_if(.., |entry| is_pruned(entry)).collect();
+        for VolumeEntry { id, collection, .. } in &dropped {
+            annex.cursors.remove(id);
+            manifest.failed_volumes.extend(collection.is_s3().then_some(id));
+        }
+        self.dir.drop_volumes(&manifest.encode(&annex)?, &dropped)?;
+        self.previous = Some(manifest);
+        Ok(())
+    }
+
+    /// Stages a catalog export. Its references are for the caller to count.
+    pub async fn write_catalog(&self, export: Export) -> Result<CatalogEntry, ClientError> {
+        catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
+    }
+
+    /// Lists the cluster's volumes and copies what changed. Failures of single volumes go to stderr. It can
+    /// be repeated to catch up.
+    pub async fn copy_volumes(&mut self, verify: Verify) -> Result<CopySummary, ClientError> {
+        self.copy_volumes_with(move |_, dir| verify(dir)).await
+    }
+
+    /// Like [`Self::copy_volumes`]. `verify` also gets the volume's entry, whose snapshot header says which
+    /// records have checksums of their metadata.
+    pub async fn copy_volumes_with(
+        &mut self,
+        verify: impl Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Result<CopySummary, ClientError> {
+        self.next.failed_volumes.clear();
+        self.errors.clear();
+        let listed = inventory(&self.client).await?;
+        // Until an upgrade is finalized, the previous release must be able to restore the backup.
+        let has_cursors = listed
+            .as_ref()
+            .is_some_and(|it| it.settings.feature_level >= FeatureLevel::CONVERGENCE);
+        self.options.index_tail.take_if(|_| !has_cursors);
+        let health = self.client.health().await?;
+        let (specs, unlisted) = self.select_volumes(listed, &health).await?;
+        let copier = Copier {
+            client: &self.client,
+            cluster: self
+                .next
+                .cluster
+                .parse()
+                .map_err(|_| self.refusal("the cluster has no id yet"))?,
+            servers: &health.servers,
+            set: &mut self.set,
+            options: &mut self.options,
+            verify: Arc::new(verify),
+        };
+        for (id, transferred) in copier.update(&specs).await {
+            match transferred {
+                Ok(0) => {}
+                Ok(bytes) => *self.received.entry(id).or_default() += bytes,
+                Err(error) => {
+                    eprintln!("volume {id} is not backed up: {error}");
+                    self.next.failed_volumes.push(id);
+                    self.errors.insert(id, error);
+                }
+            }
+        }
+        if !has_cursors {
+            self.set.cursors.clear();
+        }
+        self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
+        // Read last, so that its ids are above all that were copied.
+        if let Some(listed) = inventory(&self.client).await? {
+            self.check_cluster(&listed)?;
+            if listed.settings.feature_level >= FeatureLevel::VERIFIED_COPIES {
+                self.record_intent(&ids_of(&listed).collect()).await?;
+            }
+            self.next.settings = Some(listed.settings);
+        }
+        let total = self.set.copies.len();
+        let current = specs.iter().filter(|spec| self.set.copies.contains_key(&spec.id)).count();
+        let failed = self.next.failed_volumes.len() + unlisted;
+        let (copied, bytes) = (self.received.len(), self.received.values().sum());
+        Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
+    }
+
+    /// An S3 volume never counts as deleted, because the catalog may reference its needles.
+    async fn record_intent(&mut self, listed: &BTreeSet<VolumeId>) -> Result<(), ClientError> {
+        let entries = self.volumes().map(|(entry, _)| entry);
+        let retained = entries.filter(|it| !listed.contains(&it.id) && !it.collection.is_s3());
+        let intent = intent(&self.client, retained.map(|entry| entry.id).collect()).await?;
+        self.decisions.get_or_insert_default().intent = intent;
+        Ok(())
+    }
+
+    /// The volumes to copy, and how many more the cluster has. Prunes the others.
+    async fn select_volumes(
+        &mut self,
+        listed: Option<Inventory>,
+        health: &ClusterHealth,
+    ) -> Result<(Vec<VolumeSpec>, usize), ClientError> {
+        let (specs, unlisted) = match listed {
+            Some(listed) => {
+                self.check_cluster(&listed)?;
+                let pruned = self.set.prune(&ids_of(&listed).collect(), self.options.prune);
+                pruned.map_err(sink(self.dir.path()))?;
+                for id in listed.unknown {
+                    eprintln!(
+                        "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
+                    );
+                    self.next.failed_volumes.push(id);
+                }
+                (listed.volumes, 0)
+            }
+            None if self.options.prune => {
+                return Err(self.refusal("the leader's version cannot list the volumes to prune"));
+            }
+            None => volumes_of_servers(&self.client, health).await,
+        };
+        match self.options.accept.iter().find(|id| specs.iter().all(|spec| spec.id != **id)) {
+            Some(id) => {
+                let message = format!("cannot accept volume {id}: the cluster does not have it");
+                Err(self.refusal(&message))
+            }
+            None => Ok((specs, unlisted)),
+        }
+    }
+
+    fn check_cluster(&self, listed: &Inventory) -> Result<(), ClientError> {
+        if listed.cluster.to_string() != self.next.cluster {
+            return Err(self.refusal("another cluster has taken the masters' addresses"));
+        }
+        Ok(())
+    }
+
+    fn refusal(&self, message: &str) -> ClientError {
+        sink(self.dir.path())(io::Error::other(message))
+    }
+
+    /// A volume that lost only its index may be the last copy, so it is neither forgotten nor replaced by a
+    /// corrupt one.
+    fn refuse_dropping_volumes(&self) -> io::Result<()> {
+        for entry in self.previous.iter().flat_map(|previous| &previous.volumes) {
+            let [dat, ..] = entry.paths(self.dir.path());
+            let next = self.set.copies.get(&entry.id);
+            let is_kept =
+                next.is_some_and(|(next, _)| next.snapshot.is_some() || entry.snapshot.is_none());
+            if !is_kept && !self.set.pruned.contains(&entry.id) && dat.try_exists()? {
+                return Err(io::Error::other(format!(
+                    "volume {} is damaged in the previous backup, and the cluster has no intact replica: \
+                     move {} to a safe place, then back up again",
+                    entry.id,
+                    dat.display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the previous backup has a catalog, whose needles newer volumes might lack.
+    pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
+        if self.previous.as_ref().is_some_and(|previous| previous.catalog.is_some()) {
+            let message = "the existing backup has an S3 catalog and the new one would not: \
+                           specify a new directory";
+            return Err(self.refusal(message));
+        }
+        Ok(())
+    }
+
+    /// Replaces the previous backup atomically.
+    pub fn publish(mut self, catalog: Option<CatalogEntry>) -> Result<Manifest, ClientError> {
+        if catalog.is_none() {
+            self.allow_volumes_only()?;
+        }
+        self.next.catalog = catalog;
+        self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
+        self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
+        let annex = Annex {
+            master_keys: self.master_keys.clone(),
+            cursors: self.set.cursors.clone(),
+            decisions: self.decisions.take(),
+        };
+        let published =
+            self.complete_staging().and_then(|()| self.dir.publish(&self.next.encode(&annex)?));
+        published.map_err(sink(self.dir.path()))?;
+        Ok(self.next)
+    }
+
+    /// Leaves exactly the files that the new backup adds, replaces or removes.
+    fn complete_staging(&self) -> io::Result<()> {
+        let staging = self.staging();
+        let mut needed: BTreeSet<PathBuf> =
+            self.volumes().flat_map(|(entry, dir)| entry.paths(dir)).collect();
+        needed.extend(self.next.catalog.map(|_| staging.join(CATALOG)));
+        for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
+            if !needed.contains(&file.path()) {
+                remove(&file.path())?;
+            }
+        }
+        for old in self.previous.iter().flat_map(|previous| &previous.volumes) {
+            if self.next.volume(old.id).is_none_or(|new| new.collection != old.collection) {
+                for path in old.paths(&staging) {
+                    fs::File::create(path.with_added_extension(REMOVAL))?;
+                }
+            }
+        }
+        if self.next.catalog.is_some_and(|catalog| catalog.references > 0) {
+            replace_file(&staging.join(VERSION_GUARD), GUARD_TEXT)?;
+        }
+        Ok(())
+    }
+}
+
+/// The volumes that the cluster has, or may have.
+fn ids_of(listed: &Inventory) -> impl Iterator<Item = VolumeId> {
+    listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.iter().copied())
+}
+
+/// Opens a directory for a run, with its previous backup. Refuses one that contains unrelated files.
+fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Annex)>)> {
+    let refused = |why: &str| {
+        let message =
+            format!("{why}: specify a new directory, or one with a backup of this cluster");
+        Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
+    };
+    disk::create_dir(path)?;
+    let dir = BackupDir::open(path)?;
+    if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
+        return refused("a server keeps its volumes there");
+    }
+    let previous = match dir.manifest_with_annex() {
+        Ok((previous, annex)) if previous.cluster == cluster => Some((previous, annex)),
+        Ok(_) => return refused("it has a backup of another cluster"),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),
+        Err(_) if has_other_files(path)? => return refused("it has other files"),
+        Err(_) => None,
+    };
+    disk::create_dir(&dir.staging())?;
+    for interrupted in [path.join(PART), dir.staging().join(PART), dir.staging().join(CATALOG)] {
+        remove(&interrupted)?;
+    }
+    Ok((dir, previous))
+}
+
+fn has_other_files(dir: &Path) -> io::Result<bool> {
+    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(files.iter().any(|file| file.file_name() != "lost+found" && file.file_name() != STAGING))
+}
+
+fn sink(path: &Path) -> impl Fn(io::Error) -> ClientError {
+    move |source| ClientError::Sink { name: path.display().to_string(), source }
+}

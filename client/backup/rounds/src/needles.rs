@@ -1,0 +1,104 @@
+//! Which needles the files of a backed-up volume hold.
+
+use std::{io, path::Path, sync::Arc};
+
+use dulse_client::backup::VolumeEntry;
+use dulse_process::one_line;
+use dulse_shared::id::{Fid, NeedleKey};
+use dulse_volume::{
+    disk::{Disk, OpenMode, RealDisk, VolumeName, read_exact_at},
+    engine::{
+        check::{Finding, check_files},
+        counters::Counters,
+        log::{
+            Snapshot, load_rows,
+            sidecar::{Checkpoint, FileFacts},
+        },
+        map::{Entry, Loader, NeedleMap},
+        open::Files,
+    },
+    format::{CURRENT_VERSION, HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
+};
+
+/// Opens a volume's files for reading.
+pub fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let name = VolumeName { collection: volume.collection.clone(), id: volume.id };
+    Files::open(&disk, dir, &name, OffsetWidth::default(), OpenMode::Read).map_err(io::Error::other)
+}
+
+/// What stands in for the sidecar that a backup lacks. Without it, all records would count as another
+/// program's, whose metadata has no checksum.
+fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
+    let snapshot: Snapshot = serde_json::from_str(volume.snapshot.as_ref()?).ok()?;
+    Some(FileFacts { checkpoint: Checkpoint::of_copy(volume.files[0].bytes), ..snapshot.file })
+}
+
+/// Returns the first corruption in a volume.
+pub fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
+    let scanned = ScannedNeedles::read(volume, dir).map_err(|error| one_line(&error))?;
+    scanned.damage.first().map_or(Ok(()), |damage| Err(damage.to_string()))
+}
+
+/// The needles that a volume's index names. The index of a snapshot may lack its last records.
+pub(crate) struct IndexedNeedles(NeedleMap);
+
+impl IndexedNeedles {
+    pub(crate) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+        let (files, mut loader) = (open_files(volume, dir)?, Loader::default());
+        load_rows(
+            &*files.idx,
+            files.width,
+            0..files.idx.len()?,
+            |IndexRow { key, offset, size }| {
+                loader.enter(key, Entry { offset, size }, |_, _, _| {});
+            },
+        )?;
+        Ok(Self(loader.finish(|_, _, _| {})))
+    }
+
+    /// Equal to that of a replica with the same live needles.
+    pub(crate) fn digest(&self) -> u64 {
+        let mut counters = Counters::default();
+        self.0.iter().for_each(|(key, entry)| counters.moved(key, None, entry, CURRENT_VERSION));
+        counters.digest
+    }
+
+    pub(crate) fn contains(&self, fid: Fid) -> bool {
+        live(&self.0, fid.key).is_some()
+    }
+}
+
+/// The needles of a volume whose every record was read and verified.
+pub struct ScannedNeedles {
+    files: Files,
+    map: NeedleMap,
+    pub count: u64,
+    pub damage: Vec<Finding>,
+}
+
+impl ScannedNeedles {
+    pub fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+        let files = open_files(volume, dir)?;
+        let checked = check_files(&files.subject(facts_of(volume)), &mut drop)?;
+        let mut damage = checked.findings.as_slice().to_vec();
+        // A server rebuilds an index that lags behind.
+        damage.retain(|finding| !matches!(finding, Finding::Index { .. }));
+        Ok(Self { files, map: checked.map, count: checked.counters.live_needles, damage })
+    }
+
+    /// Whether the needle is live, not among the corrupt ones, and has the fid's cookie.
+    pub fn contains(&self, fid: Fid) -> io::Result<bool> {
+        let Some(entry) = live(&self.map, fid.key) else { return Ok(false) };
+        let mut header = [0; HEADER_LEN];
+        read_exact_at(&*self.files.dat, &mut header, entry.offset.as_bytes())?;
+        let names_it =
+            |finding: &Finding| matches!(finding, Finding::Record { key, .. } if *key == fid.key);
+        Ok(NeedleHeader::parse(&header).is_ok_and(|header| header.cookie == fid.cookie)
+            && !self.damage.iter().any(names_it))
+    }
+}
+
+fn live(map: &NeedleMap, key: NeedleKey) -> Option<Entry> {
+    map.lookup(key).filter(|entry| entry.size != RowSize::Tombstone)
+}

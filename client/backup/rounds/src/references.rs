@@ -1,0 +1,138 @@
+//! Checks that a backup's volumes hold every needle that its catalog references, one volume at a time.
+
+use std::{collections::BTreeSet, fmt, io, path::Path};
+
+use dulse_client::backup::{CatalogRows, NeedleSet, ReferenceSpool, VolumeEntry};
+use dulse_s3::{KeyVersion, backup::References};
+use dulse_shared::id::{Fid, VolumeId};
+
+use super::needles::{IndexedNeedles, ScannedNeedles};
+
+/// Missing needles that are named; the others are counted.
+const MAX_EXAMPLES: usize = 5;
+/// The manifest lists them.
+const MAX_ACCEPTED: u64 = 1_000_000;
+
+pub struct ReferenceCheck {
+    spool: ReferenceSpool,
+    unchecked: BTreeSet<VolumeId>,
+    accepted: NeedleSet,
+    accepts_more: bool,
+    report: ReferenceReport,
+}
+
+#[derive(Default)]
+pub struct ReferenceReport {
+    pub references: u64,
+    pub missing: u64,
+    /// Those of them whose loss had not been accepted before.
+    pub newly_missing: u64,
+    /// Those whose loss is accepted from now on.
+    pub(crate) accepted: NeedleSet,
+    pub(crate) master_keys: Vec<KeyVersion>,
+    examples: Vec<String>,
+}
+
+impl ReferenceCheck {
+    /// Collects the references of an export, in a temporary file in `scratch`.
+    pub fn new(rows: CatalogRows, scratch: &Path, accepted: NeedleSet) -> io::Result<Self> {
+        let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
+        for row in rows {
+            let (key, value) = row?;
+            let invalid =
+                |problem| io::Error::other(format!("cannot read catalog row {key:?}: {problem}"));
+            spool.add(references.add(&key, &value).map_err(invalid)?)?;
+        }
+        let report =
+            ReferenceReport { master_keys: references.master_keys(), ..ReferenceReport::default() };
+        spool.add(references.finish())?;
+        Ok(Self {
+            unchecked: spool.volumes().collect(),
+            spool,
+            accepted,
+            accepts_more: false,
+            report,
+        })
+    }
+
+    pub(crate) fn accept_all_missing(&mut self) {
+        self.accepts_more = true;
+    }
+
+    /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.
+    pub(crate) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
+        if !self.unchecked.contains(&volume.id) {
+            return Ok(());
+        }
+        if volume.snapshot.is_some() && self.is_indexed(volume, dir)? {
+            return self.check(volume.id, |_| Ok(true));
+        }
+        let needles = ScannedNeedles::read(volume, dir)?;
+        self.check(volume.id, |fid| needles.contains(fid))
+    }
+
+    fn is_indexed(&self, volume: &VolumeEntry, dir: &Path) -> io::Result<bool> {
+        let index = IndexedNeedles::read(volume, dir)?;
+        let mut batches = self.spool.batches(volume.id);
+        batches
+            .try_fold(true, |all, fids| Ok(all && fids?.into_iter().all(|fid| index.contains(fid))))
+    }
+
+    pub fn check(
+        &mut self,
+        volume: VolumeId,
+        contains: impl Fn(Fid) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        self.unchecked.remove(&volume);
+        for fids in self.spool.batches(volume) {
+            let mut fids = fids?;
+            // Roughly the order of the file.
+            fids.sort_unstable_by_key(|fid| fid.key);
+            for fid in fids {
+                self.report.references += 1;
+                if !contains(fid)? {
+                    let key = fid.key.as_u64();
+                    let is_known =
+                        self.accepted.get(&volume).is_some_and(|keys| keys.contains(&key));
+                    if is_known || (self.accepts_more && self.report.missing < MAX_ACCEPTED) {
+                        self.report.accepted.entry(volume).or_default().insert(key);
+                    }
+                    self.report.missing += 1;
+                    if !is_known {
+                        self.report.add_newly_missing(fid);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The needles of volumes that were not checked are missing.
+    pub fn finish(mut self) -> io::Result<ReferenceReport> {
+        while let Some(volume) = self.unchecked.pop_first() {
+            self.check(volume, |_| Ok(false))?;
+        }
+        Ok(self.report)
+    }
+}
+
+impl ReferenceReport {
+    fn add_newly_missing(&mut self, fid: Fid) {
+        self.newly_missing += 1;
+        if self.examples.len() < MAX_EXAMPLES {
+            // Without the cookie, which is a secret.
+            self.examples.push(format!("needle {} of volume {}", fid.key, fid.volume));
+        }
+    }
+}
+
+impl fmt::Display for ReferenceReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (missing, references, examples) =
+            (self.newly_missing, self.references, self.examples.join(", "));
+        write!(
+            f,
+            "{missing} of {references} needles that the S3 catalog references are missing or corrupt, such as {examples}"
+        )
+    }
+}

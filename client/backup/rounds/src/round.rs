@@ -1,0 +1,278 @@
+//! One round of a backup or mirror: hold garbage collection → export → copy volumes → check → publish.
+//!
+//! The hold precedes the export, so every needle that the export references outlives the copying.
+
+use std::{io::ErrorKind, str::FromStr, sync::Arc, time::Duration};
+
+use clap::Args;
+use dulse_catalog::Catalog;
+use dulse_client::{
+    Client,
+    backup::{
+        BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
+        record_backup,
+    },
+};
+use dulse_process::{Exit, failed};
+use dulse_s3::{
+    KeyVersion,
+    backup::{continue_series, is_catalog_outdated},
+};
+use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
+use tokio::task::spawn_blocking;
+
+use super::{
+    catalog_import::refuse_unfinished_restore,
+    hold::{release_abandoned, while_held},
+    needles::verify_volume,
+    references::{ReferenceCheck, ReferenceReport},
+    tail::index_tail,
+};
+
+pub const OUTDATED: &str =
+    "the S3 catalog is older than the volumes: run `dulse s3 rebuild --replace`";
+
+/// The losses of the cluster that a round may pass on to the backup.
+#[derive(Debug, Args)]
+pub struct LossArgs {
+    /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
+    #[arg(long)]
+    allow_missing: bool,
+    /// Replace these volumes, or with `catalog` the S3 catalog, even if they have lost writes that the backup has.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    accept: Vec<Accepted>,
+    /// Drop the volumes that the cluster no longer has.
+    #[arg(long)]
+    prune: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Accepted {
+    Volume(VolumeId),
+    Catalog,
+}
+
+impl FromStr for Accepted {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "catalog" => Ok(Self::Catalog),
+            _ => text.parse().map(Self::Volume).map_err(|_| "expected a volume id, or `catalog`"),
+        }
+    }
+}
+
+impl LossArgs {
+    pub fn drops_volumes(&self) -> bool {
+        self.prune || !self.accept.is_empty()
+    }
+
+    pub fn copy_options(&self) -> CopyOptions {
+        let mut options = CopyOptions::default();
+        options.index_tail = Some(index_tail);
+        options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
+            Accepted::Volume(id) => Some(*id),
+            Accepted::Catalog => None,
+        }));
+        options.prune = self.prune;
+        options
+    }
+}
+
+/// What the rounds of one command share.
+pub struct Rounds {
+    catalog: Arc<dyn Catalog>,
+    options: CopyOptions,
+    allow_missing: bool,
+    /// A service must not accept a loss that nobody has looked at.
+    is_attended: bool,
+    /// It holds for the catalog that the command first meets.
+    may_accept_catalog: bool,
+    /// The series that began with that acceptance.
+    accepted_series: Option<Series>,
+    /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
+    new_series: Series,
+    /// How long the last round paused garbage collection.
+    pub held: Duration,
+}
+
+pub struct Published {
+    pub manifest: Manifest,
+    pub summary: CopySummary,
+    pub is_outdated: bool,
+    report: ReferenceReport,
+}
+
+impl Rounds {
+    pub fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs, is_attended: bool) -> Self {
+        Self {
+            catalog,
+            options: losses.copy_options(),
+            allow_missing: losses.allow_missing,
+            is_attended,
+            may_accept_catalog: losses.accept.contains(&Accepted::Catalog),
+            accepted_series: None,
+            new_series: Series { id: rand::random(), run: 0 },
+            held: Duration::ZERO,
+        }
+    }
+
+    pub async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        writer.set_options(self.options.clone());
+        refuse_unfinished_restore(&*self.catalog).await?;
+        release_abandoned(&*self.catalog, &writer.staging()).await?;
+        self.continue_series(writer).await?;
+        writer.prune_early(self.allow_missing).await.map_err(failed)
+    }
+
+    /// Copies the volumes without a hold, so that little is left to copy with one.
+    pub async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+        // That may have taken days, and a rollback to any of them must be noticed.
+        self.continue_series(writer).await
+    }
+
+    pub async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
+        let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
+        let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await;
+        self.held = Clock::System.since(begun);
+        let (export, summary) = staged?;
+        let is_outdated = check_current(&writer, catalog).await?;
+        let mut report =
+            check_references(&writer, export, self.allow_missing && self.is_attended).await?;
+        writer.accept_missing(std::mem::take(&mut report.accepted));
+        if report.newly_missing > 0 {
+            if writer.previous().is_some() {
+                self.check_may_replace(&writer, &report)?;
+            }
+            eprintln!("{report}");
+        }
+        let export =
+            CatalogEntry { references: report.references, missing: report.missing, ..export };
+        for version in &report.master_keys {
+            writer.require_master_key(&version.name, &version.fingerprint);
+        }
+        let manifest = writer.publish(Some(export)).map_err(failed)?;
+        Ok(Published { manifest, summary, is_outdated, report })
+    }
+
+    /// Refuses to replace a backup by one that lacks needles, unless the operator has accepted their loss.
+    fn check_may_replace(
+        &self,
+        writer: &BackupWriter,
+        report: &ReferenceReport,
+    ) -> Result<(), Exit> {
+        let no_space = writer.errors().find(|(_, error)| {
+            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        });
+        let message = match no_space {
+            Some((id, error)) => format!(
+                "volume {id} does not fit, so the previous backup is kept: enlarge its disk, pass --prune \
+                 to drop the volumes that the cluster no longer has, or use a new directory ({error})"
+            ),
+            None if self.allow_missing => return Ok(()),
+            None => format!(
+                "{report}; the previous backup is kept: see `dulse status` and `dulse s3 check`, or \
+                 pass --allow-missing to replace it anyway"
+            ),
+        };
+        Err(Exit::Failed(message))
+    }
+
+    /// Refuses unless the cluster's catalog descends from the previous backup's.
+    async fn continue_series(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        let previous = writer.previous().and_then(|previous| previous.series);
+        let mut next =
+            self.run_after(self.accepted_series.or(previous).unwrap_or(self.new_series)).await?;
+        if std::mem::take(&mut self.may_accept_catalog) && next.is_none() {
+            next = self.run_after(self.new_series).await?;
+            self.accepted_series = next;
+        }
+        writer.set_series(next.ok_or_else(lost_state)?);
+        check_current(writer, &*self.catalog).await.map(drop)
+    }
+
+    async fn run_after(&self, Series { id, run }: Series) -> Result<Option<Series>, Exit> {
+        let run = continue_series(&*self.catalog, id, run).await.map_err(failed)?;
+        Ok(run.map(|run| Series { id, run }))
+    }
+}
+
+impl Published {
+    /// The versions of master keys that a restore needs.
+    pub fn master_keys(&self) -> &[KeyVersion] {
+        &self.report.master_keys
+    }
+
+    /// What it lacks of the writes that were acknowledged before the round.
+    pub fn shortfall(&self) -> Option<String> {
+        if let Some(first) = self.manifest.failed_volumes.first() {
+            let volumes = counted(self.summary.failed, "volume");
+            Some(format!(
+                "{volumes} could not be copied, such as volume {first}: see the mirror's log"
+            ))
+        } else if self.report.newly_missing > 0 {
+            Some(self.report.to_string())
+        } else {
+            self.is_outdated.then(|| OUTDATED.to_owned())
+        }
+    }
+}
+
+/// Reports a complete round to the masters. The backup is good whether or not they learn of it.
+pub async fn show_in_status(client: &Client, took: Duration) {
+    if let Err(error) = record_backup(client, took).await {
+        eprintln!("note: `dulse status` will not show this backup: {error}");
+    }
+}
+
+pub fn remind_of_master_key(version: &KeyVersion) {
+    eprintln!("note: the backup does not contain {version}; keep the key file for a restore");
+}
+
+/// Returns whether the catalog is outdated, which only a first backup accepts.
+async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<bool, Exit> {
+    let is_outdated = is_catalog_outdated(catalog).await.map_err(failed)?;
+    if is_outdated && writer.previous().is_some() {
+        return Err(Exit::Failed(format!("the previous backup is kept, because {OUTDATED}")));
+    }
+    Ok(is_outdated)
+}
+
+fn lost_state() -> Exit {
+    let message = "the previous backup is kept: it may contain state that the catalog has lost; \
+                   promote it or restore it with `dulse cluster restore`, back up into a new directory, or give that \
+                   state up by one run with `--accept catalog`";
+    Exit::Failed(message.to_owned())
+}
+
+async fn stage(
+    writer: &mut BackupWriter,
+    catalog: &dyn Catalog,
+) -> Result<(CatalogEntry, CopySummary), Exit> {
+    let export = catalog.export().await.map_err(failed)?;
+    let export = writer.write_catalog(export).await.map_err(failed)?;
+    Ok((export, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
+}
+
+async fn check_references(
+    writer: &BackupWriter,
+    export: CatalogEntry,
+    accepts_missing: bool,
+) -> Result<ReferenceReport, Exit> {
+    let accepted = writer.accepted_missing();
+    let (staging, volumes) = (writer.staging(), writer.volumes().cloned().collect::<Vec<_>>());
+    let checked = spawn_blocking(move || {
+        let mut check =
+            ReferenceCheck::new(CatalogRows::open(&staging, &export)?, &staging, accepted)?;
+        if accepts_missing {
+            check.accept_all_missing();
+        }
+        for (volume, dir) in &volumes {
+            check.check_copied(volume, dir)?;
+        }
+        check.finish()
+    });
+    checked.await.map_err(failed)?.map_err(failed)
+}

@@ -1,0 +1,41 @@
+//! Verifies and indexes the records that were appended to a backed-up volume.
+//!
+//! The rows are not the server's: after a vacuum, the same record has another offset there.
+
+use std::{
+    fs::File,
+    io::{self, BufWriter, Write},
+    path::Path,
+};
+
+use dulse_client::backup::VolumeEntry;
+use dulse_volume::{
+    engine::records::Scanner,
+    format::{IndexRow, Offset, RowSize},
+};
+
+use super::needles::{IndexedNeedles, open_files};
+
+/// A [`dulse_client::backup::IndexTail`].
+pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
+    let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
+    let (files, start) = (open_files(volume, dir)?, volume.files[0].bytes);
+    let [_, idx_path, _] = volume.paths(dir);
+    let mut idx = BufWriter::new(File::options().append(true).open(idx_path)?);
+    let mut scanner =
+        Scanner::new(&*files.dat, files.superblock.version, start, start, files.dat_len);
+    let mut bytes = Vec::new();
+    while let Some(record) = scanner.advance()? {
+        let record =
+            record.map_err(|error| invalid(format!("a new record is corrupt: {error}")))?;
+        let offset = Offset::from_bytes(record.offset)
+            .filter(|offset| files.width.end_of(*offset, record.len).is_some())
+            .ok_or_else(|| invalid("its copy would exceed the maximum file size".to_owned()))?;
+        let row = IndexRow { key: record.key, offset, size: RowSize::of_log(record.size) };
+        bytes.clear();
+        row.write_to(&mut bytes, files.width);
+        idx.write_all(&bytes)?;
+    }
+    idx.flush()?;
+    Ok(IndexedNeedles::read(volume, dir)?.digest())
+}

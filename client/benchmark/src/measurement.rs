@@ -1,0 +1,113 @@
+//! Runs a workload to its end, and reports it.
+//!
+//! The first signal skips to the clean-up, and a second one abandons it. Either way the report names what
+//! remains. No failure to print can prevent the clean-up.
+
+use std::{
+    io::{self, IsTerminal, Write},
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_process::{Exit, Signals};
+use tokio::{
+    runtime::Runtime,
+    signal::unix::{Signal, SignalKind, signal},
+};
+
+use super::{
+    fid_target::FidTarget,
+    report::Report,
+    s3_target::S3Target,
+    target::Target,
+    workload::{Plan, Workload},
+};
+
+/// Workers stop at their next await; only a blocked name lookup takes longer.
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(1);
+
+pub fn measure_fids(
+    runtime: Runtime,
+    target: FidTarget,
+    plan: Plan,
+    is_json: bool,
+) -> Result<(), Exit> {
+    measure(runtime, &Workload::new(target, plan), is_json)
+}
+
+pub fn measure_s3(
+    runtime: Runtime,
+    target: S3Target,
+    plan: Plan,
+    is_json: bool,
+) -> Result<(), Exit> {
+    measure(runtime, &Workload::new(target, plan), is_json)
+}
+
+/// Private, because a generic function is compiled by its caller, and the command line is not optimized.
+fn measure<T: Target>(
+    runtime: Runtime,
+    workload: &Arc<Workload<T>>,
+    is_json: bool,
+) -> Result<(), Exit> {
+    let interruption = runtime.block_on(run_until_signals(workload))?;
+    // No worker may write after the ledger is read.
+    runtime.shutdown_timeout(SHUTDOWN_LIMIT);
+    let report = Report::new(workload, interruption.is_some());
+    let printed = print(&report, is_json);
+    report.notes().for_each(|line| note(&line));
+    match (interruption, report.error) {
+        (Some(signal), error) => {
+            if let Some(error) = error {
+                note(&format!("error: {error}"));
+            }
+            Err(Exit::Interrupted(signal))
+        }
+        (None, Some(error)) => Err(Exit::Failed(error)),
+        (None, None) => {
+            printed.map_err(|error| Exit::Failed(format!("cannot write standard output: {error}")))
+        }
+    }
+}
+
+/// Returns the number of the signal that interrupted the run, if any did.
+async fn run_until_signals<T: Target>(workload: &Arc<Workload<T>>) -> Result<Option<i32>, Exit> {
+    let mut signals = Signals::listen()?;
+    // Closing the terminal interrupts too. Under nohup there is none, and SIGHUP must stay ignored.
+    let mut hangup =
+        io::stderr().is_terminal().then(|| signal(SignalKind::hangup()).ok()).flatten();
+    let mut interruption = None;
+    let watch = async {
+        interruption = Some(tokio::select! {
+            number = signals.next() => number,
+            Some(()) = receive(hangup.as_mut()) => SignalKind::hangup().as_raw_value(),
+        });
+        workload.interrupt();
+        note("\ninterrupted: cleaning up; press Ctrl-C again to stop at once");
+        signals.next().await;
+    };
+    tokio::select! {
+        () = workload.run() => {}
+        () = watch => {}
+    }
+    Ok(interruption)
+}
+
+async fn receive(signal: Option<&mut Signal>) -> Option<()> {
+    signal?.recv().await
+}
+
+fn print(report: &Report, is_json: bool) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    if is_json {
+        writeln!(stdout, "{}", serde_json::to_string(report)?)?;
+    } else if !report.phases.is_empty() {
+        write!(stdout, "{}", report.table())?;
+    }
+    stdout.flush()
+}
+
+/// Unlike `eprintln!`, it does not panic when the terminal is gone.
+fn note(line: &str) {
+    let _ = writeln!(io::stderr(), "{line}");
+}

@@ -1,0 +1,215 @@
+//! The cluster's health, as reported by its masters.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_protocol::status::{Safety, Space};
+use dulse_shared::{
+    net::{
+        address::is_loopback,
+        public_url::{host_of, with_host},
+    },
+    wire::{
+        CodingStatus, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status, Warning,
+        mirror::MirrorStatus,
+    },
+};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::inventory::Inventory;
+use crate::{error::ClientError, files::client::Client};
+
+/// Short, because the response is served from memory.
+const LIMIT: Duration = Duration::from_secs(3);
+
+/// The cluster as one master sees it.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ClusterHealth {
+    /// `healthy`, `at_risk` or `unavailable`.
+    pub verdict: String,
+    /// The findings, most severe first; empty if the cluster is healthy.
+    pub findings: Vec<Finding>,
+    /// The cluster id; `None` until the cluster is initialized.
+    #[serde(default)]
+    pub cluster: Option<String>,
+    /// `host:port` of the leader; empty if there is none.
+    pub leader: String,
+    /// Whether the responding master is the leader.
+    pub is_leader: bool,
+    /// The Raft term.
+    pub term: u64,
+    /// All masters known to the responding one.
+    pub masters: Vec<MasterReport>,
+    /// The known volume servers, including unreachable ones.
+    pub servers: Vec<HealthyServer>,
+    /// The number of volumes in each state.
+    pub volumes: BTreeMap<String, usize>,
+}
+
+/// All that `/cluster/health` returns.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HealthReport {
+    #[serde(flatten)]
+    pub health: ClusterHealth,
+    #[serde(default)]
+    pub feature_level: FeatureLevel,
+    /// Requests to the operator that do not affect the verdict.
+    #[serde(default)]
+    pub notices: Vec<Warning>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<MirrorStatus>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure_coding: Option<CodingStatus>,
+    /// What the verdict means. Older masters send neither this nor the tolerance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tolerance: Option<Tolerance>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safety: Option<Safety>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<Space>,
+    #[serde(default)]
+    pub unreachable_masters: Vec<String>,
+    /// The volume servers that have not reported to the responding master.
+    #[serde(default)]
+    pub unreported_servers: Vec<String>,
+    #[serde(flatten)]
+    pub inventory: Inventory,
+    /// The findings and notices as the master sent them, with the fields that the released types lack.
+    #[serde(skip)]
+    pub verbatim: Map<String, Value>,
+}
+
+/// The further losses that the cluster survives, and how many there are of each.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tolerance {
+    #[serde(flatten)]
+    pub losses: Counts<Option<usize>>,
+    pub of: Counts<usize>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Counts<T> {
+    pub servers: T,
+    pub disks: T,
+    pub machines: T,
+    pub masters: usize,
+}
+
+/// A problem that affects the cluster's health.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Finding {
+    /// Its severity, on the scale of [`ClusterHealth::verdict`].
+    pub verdict: String,
+    /// A stable, machine-readable code.
+    pub code: String,
+    /// A message with the cause and the remedy.
+    pub sentence: String,
+}
+
+/// A volume server, in any state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct HealthyServer {
+    /// `host:port`, for the cluster.
+    pub url: String,
+    /// Its address for external clients.
+    pub public_url: String,
+    /// `host:port` of its cluster port.
+    pub cluster_url: String,
+    /// Its data center.
+    pub data_center: String,
+    /// Its rack.
+    pub rack: String,
+    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
+    pub state: String,
+    /// A description of the admin operation in progress on it, such as a drain.
+    #[serde(default)]
+    pub plan: String,
+    /// The number of volumes that it holds.
+    pub volumes: usize,
+    /// How many more volumes it can hold.
+    pub free_slots: u64,
+    /// The number of volumes that it serves at an outdated epoch.
+    pub volumes_behind: usize,
+}
+
+impl HealthyServer {
+    /// Whether a lookup result refers to this server. A lookup may replace a loopback host with the request's host.
+    #[doc(hidden)]
+    pub fn is_at(&self, location: &Location) -> bool {
+        let (own, named) = (host_of(&self.url), host_of(&location.url));
+        location.url == self.url
+            || (is_loopback(own)
+                && !is_loopback(named)
+                && with_host(&location.url, own) == self.url)
+    }
+}
+
+impl ClusterHealth {
+    /// Whether the verdict is `healthy`.
+    pub fn is_healthy(&self) -> bool {
+        self.verdict == "healthy"
+    }
+
+    /// The number of volume servers in the state `alive`.
+    pub fn alive(&self) -> usize {
+        self.servers.iter().filter(|server| server.state == "alive").count()
+    }
+}
+
+/// Queries all masters concurrently. Returns the leader's report if possible, otherwise another master's.
+pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
+    let places = client.masters().places();
+    let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
+    let mut seen = Err(ClientError::NoMasters);
+    while let Some(said) = asked.next().await {
+        // A master that waits to join knows nothing of the cluster.
+        let rank = |report: &Result<HealthReport, ClientError>| {
+            report.as_ref().ok().map(|report| report.health.cluster.is_some())
+        };
+        if rank(&said) >= rank(&seen) {
+            seen = said;
+        }
+        if seen.as_ref().is_ok_and(|status| !status.health.leader.is_empty()) {
+            break;
+        }
+    }
+    let status = seen.map_err(|error| client.masters().describe(error))?;
+    let health = &status.health;
+    if health.is_leader || health.leader.is_empty() {
+        return Ok(status);
+    }
+    Ok(ask(client, &health.leader).await.unwrap_or(status))
+}
+
+pub(crate) async fn ask(client: &Client, place: &str) -> Result<HealthReport, ClientError> {
+    let report: Verbatim = client.http().fetch(place, "/cluster/health", LIMIT).await?;
+    Ok(report.0)
+}
+
+#[derive(Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+struct Verbatim(HealthReport);
+
+impl TryFrom<Map<String, Value>> for Verbatim {
+    type Error = serde_json::Error;
+
+    fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
+        let report = serde_json::from_value(fields.clone().into())?;
+        fields.retain(|name, _| name == "findings" || name == "notices");
+        Ok(Self(HealthReport { verbatim: fields, ..report }))
+    }
+}
+
+impl Client {
+    /// The cluster's health as reported by the leader, or by another master if the leader is unavailable.
+    pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
+        Ok(fetch(self).await?.health)
+    }
+}

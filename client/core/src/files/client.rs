@@ -1,0 +1,370 @@
+//! The client's assign, lookup, read and delete operations. Uploads are in `upload`.
+//!
+//! Masters only assign fids and locate volumes. Data flows directly between the client and the volume servers.
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use axum::{
+    body::{Body, to_bytes},
+    http::{Method, Request, Response, header::ACCEPT_ENCODING},
+};
+use dulse_shared::{
+    clock::Clock,
+    id::{Collection, Fid, ReplicaPlacement, Ttl, VolumeId},
+    net::{
+        cluster_identity::ClusterIdentity,
+        peer::{PeerClient, PeerError},
+        public_tls::Authorities,
+        token::bearer,
+    },
+    wire::{
+        AssignResponse, Code, DeleteResponse, EventList, FinalizedUpgrade, Location, LookupResponse,
+    },
+};
+use parking_lot::Mutex;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, de::DeserializeOwned};
+
+use super::{
+    download::Download,
+    location_cache::{LocationCache, Locations},
+    masters::Masters,
+};
+use crate::{error::ClientError, retry::BACKOFF};
+
+/// A master may take up to 10 s if it must create volumes first.
+const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
+/// Short, because the response is served from memory.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+/// A volume server may have to wait for its disk before it responds.
+const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
+/// The leader asks every server before and after it raises the level.
+const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
+/// The response to a delete contains only a size.
+const MAX_RESPONSE_BYTES: usize = 4 << 10;
+
+/// How long to wait for the repair of a read-only volume, retrying every [`REPAIR_PAUSE`].
+const REPAIR_LIMIT: Duration = Duration::from_secs(30);
+const REPAIR_PAUSE: Duration = Duration::from_millis(500);
+
+/// Compiles the manual's example as a documentation test.
+#[cfg(doctest)]
+#[doc = include_str!("../../../../docs/rust-client.md")]
+struct Guide;
+
+/// A client for one cluster. Cheap to clone; clones share connection pools and caches.
+#[derive(Clone, Debug)]
+pub struct Client {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    /// For public ports.
+    http: PeerClient,
+    /// For cluster ports.
+    peers: PeerClient,
+    masters: Masters,
+    /// The cluster address of the last known leader.
+    leader: Mutex<Option<String>>,
+    /// Held for single operations on the map, never across an await.
+    locations: Mutex<LocationCache>,
+    /// Orphaned chunks that await deletion.
+    orphaned_chunks: Mutex<Vec<Fid>>,
+    clock: Clock,
+}
+
+/// The JWT in a master's lookup response.
+#[derive(Deserialize)]
+struct Signed {
+    auth: String,
+}
+
+/// The parameters of a fid assignment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AssignOptions {
+    /// The collection; the default one is unnamed.
+    pub collection: Collection,
+    /// The replication; `None` uses the master's default.
+    pub replication: Option<ReplicaPlacement>,
+    /// The time to live.
+    pub ttl: Ttl,
+    /// The size of the upload, if known.
+    pub data_bytes: Option<u64>,
+}
+
+impl Client {
+    /// Creates a client from master addresses, each `host:port`. The other masters are discovered
+    /// from the first that responds. No connection is opened yet.
+    pub fn new<T: AsRef<str>>(masters: &[T]) -> Result<Self, ClientError> {
+        Self::with_trust(masters, None, None)
+    }
+
+    /// Like [`Self::new`], with credentials. `identity` is needed to administer a cluster that has
+    /// a secret, and `authorities` enables TLS to public ports and verifies their certificates.
+    pub fn with_trust<T: AsRef<str>>(
+        masters: &[T],
+        identity: Option<&ClusterIdentity>,
+        authorities: Option<&Authorities>,
+    ) -> Result<Self, ClientError> {
+        let http = PeerClient::for_public_ports(authorities);
+        let inner = Inner {
+            masters: Masters::new(http.clone(), masters)?,
+            http,
+            peers: PeerClient::new(identity),
+            leader: Mutex::default(),
+            locations: Mutex::default(),
+            orphaned_chunks: Mutex::default(),
+            clock: Clock::System,
+        };
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    #[doc(hidden)]
+    pub fn http(&self) -> &PeerClient {
+        &self.inner.http
+    }
+
+    #[doc(hidden)]
+    pub fn url_of(&self, server: &str, fid: Fid) -> String {
+        self.http().url(server, format_args!("/{fid}"))
+    }
+
+    /// The HTTP client for cluster ports.
+    pub fn peers(&self) -> &PeerClient {
+        &self.inner.peers
+    }
+
+    pub(crate) fn masters(&self) -> &Masters {
+        &self.inner.masters
+    }
+
+    pub(crate) fn leader(&self) -> &Mutex<Option<String>> {
+        &self.inner.leader
+    }
+
+    pub(crate) fn orphaned_chunks(&self) -> &Mutex<Vec<Fid>> {
+        &self.inner.orphaned_chunks
+    }
+
+    /// Reserves a fid. A fid that is never written uses no space.
+    pub async fn assign(&self, options: &AssignOptions) -> Result<AssignResponse, ClientError> {
+        self.assign_for(options, "").await
+    }
+
+    /// Like [`Self::assign`], with extra query parameters.
+    pub(crate) async fn assign_for(
+        &self,
+        options: &AssignOptions,
+        query: &str,
+    ) -> Result<AssignResponse, ClientError> {
+        let AssignOptions { collection, replication, ttl, data_bytes } = options;
+        let collection = utf8_percent_encode(collection.as_str(), NON_ALPHANUMERIC);
+        let mut pairs = vec![format!("collection={collection}"), format!("ttl={ttl}")];
+        pairs.extend(replication.map(|replication| format!("replication={replication}")));
+        pairs.extend(data_bytes.map(|bytes| format!("dataSize={bytes}")));
+        pairs.push(query.to_owned());
+        pairs.retain(|pair| !pair.is_empty() && !pair.ends_with('='));
+        self.inner.masters.fetch(&format!("/dir/assign?{}", pairs.join("&")), ASSIGN_LIMIT).await
+    }
+
+    /// The volume servers that hold a volume, from the cache or from a master; never empty.
+    pub async fn lookup(&self, volume: VolumeId) -> Result<Vec<Location>, ClientError> {
+        let known = self.cached_lookup(volume);
+        let known = if let Some(known) = known { known } else { self.ask(volume).await? };
+        Ok(known.to_vec())
+    }
+
+    fn cached_lookup(&self, volume: VolumeId) -> Option<Locations> {
+        let now = self.inner.clock.boot();
+        self.inner.locations.lock().find(volume, now)
+    }
+
+    /// A lookup that bypasses the cache.
+    #[doc(hidden)]
+    pub async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
+        let now = self.inner.clock.boot();
+        let path = format!("/dir/lookup?volumeId={volume}");
+        let answer = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await;
+        let answer: LookupResponse = answer.inspect_err(|error: &ClientError| {
+            if error.code() == Some(Code::VolumeNotFound) {
+                self.inner.locations.lock().forget(volume);
+            }
+        })?;
+        let known: Locations = answer.locations.into();
+        if known.is_empty() {
+            return Err(no_location(volume));
+        }
+        self.inner.locations.lock().remember(volume, known.clone(), now);
+        Ok(known)
+    }
+
+    /// Opens a file for reading, at the first server that has it.
+    ///
+    /// Fails with [`ClientError::NotFound`], or with the last error once the retries at all locations are exhausted.
+    pub async fn read(&self, fid: Fid) -> Result<Download, ClientError> {
+        let download = self.open(fid, "").await?;
+        if !download.is_in_chunks() {
+            return Ok(download);
+        }
+        Ok(match self.open_chunks(fid).await? {
+            Some(chunks) => chunks.described_by(download),
+            None => download,
+        })
+    }
+
+    /// Sends a GET with `query`, without client-side chunk handling.
+    #[doc(hidden)]
+    pub async fn open(&self, fid: Fid, query: &str) -> Result<Download, ClientError> {
+        let opened = self.at_each_location(fid.volume, |server| async move {
+            let response = self.ask_for(Method::GET, &server, fid, query).await?;
+            Ok(Download::new(fid, self.url_of(&server, fid), response))
+        });
+        opened.await.map_err(|error| missing(fid, error))
+    }
+
+    /// Deletes a needle, and returns the size of its record, including metadata.
+    ///
+    /// A request with an unknown outcome is retried. If the retry finds no needle, the result is `Ok(0)`.
+    pub async fn delete(&self, fid: Fid) -> Result<u64, ClientError> {
+        let answer_was_lost = std::sync::atomic::AtomicBool::new(false);
+        let lost = &answer_was_lost;
+        let deleted = self.at_each_location(fid.volume, |server| async move {
+            let answer = self.ask_for(Method::DELETE, &server, fid, "").await;
+            let outcome_is_unknown = answer.as_ref().is_err_and(|error| match error {
+                ClientError::Peer(PeerError::Unreachable { source, .. }) => !source.is_connect(),
+                error => error.code() == Some(Code::WriteUnknown),
+            });
+            lost.fetch_or(outcome_is_unknown, std::sync::atomic::Ordering::Relaxed);
+            let body = to_bytes(answer?.into_body(), MAX_RESPONSE_BYTES).await;
+            let deleted = body.ok().and_then(|body| serde_json::from_slice(&body).ok());
+            Ok(deleted.map_or(0, |DeleteResponse { size }| size))
+        });
+        match deleted.await.map_err(|error| missing(fid, error)) {
+            Err(ClientError::NotFound(_)) if answer_was_lost.into_inner() => Ok(0),
+            outcome => outcome,
+        }
+    }
+
+    /// Sends a request for a needle. On a 401, it gets a token from a master and retries once.
+    async fn ask_for(
+        &self,
+        method: Method,
+        server: &str,
+        fid: Fid,
+        query: &str,
+    ) -> Result<Response<Body>, ClientError> {
+        let ask = async |token: &str| {
+            let mut request = Request::builder().method(&method).uri(format!("/{fid}{query}"));
+            if let Some((name, value)) = bearer(token) {
+                request = request.header(name, value);
+            }
+            let request = request.header(ACCEPT_ENCODING, "gzip").body(Body::empty());
+            self.http().send(server, request, NEEDLE_LIMIT).await.map_err(ClientError::from)
+        };
+        let answer = ask("").await;
+        if answer.as_ref().err().and_then(ClientError::code) != Some(Code::Unauthorized) {
+            return answer;
+        }
+        let purpose = if method == Method::GET { "&read=yes" } else { "" };
+        let path = format!("/dir/lookup?fileId={fid}&verbose=true{purpose}");
+        let Signed { auth } = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await?;
+        ask(&auth).await
+    }
+
+    /// Raises the cluster to the highest feature level that its leader supports. This cannot be undone.
+    ///
+    /// It is refused while a master or volume server is older or unreachable, and is safe to repeat.
+    pub async fn finalize_upgrade(&self) -> Result<FinalizedUpgrade, ClientError> {
+        let mut result =
+            self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await;
+        if let Err(ClientError::Peer(PeerError::Refused {
+            code: Some(Code::NoRoute),
+            message,
+            ..
+        })) = &mut result
+        {
+            *message = "the leader runs an older dulse: upgrade all masters first".to_owned();
+        }
+        result
+    }
+
+    /// The events that a master recorded after `since_ms`. Pass 0 for all that it retains.
+    pub async fn events(&self, since_ms: u64) -> Result<EventList, ClientError> {
+        self.fetch_from_master(&format!("/cluster/events?since={since_ms}")).await
+    }
+
+    #[doc(hidden)]
+    pub async fn fetch_from_master<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<T, ClientError> {
+        self.inner.masters.fetch(path, LOOKUP_LIMIT).await
+    }
+
+    /// Tries each location of a volume, then repeats the lookup and retries with backoff. A stale
+    /// cache entry causes no delay, and cached locations are reused if no master responds. If the
+    /// volume is read-only, for example because it is under-replicated, it waits for the repair.
+    async fn at_each_location<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        volume: VolumeId,
+        attempt: impl Fn(String) -> F,
+    ) -> Result<T, ClientError> {
+        let remembered = self.cached_lookup(volume);
+        if let Some(known) = &remembered {
+            match try_each(self, volume, known, &attempt).await {
+                Err(error) if error.is_passing() => {}
+                outcome => return outcome,
+            }
+        }
+        let (mut backoff, begun) = (BACKOFF, self.inner.clock.boot());
+        // Waiting for a repair uses up no attempts, because its end can cause another transient error.
+        let mut repair_backoff = BACKOFF;
+        loop {
+            let known = match (self.ask(volume).await, &remembered) {
+                (Err(ClientError::NoMasterAnswers { .. }), Some(known)) => known.clone(),
+                (asked, _) => asked?,
+            };
+            let error = match try_each(self, volume, &known, &attempt).await {
+                Err(error) if error.is_passing() => error,
+                outcome => return outcome,
+            };
+            let pause = if error.code() == Some(Code::VolumeReadOnly) {
+                let may_wait = self.inner.clock.since(begun) < REPAIR_LIMIT;
+                repair_backoff.next().or(may_wait.then_some(REPAIR_PAUSE))
+            } else {
+                backoff.next()
+            };
+            tokio::time::sleep(pause.ok_or(error)?).await;
+        }
+    }
+}
+
+/// Tries each server in turn. A transient error invalidates the cache entry, because the volume may have moved.
+async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    volume: VolumeId,
+    known: &Locations,
+    attempt: &impl Fn(String) -> F,
+) -> Result<T, ClientError> {
+    let mut last_error = no_location(volume);
+    for location in known.iter() {
+        match attempt(location.public_url.clone()).await {
+            Err(error) if error.is_passing() => last_error = error,
+            outcome => return outcome,
+        }
+        client.inner.locations.lock().forget(volume);
+    }
+    Err(last_error)
+}
+
+/// Maps a 404 to [`ClientError::NotFound`], unless it is the volume that was not found.
+fn missing(fid: Fid, error: ClientError) -> ClientError {
+    let is_missing = matches!(error, ClientError::Peer(PeerError::Refused { status: 404, .. }))
+        && error.code() != Some(Code::VolumeNotFound);
+    if is_missing { ClientError::NotFound(fid) } else { error }
+}
+
+fn no_location(volume: VolumeId) -> ClientError {
+    ClientError::unreadable("/dir/lookup", format!("no location for volume {volume}"))
+}

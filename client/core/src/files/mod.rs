@@ -1,0 +1,10 @@
+//! Stores, reads and deletes files: the client itself.
+
+pub(crate) mod chunks;
+pub mod client;
+pub mod download;
+pub(crate) mod location_cache;
+pub(crate) mod masters;
+pub mod needle_info;
+pub mod source;
+pub mod upload;

@@ -1,0 +1,11 @@
+//! The client's calls to masters and volume servers. Internal: it has no stable API.
+
+#![cfg_attr(not(feature = "commands"), allow(dead_code, reason = "the commands use the rest"))]
+
+pub mod admin;
+pub mod deprecated;
+pub mod error;
+pub mod files;
+#[cfg(feature = "commands")]
+pub mod progress_bar;
+pub mod retry;

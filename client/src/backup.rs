@@ -1,0 +1,8 @@
+//! Backup directories: their format, how one is written, and the calls that restore from one.
+
+pub use dulse_backup_directory::{
+    BackupDir, BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Decisions,
+    FileEntry, IndexTail, Manifest, NeedleSet, ReferenceSpool, Series, Verify, VolumeEntry,
+    assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
+    upload_volume,
+};

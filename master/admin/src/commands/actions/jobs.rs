@@ -1,0 +1,269 @@
+//! Scrubs and vacuums, which the volume servers run. A job that was skipped or interrupted fails the action.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use dulse_master_core::{
+    cluster::Cluster, health::absences::absent_servers, topology::addresses::no_such_volume,
+};
+use dulse_master_raft::finding::named;
+use dulse_shared::{
+    id::VolumeId,
+    net::peer::PeerClient,
+    plural::counted,
+    size::ByteSize,
+    wire::{
+        Code, JobPhase, JobReport, Problem, VolumeJob, VolumeReport, VolumeScrub, VolumeVacuum,
+        route,
+    },
+};
+use futures_util::future::{join_all, try_join_all};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::request::{Outcome, ServerJobs, State, Ticket};
+
+/// Reports come from a server's memory.
+const LIMIT: Duration = Duration::from_secs(5);
+/// Failures in one message.
+const MAX_LISTED: usize = 100;
+
+/// A server's report on one volume's job.
+pub(super) trait Job: DeserializeOwned + Send {
+    const ROUTE: &'static str;
+
+    fn job(&self) -> &VolumeJob;
+    fn failure(&self) -> Option<String>;
+    fn summary(completed: &[Self]) -> String;
+}
+
+impl Job for VolumeScrub {
+    const ROUTE: &'static str = route::SCRUB;
+
+    fn job(&self) -> &VolumeJob {
+        &self.job
+    }
+
+    fn failure(&self) -> Option<String> {
+        let reason = &self.findings.first()?.reason;
+        let count = counted(self.findings.len() as u64 + self.more_findings, "corrupt record");
+        Some(format!("{count} ({reason}); `dulse volume scrub` lists what was not repaired"))
+    }
+
+    fn summary(completed: &[Self]) -> String {
+        let read = ByteSize(completed.iter().map(|scrub| scrub.job.total_bytes).sum());
+        let corrupt = completed.iter().filter(|scrub| !scrub.findings.is_empty()).count();
+        format!("{} scrubbed, {read} read, {corrupt} corrupt", counted(completed.len(), "replica"))
+    }
+}
+
+impl Job for VolumeVacuum {
+    const ROUTE: &'static str = route::VACUUM;
+
+    fn job(&self) -> &VolumeJob {
+        &self.job
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.last.as_ref()?.error.clone()
+    }
+
+    fn summary(completed: &[Self]) -> String {
+        let outcomes = completed.iter().filter_map(|vacuum| vacuum.last.as_ref());
+        let compacted = outcomes.filter(|last| last.error.is_none());
+        let gains: Vec<u64> =
+            compacted.map(|last| last.before_bytes.saturating_sub(last.after_bytes)).collect();
+        let reclaimed = ByteSize(gains.iter().sum());
+        format!("{} compacted, {reclaimed} reclaimed", counted(gains.len(), "replica"))
+    }
+}
+
+/// The holders of one volume, or of all.
+#[derive(Default)]
+struct Targets {
+    /// With the address of each one's cluster port.
+    servers: Vec<(ServerJobs, String)>,
+    replicas: Vec<VolumeReport>,
+    skipped: Vec<String>,
+}
+
+fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Problem> {
+    cluster.read(|state, topology| {
+        if let Some(id) = volume.filter(|id| state.volume(*id).is_none()) {
+            return Err(no_such_volume(id));
+        }
+        let (mut targets, mut holders) = (Targets::default(), BTreeSet::new());
+        let mut absent = BTreeMap::<_, Vec<VolumeId>>::new();
+        for config in state.configs().filter(|config| volume.is_none_or(|id| id == config.id)) {
+            for server in absent_servers(state, topology, config) {
+                absent.entry(server).or_default().push(config.id);
+            }
+            holders.extend(config.holders().map(|holder| holder.server));
+            targets.replicas.extend(topology.reports_of(config).map(|(_, report)| report.clone()));
+        }
+        for id in holders {
+            if let Some(server) = topology.server(id).filter(|server| server.is_alive) {
+                let jobs = ServerJobs {
+                    server: id,
+                    run: server.incarnation.0.to_string(),
+                    completed: [].into(),
+                };
+                targets.servers.push((jobs, server.cluster_url.clone()));
+            }
+        }
+        for (id, volumes) in absent {
+            let name = topology.name_of(id);
+            targets.skipped.push(match topology.server(id).is_some_and(|server| server.is_alive) {
+                true => format!("{name} does not serve its replica of {}", named(volumes)),
+                false => format!("{name} is skipped: it is unreachable"),
+            });
+        }
+        Ok(targets)
+    })
+}
+
+pub(super) fn check_threshold(threshold: f64) -> Result<(), Problem> {
+    if (0.0..=1.0).contains(&threshold) {
+        return Ok(());
+    }
+    let message = format!("invalid garbage_threshold {threshold}: expected a fraction from 0 to 1");
+    Err(Problem::new(Code::BadRequest, message))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a ratio")]
+pub(super) fn preview_vacuum(
+    cluster: &Cluster,
+    volume: Option<VolumeId>,
+    threshold: f64,
+) -> Result<String, Problem> {
+    check_threshold(threshold)?;
+    let Targets { mut replicas, skipped, .. } = targets(cluster, volume)?;
+    replicas.retain(|report| {
+        report.condition.takes_deletes()
+            && report.garbage_bytes as f64 > threshold * report.logical_bytes() as f64
+    });
+    if replicas.is_empty() {
+        let summary = "No volume that can be compacted has more garbage than this threshold.";
+        return Ok(with_lines(summary.to_owned(), &skipped));
+    }
+    let ids: BTreeSet<VolumeId> = replicas.iter().map(|report| report.id).collect();
+    let summary = format!(
+        "Compacting {} will reclaim about {}. Reads and writes continue.",
+        named(ids.into_iter().collect()),
+        ByteSize(replicas.iter().map(|report| report.garbage_bytes).sum())
+    );
+    Ok(with_lines(summary, &skipped))
+}
+
+pub(super) fn preview_scrub(
+    cluster: &Cluster,
+    volume: Option<VolumeId>,
+) -> Result<String, Problem> {
+    let Targets { servers, replicas, skipped } = targets(cluster, volume)?;
+    let summary = format!(
+        "{} on {} will be read and verified, about {}. Corrupt needles are repaired from other replicas.",
+        counted(replicas.len(), "replica"),
+        counted(servers.len(), "server"),
+        ByteSize(replicas.iter().map(VolumeReport::logical_bytes).sum())
+    );
+    Ok(with_lines(summary, &skipped))
+}
+
+pub(super) async fn start<J: Job>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    volume: Option<VolumeId>,
+    request: &(impl Serialize + Sync),
+) -> Result<Outcome, Problem> {
+    let Targets { servers, skipped, .. } = targets(cluster, volume)?;
+    let calls =
+        servers.iter().map(|(_, at)| peers.post::<_, JobReport<J>>(at, J::ROUTE, request, LIMIT));
+    let responses = join_all(calls).await;
+    let (mut ticket, mut left) = (Ticket { skipped, ..Ticket::default() }, 0);
+    for ((mut jobs, _), response) in servers.into_iter().zip(responses) {
+        match response {
+            Ok(report) if report.volumes.is_empty() => {}
+            Ok(report) => {
+                for job in report.volumes.iter().map(J::job) {
+                    jobs.completed.insert(job.volume, job.completed);
+                    left += job.total_bytes;
+                }
+                ticket.jobs.push(jobs);
+            }
+            Err(error) => ticket.skipped.push(format!("a server is skipped: {error}")),
+        }
+    }
+    let message = format!("started on {}", counted(ticket.jobs.len(), "server"));
+    Ok(Outcome { ticket: Some(ticket), ..Outcome::running(message, left) })
+}
+
+pub(super) async fn progress<J: Job>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    ticket: &Ticket,
+) -> Result<Outcome, Problem> {
+    let reports =
+        try_join_all(ticket.jobs.iter().map(|jobs| fetch::<J>(cluster, peers, jobs))).await?;
+    let (mut completed, mut failures) = (Vec::new(), ticket.skipped.clone());
+    let (mut running, mut left) = (0, 0);
+    for (jobs, reports) in ticket.jobs.iter().zip(reports) {
+        let server = cluster.read(|_, topology| topology.name_of(jobs.server));
+        let mut interrupted = jobs.completed.clone();
+        for report in reports {
+            let &VolumeJob { volume, phase, done_bytes, total_bytes, .. } = report.job();
+            match jobs.completed.get(&volume) {
+                Some(before) if report.job().completed > *before => {
+                    let failure = report.failure();
+                    failures
+                        .extend(failure.map(|why| format!("volume {volume} on {server}: {why}")));
+                    completed.push(report);
+                }
+                Some(_) if phase != JobPhase::Idle => {
+                    running += 1;
+                    left += total_bytes.saturating_sub(done_bytes);
+                }
+                _ => continue,
+            }
+            interrupted.remove(&volume);
+        }
+        if !interrupted.is_empty() {
+            let volumes = named(interrupted.into_keys().collect());
+            failures.push(format!("interrupted on {server}, try again: {volumes}"));
+        }
+    }
+    let summary = J::summary(&completed);
+    if running > 0 {
+        let summary = format!("{summary}; {running} remaining ({})", ByteSize(left));
+        return Ok(Outcome::running(with_lines(summary, &failures), left));
+    }
+    let state = if failures.is_empty() { State::Done } else { State::Failed };
+    Ok(Outcome::new(state, with_lines(summary, &failures)))
+}
+
+/// Empty if the server has stopped since the start, and its jobs with it.
+async fn fetch<J: Job>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    jobs: &ServerJobs,
+) -> Result<Vec<J>, Problem> {
+    let address = cluster.read(|_, topology| {
+        let server = topology.server(jobs.server)?;
+        (server.is_alive && server.incarnation.0.to_string() == jobs.run)
+            .then(|| server.cluster_url.clone())
+    });
+    let Some(address) = address else { return Ok(Vec::new()) };
+    match peers.fetch::<JobReport<J>>(&address, J::ROUTE, LIMIT).await {
+        Ok(report) => Ok(report.volumes),
+        Err(error) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
+    }
+}
+
+fn with_lines(summary: String, details: &[String]) -> String {
+    let mut lines = vec![summary];
+    lines.extend(details.iter().take(MAX_LISTED).cloned());
+    if details.len() > MAX_LISTED {
+        lines.push(format!("and {} more", details.len() - MAX_LISTED));
+    }
+    lines.join("\n")
+}

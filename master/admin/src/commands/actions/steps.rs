@@ -1,0 +1,138 @@
+//! Maps each step of an action to the code behind the command of the same name.
+
+use dulse_master_core::{cluster::Cluster, topology::addresses::find_server};
+use dulse_shared::{
+    net::{pages::in_words, peer::PeerClient},
+    wire::{Code, Problem, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum},
+};
+
+use super::{
+    encoding, jobs,
+    request::{Action, ActionRequest, Outcome, State, Step, Ticket},
+};
+use crate::commands::{maintenance, moves, removal};
+
+/// Serves one step on the leader. The caller has authenticated it.
+pub(crate) async fn perform(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ActionRequest,
+) -> Result<Outcome, Problem> {
+    cluster.log.require_leadership()?;
+    let ActionRequest { step, action, accepted_loss, ticket } = request;
+    match step {
+        Step::Preview => preview(cluster, action).await,
+        Step::Start => start(cluster, peers, action, accepted_loss.as_deref()).await,
+        Step::Progress => progress(cluster, peers, action, ticket.as_ref()).await,
+    }
+}
+
+async fn preview(cluster: &Cluster, action: &Action) -> Result<Outcome, Problem> {
+    let message = match action {
+        Action::Drain { server } => removal::preview_drain(cluster, server)?,
+        Action::CancelDrain { server } if is_draining(cluster, server)? => {
+            format!("{server} will get new volumes again. Replicas that have moved stay moved.")
+        }
+        Action::CancelDrain { server } => format!("{server} is not being drained."),
+        Action::Maintenance { server, secs } => preview_maintenance(cluster, server, *secs)?,
+        Action::Forget { server } => return preview_forget(cluster, server),
+        Action::Balance {} => moves::balance(cluster, true).await?.done,
+        Action::Vacuum { volume, garbage_threshold } => {
+            jobs::preview_vacuum(cluster, *volume, *garbage_threshold)?
+        }
+        Action::Scrub { volume } => jobs::preview_scrub(cluster, *volume)?,
+        Action::Encode { volume, code } => encoding::preview(cluster, *volume, *code)?,
+    };
+    Ok(Outcome::new(State::Preview, message))
+}
+
+fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<String, Problem> {
+    maintenance::check_period(secs)?;
+    cluster.read(|_, topology| find_server(topology, server).map(drop))?;
+    Ok(match secs {
+        0 => format!("The maintenance of {server} will end. If it is down, repairs will begin."),
+        _ => format!(
+            "For {}, the replicas on {server} will not be replaced. While it is down, its volumes are \
+             read-only, and those without another replica are unavailable.",
+            in_words(secs)
+        ),
+    })
+}
+
+fn preview_forget(cluster: &Cluster, server: &str) -> Result<Outcome, Problem> {
+    let loss = removal::plan_forget(cluster, server)?.warning;
+    let harmless = || format!("{server} will be removed from the cluster. No volume will be lost.");
+    let message = loss.clone().unwrap_or_else(harmless);
+    Ok(Outcome { loss, ..Outcome::new(State::Preview, message) })
+}
+
+async fn start(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    action: &Action,
+    accepted_loss: Option<&str>,
+) -> Result<Outcome, Problem> {
+    Ok(match action {
+        Action::Drain { server } => removal::drain(cluster, peers, server, false).await?.into(),
+        Action::CancelDrain { server } => {
+            removal::drain(cluster, peers, server, true).await?.into()
+        }
+        Action::Maintenance { server, secs } => {
+            Outcome::new(State::Done, maintenance::set_maintenance(cluster, server, *secs).await?)
+        }
+        Action::Forget { server } => forget(cluster, server, accepted_loss).await?,
+        Action::Balance {} => moves::balance(cluster, false).await?.into(),
+        &Action::Vacuum { volume, garbage_threshold } => {
+            jobs::check_threshold(garbage_threshold)?;
+            let request = StartVacuum { volume, garbage_threshold: Some(garbage_threshold) };
+            jobs::start::<VolumeVacuum>(cluster, peers, volume, &request).await?
+        }
+        &Action::Scrub { volume } => {
+            jobs::start::<VolumeScrub>(cluster, peers, volume, &StartScrub { volume }).await?
+        }
+        Action::Encode { volume, code } => encoding::start(cluster, *volume, *code).await?,
+    })
+}
+
+/// Gives up only the data that the administrator was shown.
+async fn forget(
+    cluster: &Cluster,
+    server: &str,
+    accepted_loss: Option<&str>,
+) -> Result<Outcome, Problem> {
+    match removal::plan_forget(cluster, server)?.warning {
+        Some(loss) if accepted_loss != Some(&loss) => {
+            let message =
+                format!("nothing was changed, because this loss was not accepted: {loss}");
+            Err(Problem::new(Code::Conflict, message))
+        }
+        loss => Ok(removal::forget(cluster, server, loss.is_some()).await?.into()),
+    }
+}
+
+async fn progress(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    action: &Action,
+    ticket: Option<&Ticket>,
+) -> Result<Outcome, Problem> {
+    let invalid = |message| Problem::new(Code::BadRequest, message);
+    let ticket = ticket.ok_or_else(|| invalid("progress needs the ticket that the start returned"));
+    match action {
+        Action::Drain { server } if !is_draining(cluster, server)? => {
+            Ok(Outcome::new(State::Failed, format!("{server} is no longer being drained")))
+        }
+        // Like the commands, these repeat their request. A balance may need several rounds of moves.
+        Action::Drain { .. } | Action::Balance {} => start(cluster, peers, action, None).await,
+        Action::Vacuum { .. } => jobs::progress::<VolumeVacuum>(cluster, peers, ticket?).await,
+        Action::Scrub { .. } => jobs::progress::<VolumeScrub>(cluster, peers, ticket?).await,
+        Action::Encode { volume, .. } => Ok(encoding::progress(cluster, *volume, ticket?.code)),
+        Action::CancelDrain { .. } | Action::Maintenance { .. } | Action::Forget { .. } => {
+            Err(invalid("this action has no progress: its start completes it"))
+        }
+    }
+}
+
+fn is_draining(cluster: &Cluster, address: &str) -> Result<bool, Problem> {
+    cluster.read(|state, topology| Ok(state.leaving.contains(&find_server(topology, address)?.id)))
+}

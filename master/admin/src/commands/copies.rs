@@ -1,0 +1,191 @@
+//! `dulse cluster accept-copy`: continues with what one server has, because the current files are lost.
+//!
+//! A refused directory is enrolled first. Then each volume without a current replica is reset to this server's.
+
+use std::time::Duration;
+
+use dulse_master_core::{
+    cluster::Cluster,
+    control::enrollment::{Enrollment, level_4::irreplaceable},
+    topology::{
+        addresses::find_server,
+        replicas::{absent_holders, find_replicas, needed_from, out_of_service},
+    },
+};
+use dulse_master_raft::finding::named;
+use dulse_shared::{
+    id::VolumeId,
+    net::peer::PeerClient,
+    wire::{Code, Condition, CopiesChanged, FeatureLevel, Problem},
+};
+
+use super::{
+    reset::{Choice, reset_all},
+    response::{completed, unconfirmed},
+};
+
+/// A server that was refused reports within a second, and tests its replicas with the response.
+const REPORT_WAIT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Each takes a request to the server and a Raft command.
+const RESETS_AT_ONCE: usize = 256;
+
+/// What accepting a server's replicas would do.
+#[derive(Default)]
+struct Plan {
+    choices: Vec<Choice>,
+    /// The volumes of which another server has a better replica, and a description of that.
+    surpassed: Vec<(VolumeId, String)>,
+    /// The servers that may still bring current replicas.
+    absent: Vec<String>,
+}
+
+pub(super) async fn accept_copy(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    address: &str,
+    is_sure: bool,
+) -> Result<CopiesChanged, Problem> {
+    let _alone = cluster.decisions.lock().await;
+    let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
+    let is_refused =
+        cluster.read(|_, topology| topology.copies.iter().any(|copy| copy.entry.url == address));
+    if is_refused || !has_marks {
+        let enrolled = enroll(cluster, address, is_sure).await?;
+        if !has_marks || !is_sure {
+            return Ok(enrolled);
+        }
+        await_tests(cluster, address).await;
+    }
+    let Plan { choices, surpassed, absent } = plan(cluster, address)?;
+    let mut effect = loss(choices.iter().map(Choice::volume).collect());
+    if let Some((id, better)) = surpassed.first() {
+        let ids = named(surpassed.iter().map(|(id, _)| *id).collect());
+        effect += &format!(
+            "; this leaves out {ids}, where another replica is better, such as {better}: choose one with \
+             `dulse volume repair {id} --from HOST:PORT`"
+        );
+    }
+    if choices.is_empty() && !is_refused {
+        return Err(Problem::new(
+            Code::Conflict,
+            format!("{address} has nothing to accept: {effect}"),
+        ));
+    }
+    if !is_sure {
+        if !absent.is_empty() {
+            effect += &format!("; bring back {} instead if you can", absent.join(" or "));
+        }
+        return Ok(unconfirmed(format!(
+            "the files on {address} would be put in service: {effect}"
+        )));
+    }
+    for choices in choices.chunks(RESETS_AT_ONCE) {
+        reset_all(cluster, peers, choices).await?;
+    }
+    Ok(completed(format!("{address} is accepted: {effect}")))
+}
+
+fn loss(at_stake: Vec<VolumeId>) -> String {
+    match at_stake.is_empty() {
+        true => "no volume goes back to older files".to_owned(),
+        false => format!(
+            "if anything was written to {} since these files were copied, it is lost, and what was deleted returns",
+            named(at_stake)
+        ),
+    }
+}
+
+/// Lets a refused directory take the place of its original.
+async fn enroll(cluster: &Cluster, address: &str, is_sure: bool) -> Result<CopiesChanged, Problem> {
+    let (enrollment, original, at_stake) = cluster.read_marks(|state, topology, marks| {
+        let copy = topology.copies.iter().find(|copy| copy.entry.url == address);
+        let copy = copy.ok_or_else(|| {
+            let message = format!(
+                "no refused copy runs at {address}: start it, and name it as `dulse status` does"
+            );
+            Problem::new(Code::BadRequest, message)
+        })?;
+        let original = topology.name_of(copy.server);
+        if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+            let message = format!(
+                "cannot accept {address}: its original is running at {original}; see `dulse status`"
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
+        let at_stake = match state.feature_level >= FeatureLevel::MARKS {
+            true => needed_from(state, topology, marks, copy),
+            false => irreplaceable(state, topology, copy.server),
+        };
+        Ok((Enrollment::of_copy(topology, copy), original, at_stake))
+    })?;
+    let (is_harmless, loss) = (at_stake.is_empty(), loss(at_stake));
+    if !is_sure && !is_harmless {
+        return Ok(unconfirmed(format!(
+            "{address} would replace the directory that last ran at {original}: {loss}"
+        )));
+    }
+    enrollment.commit(cluster).await?;
+    tracing::warn!("accepted the copy at {address} at an operator's request: {loss}");
+    Ok(completed(format!(
+        "{address} is accepted, and other copies of its directory are refused from now on: {loss}"
+    )))
+}
+
+/// Waits until a server that was just enrolled has tested its replicas. Any that it has not stay out of service, and
+/// the status names them.
+async fn await_tests(cluster: &Cluster, address: &str) {
+    let began = cluster.clock.boot();
+    let has_tested = || {
+        cluster.read(|state, topology| {
+            let server = find_server(topology, address).ok().filter(|server| server.is_alive);
+            server.is_some_and(|server| {
+                server.volumes.values().all(|report| {
+                    let config = state
+                        .volume(report.id)
+                        .filter(|it| it.holders().any(|holder| holder.server == server.id));
+                    config.is_none_or(|config| {
+                        server.is_stale(config)
+                            || (report.epoch == config.epoch
+                                && report.condition != Condition::Starting)
+                    })
+                })
+            })
+        })
+    };
+    while !has_tested() && cluster.clock.since(began) < REPORT_WAIT {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn plan(cluster: &Cluster, address: &str) -> Result<Plan, Problem> {
+    cluster.read_marks(|state, topology, marks| {
+        let server = find_server(topology, address)?;
+        if !server.is_alive {
+            return Err(Problem::new(
+                Code::Conflict,
+                format!("{address} is not running: start it first"),
+            ));
+        }
+        let mut plan = Plan::default();
+        for config in
+            out_of_service(state, server).into_iter().filter_map(|id| marks.config(state, id))
+        {
+            let mut found = find_replicas(state, topology, config);
+            found.retain(|replica| replica.set_aside().is_none());
+            let own = found.iter().find(|replica| replica.server.id == server.id);
+            match own.zip(found.first().filter(|best| !best.is_current())) {
+                Some((own, best)) if own.rank() < best.rank() => {
+                    plan.surpassed.push((config.id, best.to_string()))
+                }
+                Some((own, _)) => plan.choices.push(Choice::of(config.id, own)),
+                None => {}
+            }
+        }
+        plan.absent = absent_holders(
+            topology,
+            plan.choices.iter().filter_map(|it| state.volume(it.volume())),
+        );
+        Ok(plan)
+    })
+}

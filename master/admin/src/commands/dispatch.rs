@@ -1,0 +1,84 @@
+//! Routes each operator request of `/admin/copies` and `/admin/cluster` to the file that handles it.
+
+use dulse_master_core::cluster::Cluster;
+use dulse_shared::{
+    net::peer::PeerClient,
+    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, FeatureLevel, Problem, VolumeConfig},
+};
+
+use super::{
+    copies::accept_copy,
+    lowering::{Request, set_replication},
+    maintenance::set_maintenance,
+    moves, removal,
+    repair::keep_replica,
+    replication::raise_replication,
+    reset,
+    response::completed,
+};
+
+/// Serves an operator's request. The caller has checked that this master leads.
+pub(crate) async fn change(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCopies,
+) -> Result<CopiesChanged, Problem> {
+    let summary = match request {
+        ChangeCopies::GoOnWith { volume, server, may_lose } => {
+            keep_replica(cluster, peers, *volume, server, *may_lose).await
+        }
+        ChangeCopies::WaitFor { server, secs } => set_maintenance(cluster, server, *secs).await,
+        ChangeCopies::Replicate { collection, placement } => {
+            raise_replication(cluster, collection, *placement).await
+        }
+        ChangeCopies::Move { volume, from, to } => {
+            return moves::move_replica(cluster, *volume, from.as_deref(), to).await;
+        }
+        ChangeCopies::Balance { is_dry_run } => {
+            return moves::balance(cluster, *is_dry_run).await;
+        }
+        ChangeCopies::Drain { server, stays } => {
+            return removal::drain(cluster, peers, server, *stays).await;
+        }
+        ChangeCopies::Forget { server, is_sure } => {
+            return removal::forget(cluster, server, *is_sure).await;
+        }
+        ChangeCopies::DeleteVolume { volume, is_sure } => {
+            let what = format!("volume {volume}");
+            return removal::delete(cluster, &what, |config| config.id == *volume, *is_sure).await;
+        }
+        ChangeCopies::DeleteCollection { collection, is_sure } => {
+            removal::check_deletable(collection)?;
+            let what = format!("collection {collection:?}");
+            let is_meant = |config: &VolumeConfig| config.collection == *collection;
+            return removal::delete(cluster, &what, is_meant, *is_sure).await;
+        }
+    };
+    summary.map(completed)
+}
+
+/// The same for the requests that need feature level 4.
+pub(crate) async fn change_cluster(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCluster,
+) -> Result<CopiesChanged, Problem> {
+    let message = "this command needs feature level 4: run `dulse cluster finalize-upgrade`";
+    cluster.require_level(FeatureLevel::ROSTER, message)?;
+    match request {
+        ChangeCluster::AcceptCopy { server, is_sure } => {
+            accept_copy(cluster, peers, server, *is_sure).await
+        }
+        ChangeCluster::DiscardReplica { volume, replica, may_lose } => {
+            let message = "--discard needs feature level 5: run `dulse cluster finalize-upgrade`";
+            cluster.require_level(FeatureLevel::MARKS, message)?;
+            reset::discard(cluster, peers, *volume, replica, *may_lose).await.map(completed)
+        }
+        ChangeCluster::SetReplication { collection, placement, keep, is_sure } => {
+            let (collection, keep) = (collection.as_ref(), keep.as_deref());
+            let request = Request { collection, placement: *placement, keep, is_sure: *is_sure };
+            set_replication(cluster, peers, request).await
+        }
+        _ => Err(Problem::new(Code::BadRequest, "unknown cluster change: upgrade the masters")),
+    }
+}

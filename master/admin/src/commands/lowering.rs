@@ -1,0 +1,226 @@
+//! `dulse cluster set-replication`: sets the default replication, or a collection's, and lowers that of the
+//! existing volumes.
+//!
+//! A volume gives up one replica at a time, and only while all its replicas are intact. If one volume cannot,
+//! nothing is changed.
+
+use std::collections::BTreeSet;
+
+use dulse_master_core::{
+    cluster::Cluster,
+    convergence::flags_of_others,
+    placement::{allows, has_left, is_forgotten},
+    topology::{Topology, VolumeServer, addresses::find_server},
+    volume_layout::{Layouts, VolumeStatus},
+};
+use dulse_master_raft::{
+    cluster_state::{ClusterState, Move, Outcome, desired::DesiredChange, lowering::Lowering},
+    finding::named,
+};
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement, ServerId},
+    net::{peer::PeerClient, public_url::host_of},
+    plural::counted,
+    wire::{Code, CodingStage, CopiesChanged, Problem, VolumeConfig, VolumeState},
+};
+
+use super::{
+    replication::check_placeable,
+    response::{completed, unconfirmed},
+};
+
+/// The most that fit into one Raft command.
+const LOWERED_AT_ONCE: usize = 2_048;
+
+pub(super) struct Request<'a> {
+    /// `None` for the default.
+    pub(super) collection: Option<&'a Collection>,
+    pub(super) placement: ReplicaPlacement,
+    pub(super) keep: Option<&'a str>,
+    pub(super) is_sure: bool,
+}
+
+pub(super) async fn set_replication(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: Request<'_>,
+) -> Result<CopiesChanged, Problem> {
+    let Request { collection, placement, is_sure, .. } = request;
+    let before = match collection {
+        Some(collection) => cluster.placement_of(collection),
+        None => {
+            check_flags(cluster, peers, placement).await?;
+            cluster.convergence.default_replication()
+        }
+    };
+    check_placeable(cluster, collection, placement)?;
+    let volumes = plan(cluster, &request)?;
+    let mut summary = format!("new volumes get {}", counted(placement.copies(), "replica"));
+    if !volumes.is_empty() {
+        let ids = named(volumes.iter().map(|lowering| lowering.id).collect());
+        summary += &format!("; the spare replicas of {ids} go to the trash");
+    }
+    if !is_sure && (!volumes.is_empty() || placement.copies() < before.copies()) {
+        return Ok(unconfirmed(format!(
+            "replication {placement} survives fewer failures: {summary}"
+        )));
+    }
+    let skipped = commit(cluster, &request, &volumes).await?;
+    if skipped > 0 {
+        let message = format!(
+            "the replication is set, but {} changed meanwhile and kept theirs: repeat the command",
+            counted(skipped, "volume")
+        );
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    Ok(completed(summary))
+}
+
+/// Returns the number of volumes whose epoch has moved on.
+async fn commit(
+    cluster: &Cluster,
+    request: &Request<'_>,
+    volumes: &[Lowering],
+) -> Result<usize, Problem> {
+    let mut skipped = volumes.len();
+    for batch in volumes.chunks(LOWERED_AT_ONCE).chain(volumes.is_empty().then_some(volumes)) {
+        let change = DesiredChange::SetReplication {
+            collection: request.collection.cloned(),
+            placement: request.placement,
+            volumes: batch.to_vec(),
+        };
+        if let Outcome::Changed { ids } = cluster.change_default(change).await? {
+            skipped -= ids.len();
+        }
+    }
+    Ok(skipped)
+}
+
+/// An explicit flag would replace the new default.
+async fn check_flags(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    placement: ReplicaPlacement,
+) -> Result<(), Problem> {
+    let own = ("the leader".to_owned(), Some(cluster.convergence.settings().default_replication));
+    for (master, flags) in flags_of_others(cluster, peers).await.into_iter().chain([own]) {
+        if let Some(flags) = flags.filter(|it| !it.is_implicit && it.placement != placement) {
+            let message = format!(
+                "{master} runs with --default-replication {}: restart every master without that flag, \
+                 or with {placement}, and repeat this command",
+                flags.placement
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
+    }
+    Ok(())
+}
+
+fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Problem> {
+    cluster.rebuild_if_stale();
+    let layouts = cluster.layouts();
+    cluster.read(|state, topology| {
+        // Its old replicas could no longer be told from other volumes with the same ids.
+        let mut missing =
+            topology.servers().filter(|it| !it.is_alive && !has_left(state, topology, it));
+        if let Some(server) = missing.next().filter(|_| request.placement.copies() == 1) {
+            let message =
+                format!("nothing was changed, because {} is down: start or forget it", server.url);
+            return Err(Problem::new(Code::Conflict, message));
+        }
+        let keep = request.keep.map(|address| find_server(topology, address)).transpose()?;
+        let keep = keep.map(|server| server.id);
+        let planner =
+            Planner { state, topology, layouts: &layouts, placement: request.placement, keep };
+        let is_meant = |config: &&VolumeConfig| match request.collection {
+            Some(collection) => config.collection == *collection,
+            None => !state.placements.contains_key(&config.collection),
+        };
+        let is_above =
+            |config: &&VolumeConfig| config.placement.copies() > request.placement.copies();
+        let lowering = |config: &VolumeConfig| match planner.spare_of(config) {
+            Ok(spare) => Ok(Lowering { id: config.id, epoch: config.epoch, spare }),
+            Err(why) => {
+                let message = format!("nothing was changed, because volume {} {why}", config.id);
+                Err(Problem::new(Code::Conflict, message))
+            }
+        };
+        state.configs().filter(is_meant).filter(is_above).map(lowering).collect()
+    })
+}
+
+struct Planner<'a> {
+    state: &'a ClusterState,
+    topology: &'a Topology,
+    layouts: &'a Layouts,
+    placement: ReplicaPlacement,
+    keep: Option<ServerId>,
+}
+
+impl Planner<'_> {
+    /// The replica that a volume gives up, if it has one too many. An error says why it cannot be lowered.
+    fn spare_of(&self, config: &VolumeConfig) -> Result<Option<Move>, String> {
+        let Self { state, topology, placement, .. } = *self;
+        let busy =
+            || Err("is being repaired, moved or coded: wait until that has ended".to_owned());
+        if let Some(coding) = &config.coding {
+            // Its replication matters only once it is decoded.
+            return if coding.stage == CodingStage::Coded { Ok(None) } else { busy() };
+        }
+        let is_missing = |server| {
+            topology.live_report(server, config.id).is_none()
+                && !is_forgotten(state, topology, server)
+        };
+        if let Some(holder) = config.holders().find(|holder| is_missing(holder.server)) {
+            let server = topology.name_of(holder.server);
+            return Err(format!("lacks its replica on {server}: start or forget that server"));
+        }
+        if let Some(moved) = state.moves.get(&config.id) {
+            if topology.server(moved.from).is_some_and(|server| server.is_alive) {
+                return busy();
+            }
+            let server = topology.name_of(moved.from);
+            return Err(format!("is being moved from {server}: start or forget that server"));
+        }
+        match config.members.len().saturating_sub(placement.copies()) {
+            0 if matches!(config.state, VolumeState::Repairing { .. }) => busy(),
+            0 => Ok(None),
+            1 if !self.layouts.volumes.get(&config.id).is_some_and(|it| it.is_in_sync) => busy(),
+            1 => self.choose_spare(config).map(Some),
+            _ => Err(format!(
+                "has {} replicas, and gives up one at a time: first set a replication with {}",
+                config.members.len(),
+                config.members.len() - 1
+            )),
+        }
+    }
+
+    fn choose_spare(&self, config: &VolumeConfig) -> Result<Move, String> {
+        let is_doubtful =
+            self.topology.reports_of(config).any(|(_, report)| report.has_bad_needles)
+                || self
+                    .layouts
+                    .volumes
+                    .get(&config.id)
+                    .is_some_and(|it| it.status == VolumeStatus::Diverged);
+        if is_doubtful {
+            return Err("has corrupt or diverged replicas: see `dulse status`".to_owned());
+        }
+        let members: Vec<&VolumeServer> = self.topology.reports_of(config).map(|it| it.0).collect();
+        let candidates = members.iter().filter_map(|spare| {
+            let rest: Vec<_> = members.iter().copied().filter(|it| it.id != spare.id).collect();
+            let machines: BTreeSet<&str> = rest.iter().map(|it| host_of(&it.url)).collect();
+            let rank = (
+                self.keep != Some(spare.id),
+                self.state.leaving.contains(&spare.id),
+                machines.len(),
+            );
+            let moved = Move { from: spare.id, to: rest.first()?.id };
+            allows(self.placement, &rest).then_some((rank, moved))
+        });
+        // Of equals the last, so that the primary stays.
+        candidates.max_by_key(|(rank, _)| *rank).map(|(_, moved)| moved).ok_or_else(|| {
+            format!("has no replicas in the racks that replication {} asks for", self.placement)
+        })
+    }
+}

@@ -1,0 +1,379 @@
+//! Drains and forgets servers, and deletes volumes and collections.
+//!
+//! No data is deleted until the operator has been told what it is, and has confirmed. The files of
+//! a deleted volume stay in its servers' trash for a day.
+
+mod drain;
+mod last_copy;
+mod obstacle;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use dulse_catalog::placement::DATA_LOSS_KEY;
+use dulse_master_core::{
+    cluster::Cluster,
+    coding::coding_status,
+    placement::{has_left, is_forgotten},
+    topology::{
+        Topology,
+        addresses::{find_server, servers_at},
+        replicas::{find_replicas, has_current_replica},
+    },
+};
+use dulse_master_raft::{
+    cluster_state::{ClusterState, Command, Deletion, desired::DesiredChange, marks::MarkChange},
+    finding::named,
+};
+use dulse_shared::{
+    id::{Collection, ServerId, VolumeId},
+    wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
+};
+
+pub(crate) use self::drain::{drain, preview_drain};
+use self::last_copy::check_no_last_copy;
+use super::response::{completed, unconfirmed};
+
+/// Heartbeats have reported a recent upload by then, so the operator is never told that its volume
+/// is empty.
+const REPORTED_WITHIN: Duration = Duration::from_millis(600);
+/// The leader has noticed by then that a server's process has exited, even on a busy machine.
+const EXIT_NOTICED_WITHIN: Duration = Duration::from_secs(3);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A volume's epoch may change during its deletion, which is then skipped.
+const ATTEMPTS: usize = 5;
+/// The most that fit into one Raft command.
+const DELETED_AT_ONCE: usize = 8_192;
+
+/// Volumes to be deleted, and what they hold.
+struct Deletions {
+    volumes: Vec<Deletion>,
+    needles: u64,
+    /// Whether one is an S3 volume that is not known to be empty.
+    may_hold_objects: bool,
+}
+
+impl Deletions {
+    fn of<'a>(configs: impl Iterator<Item = &'a VolumeConfig>, topology: &Topology) -> Self {
+        let mut deletions = Self { volumes: Vec::new(), needles: 0, may_hold_objects: false };
+        for config in configs {
+            let reports = topology.alive().filter_map(|it| topology.live_report(it.id, config.id));
+            let needles = reports.map(|(_, report)| report.live_needles).max();
+            deletions.needles += needles.unwrap_or(0);
+            deletions.may_hold_objects |= config.collection.is_s3() && needles != Some(0);
+            deletions.volumes.push(Deletion { id: config.id, epoch: config.epoch });
+        }
+        deletions
+    }
+
+    fn names(&self) -> String {
+        named(self.volumes.iter().map(|deletion| deletion.id).collect())
+    }
+}
+
+/// Finds a dead server and its last run. One that has not reported since this master started, or
+/// for a day, can be named only by its id.
+fn find_gone(
+    state: &ClusterState,
+    topology: &Topology,
+    named: &str,
+) -> Result<(ServerId, Incarnation), Problem> {
+    let id = named.parse().ok().filter(|id: &ServerId| topology.server(*id).is_none());
+    let runs = state.configs().flat_map(VolumeConfig::holders);
+    if let Some(known) = runs.filter(|holder| Some(holder.server) == id).max_by_key(|h| h.run) {
+        return Ok((known.server, known.run));
+    }
+    let is_named = |id: &ServerId| {
+        state.leaving.contains(id) || state.configs().any(|config| config.has_shard_on(*id))
+    };
+    if let Some(server) = id.filter(is_named) {
+        return Ok((server, Incarnation::default()));
+    }
+    // Another server may have taken over its address.
+    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| {
+        (!has_left(state, topology, s), !is_forgotten(state, topology, s.id), s.last_seen)
+    });
+    let by_id = || topology.server(named.parse().ok()?);
+    let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
+    if server.is_alive {
+        let message =
+            format!("cannot forget {named} while it is running: drain it first, then stop it");
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    Ok((server.id, server.incarnation))
+}
+
+/// Handles an address from which no server has reported since this master started. Only ids are replicated, so
+/// it may be that of any stopped server. If all of those were drained, nothing is left to do.
+fn forget_unknown(
+    state: &ClusterState,
+    topology: &Topology,
+    address: &str,
+    mut unknown: Problem,
+) -> Result<CopiesChanged, Problem> {
+    let is_unreported = |id: &ServerId| topology.server(*id).is_none();
+    let holders = state.configs().flat_map(VolumeConfig::holders);
+    let holders = holders.filter(|holder| !state.has_forgotten(holder.server, holder.run));
+    let mut holders: BTreeSet<_> =
+        holders.map(|holder| holder.server).filter(is_unreported).collect();
+    let has_shards = |id: &&ServerId| state.configs().any(|config| config.has_shard_on(**id));
+    holders.extend(state.leaving.iter().filter(|id| is_unreported(id)).filter(has_shards));
+    if !holders.is_empty() {
+        let ids: Vec<String> = holders.iter().map(ToString::to_string).collect();
+        unknown.message += &format!(
+            "; name a server that stopped before this master started by its id: {}",
+            ids.join(", ")
+        );
+    } else if state.leaving.iter().any(is_unreported) {
+        return Ok(completed(format!(
+            "{address} is not in the cluster: the drained servers left it when they stopped, and no \
+             volumes were lost"
+        )));
+    }
+    Err(unknown)
+}
+
+/// An operator who has just stopped a server may be faster than the failure detector.
+async fn await_exit(cluster: &Cluster, address: &str) {
+    let began = cluster.clock.boot();
+    let is_running = || {
+        let found = cluster.read(|state, topology| find_gone(state, topology, address));
+        found.is_err_and(|problem| problem.code == Code::Conflict)
+    };
+    while is_running() && cluster.clock.since(began) < EXIT_NOTICED_WITHIN {
+        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+    }
+}
+
+/// What forgetting a server would do.
+pub(super) struct ForgetPlan {
+    server: ServerId,
+    run: Incarnation,
+    lost: Deletions,
+    /// Its volumes of which running servers have files, but none in service.
+    recoverable: Vec<VolumeId>,
+    /// Describes the data that would be lost, if any.
+    pub(super) warning: Option<String>,
+}
+
+pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan, Problem> {
+    cluster.read(|state, topology| {
+        let (server, run) = find_gone(state, topology, address)?;
+        let survey = cluster.coding.survey();
+        let is_gone = |holder| holder == server || is_forgotten(state, topology, holder);
+        let loses_shards = |config: &VolumeConfig| config.has_shard_on(server) && survey.is_lost(config, is_gone);
+        let orphaned = || {
+            state.configs().filter(|config| config.holders().all(|it| is_gone(it.server)) || loses_shards(config))
+        };
+        let keeps_files = state.feature_level >= FeatureLevel::MARKS;
+        if !keeps_files {
+            check_no_last_copy(orphaned(), topology)?;
+        }
+        let has_files = |config: &VolumeConfig| {
+            keeps_files && !loses_shards(config) && !find_replicas(state, topology, config).is_empty()
+        };
+        let lost: Vec<_> = orphaned().filter(|config| !has_files(config)).collect();
+        let has_shards = lost.iter().any(|it| !loses_shards(it) && survey.has_enough_shards(it));
+        let lost = Deletions::of(lost.into_iter(), topology);
+        let warning = (!lost.volumes.is_empty()).then(|| {
+            let shards = match (has_shards, keeps_files) {
+                (false, _) => "",
+                (true, true) => "; its shards are still readable with `dulse export --may-lose`",
+                (true, false) => {
+                    "; its shards are still readable, and would go to the trash: save their files first \
+                     with `dulse export --may-lose`"
+                }
+            };
+            format!(
+                "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server \
+                 loses this data{shards}",
+                lost.names()
+            )
+        });
+        let held = state.configs().filter(|config| config.holders().any(|it| it.server == server));
+        let recoverable = held.filter(|it| !has_current_replica(state, topology, it) && has_files(it));
+        let recoverable: Vec<_> = recoverable.map(|config| config.id).collect();
+        let doubt = (!recoverable.is_empty()).then(|| {
+            format!(
+                "{address} may have the only current replica of {}: the files on running servers may lack its \
+                 last writes",
+                named(recoverable.clone())
+            )
+        });
+        let warning = warning.into_iter().chain(doubt).reduce(|loss, doubt| format!("{loss}; {doubt}"));
+        Ok(ForgetPlan { server, run, lost, recoverable, warning })
+    })
+}
+
+/// Stops waiting for a dead server, and gives up the volumes that no running server has.
+pub(crate) async fn forget(
+    cluster: &Cluster,
+    address: &str,
+    is_sure: bool,
+) -> Result<CopiesChanged, Problem> {
+    await_exit(cluster, address).await;
+    let unknown = cluster.read(|state, topology| {
+        let problem = find_gone(state, topology, address).err()?;
+        (problem.code == Code::BadRequest)
+            .then(|| forget_unknown(state, topology, address, problem))
+    });
+    if let Some(outcome) = unknown {
+        return outcome;
+    }
+    let ForgetPlan { server, run, lost, recoverable, warning } = plan_forget(cluster, address)?;
+    if let Some(warning) = warning.filter(|_| !is_sure) {
+        return Ok(unconfirmed(warning));
+    }
+    let given_up = match lost.volumes.len() {
+        0 if !recoverable.is_empty() => "keep its disks".to_owned(),
+        0 => "no volumes were lost".to_owned(),
+        _ => format!("lost {}", lost.names()),
+    };
+    delete_all(cluster, &lost, Motive::Lost).await?;
+    cluster.log.propose(Command::ForgetServer { server, run }).await?;
+    cluster.refresh();
+    let mut summary = format!("removed {address} from the cluster; {given_up}");
+    if !recoverable.is_empty() {
+        summary += &format!(
+            "; other servers have files of {} that are not in service: see `dulse status`",
+            named(recoverable)
+        );
+    }
+    let coded = coding_status(cluster).volumes.into_iter();
+    let unreadable: Vec<_> = coded
+        .filter(|volume| volume.tolerated_failures.is_none())
+        .map(|volume| volume.id)
+        .collect();
+    if !unreadable.is_empty() {
+        summary += &format!(
+            "; erasure-coded {} can be read only if other unreachable servers return",
+            named(unreadable)
+        );
+    }
+    Ok(completed(summary))
+}
+
+/// Refuses to delete S3's collection, which would bypass its permissions and object locks.
+pub(crate) fn check_deletable(collection: &Collection) -> Result<(), Problem> {
+    if !collection.is_s3() {
+        return Ok(());
+    }
+    let message = "the collection s3 holds all S3 objects and cannot be deleted: delete objects \
+                   through S3, and plain files by their fids";
+    Err(Problem::new(Code::Forbidden, message))
+}
+
+/// Refuses to delete an S3 volume unless it is known to be empty or lost.
+fn check_holds_no_objects(
+    config: &VolumeConfig,
+    state: &ClusterState,
+    topology: &Topology,
+) -> Result<(), Problem> {
+    let may_have_needles = |holder: Member| match topology.server(holder.server) {
+        Some(server) if server.is_alive && server.seq > 0 => {
+            server.volumes.get(&config.id).is_some_and(|report| report.live_needles > 0)
+        }
+        _ => !is_forgotten(state, topology, holder.server),
+    };
+    if !config.collection.is_s3() || !config.holders().any(may_have_needles) {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot delete volume {}: it may hold S3 objects; delete objects through S3 and plain files by \
+         their fids, or give up a lost server with `dulse cluster forget`",
+        config.id
+    );
+    Err(Problem::new(Code::Forbidden, message))
+}
+
+/// Deletes the selected volumes if `is_sure`, and otherwise describes them. `what` names them in
+/// messages.
+pub(crate) async fn delete(
+    cluster: &Cluster,
+    what: &str,
+    is_meant: impl Fn(&VolumeConfig) -> bool,
+    is_sure: bool,
+) -> Result<CopiesChanged, Problem> {
+    tokio::time::sleep(REPORTED_WITHIN).await;
+    cluster.read(|state, topology| {
+        let (survey, is_gone) =
+            (cluster.coding.survey(), |server| is_forgotten(state, topology, server));
+        let mut meant =
+            state.configs().filter(|config| is_meant(config) && !survey.is_lost(config, is_gone));
+        meant.try_for_each(|config| check_holds_no_objects(config, state, topology))?;
+        check_no_last_copy(state.configs().filter(|config| is_meant(config)), topology)
+    })?;
+    let look = || {
+        cluster.read_marks(|state, topology, marks| {
+            Deletions::of(
+                state.configs().chain(marks.lost()).filter(|config| is_meant(config)),
+                topology,
+            )
+        })
+    };
+    let deletions = look();
+    if deletions.volumes.is_empty() {
+        return Err(Problem::new(
+            Code::VolumeNotFound,
+            format!("cannot delete {what}: it does not exist"),
+        ));
+    }
+    let files = if deletions.needles == 1 { "file" } else { "files" };
+    let holds = format!("{what} has {} {files} in {}", deletions.needles, deletions.names());
+    if !is_sure {
+        return Ok(unconfirmed(holds));
+    }
+    // A volume whose epoch changes meanwhile is skipped, so look again.
+    let mut left = deletions;
+    for _ in 0..ATTEMPTS {
+        delete_all(cluster, &left, Motive::Unwanted).await?;
+        left = look();
+        if left.volumes.is_empty() {
+            cluster.refresh();
+            let summary = "deleted; the volume files stay in their servers' trash for one day";
+            return Ok(completed(format!("{holds}: {summary}")));
+        }
+    }
+    let message =
+        format!("{what} changed during deletion and still has {}: try again", left.names());
+    Err(Problem::new(Code::Conflict, message))
+}
+
+/// Why volumes are deleted. A restore brings back only the lost ones, and files of those are kept if they turn up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Motive {
+    Lost,
+    Unwanted,
+}
+
+async fn delete_all(
+    cluster: &Cluster,
+    deletions: &Deletions,
+    motive: Motive,
+) -> Result<(), Problem> {
+    if deletions.may_hold_objects {
+        record_data_loss(cluster).await?;
+    }
+    for volumes in deletions.volumes.chunks(DELETED_AT_ONCE) {
+        let ids = volumes.iter().map(|deletion| deletion.id).collect();
+        tracing::info!("deleting {} at an operator's request", named(ids));
+        let volumes = volumes.to_vec();
+        if motive == Motive::Unwanted && cluster.feature_level() >= FeatureLevel::VERIFIED_COPIES {
+            cluster.log.propose_desired(DesiredChange::DiscardVolumes { volumes }).await?;
+        } else if cluster.feature_level() >= FeatureLevel::MARKS {
+            cluster.log.propose_desired(MarkChange::Lose(volumes).into()).await?;
+        } else {
+            cluster.log.propose(Command::DeleteVolumes { volumes }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Call it before S3 volumes are given up: their objects stay listed, and no other finding covers them.
+async fn record_data_loss(cluster: &Cluster) -> Result<(), Problem> {
+    if cluster.feature_level() >= FeatureLevel::CONVERGENCE {
+        let rows = vec![(DATA_LOSS_KEY.to_owned(), Some("{}".into()))];
+        let commits = vec![Commit { rows, ..Commit::default() }];
+        cluster.log.propose(Command::ChangeCatalog { commits }).await?;
+    }
+    Ok(())
+}

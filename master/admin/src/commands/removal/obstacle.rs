@@ -1,0 +1,129 @@
+//! Why a drain cannot move a server's replicas, and what would let it. Pure.
+
+use std::collections::BTreeMap;
+
+use dulse_master_core::{
+    placement::{ServerCapacity, TargetFinder, capacities, place_replica},
+    topology::{Topology, VolumeServer},
+};
+use dulse_master_raft::{cluster_state::ClusterState, finding::named};
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{VolumeConfig, VolumeState},
+};
+
+/// A message for each cause, with the volumes that it holds up. `server` must be marked as leaving.
+pub(super) fn obstacles(
+    state: &ClusterState,
+    topology: &Topology,
+    server: ServerId,
+) -> Vec<String> {
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    let mut volumes: BTreeMap<String, Vec<VolumeId>> = BTreeMap::new();
+    for config in state.configs().filter(|config| config.has_member(server)) {
+        let cause = if !topology.has_replica(config) && !state.unmade.contains(&config.id) {
+            "no running server has a replica: start the server".to_owned()
+        } else if needs_target(state, config) && !finder.has_target(config) {
+            why_no_target(state, topology, config)
+        } else {
+            continue;
+        };
+        volumes.entry(cause).or_default().push(config.id);
+    }
+    let message = |(cause, ids)| format!("{} cannot move, because {cause}", named(ids));
+    volumes.into_iter().map(message).collect()
+}
+
+fn needs_target(state: &ClusterState, config: &VolumeConfig) -> bool {
+    let staying = config.members.iter().filter(|member| !state.leaving.contains(&member.server));
+    staying.count() < config.log_copies() && !matches!(config.state, VolumeState::Repairing { .. })
+}
+
+/// Finds the cause by lifting one constraint of the placement after another.
+fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
+    let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
+    targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
+    if targets.is_empty() {
+        let disk = match config.disk == Default::default() {
+            true => String::new(),
+            false => format!(" with a disk of type {:?}", config.disk.0),
+        };
+        return format!("no running server{disk} is without a replica: add or start one");
+    }
+    let mut staying: Vec<&VolumeServer> =
+        topology.reports_of(config).map(|(server, _)| server).collect();
+    staying.retain(|server| !state.leaving.contains(&server.id));
+    let bytes = topology.largest_replica_bytes(config);
+    let fits = |relax: fn(&mut ServerCapacity)| {
+        let mut targets = targets.clone();
+        targets.iter_mut().for_each(relax);
+        place_replica(config.placement, &staying, &mut targets, bytes, |_| true).is_some()
+    };
+    let has_files = |capacity: &ServerCapacity| {
+        topology.server(capacity.server).is_some_and(|server| server.has_unusable_files(config.id))
+    };
+    if !config.has_stubs()
+        && !fits(|capacity| (capacity.free_slots, capacity.new_replica_bytes) = (1, u64::MAX))
+    {
+        format!(
+            "replication {} allows none of the other servers: add one on another machine in the same \
+             rack",
+            config.placement
+        )
+    } else if targets.iter().all(has_files) {
+        "the other servers have unusable files of the same id: see `dulse status`".to_owned()
+    } else if !fits(|_| ()) && fits(|capacity| capacity.free_slots = 1) {
+        "no other server has a free volume slot: raise --max-volumes, or add a volume server"
+            .to_owned()
+    } else {
+        "no other server has capacity: add a volume server, or free disk space".to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_master_core::testing::{dir, heartbeat, plain_layout, report, server};
+    use dulse_master_raft::cluster_state::Command;
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{DirReport, Heartbeat, Incarnation, VolumeReport},
+    };
+
+    use super::*;
+
+    /// Volume 1 has replicas on servers 1 and 2, and server 1 is drained.
+    fn obstacle(third: Option<Heartbeat>) -> String {
+        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        let placement = "001".parse().unwrap();
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement,
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
+        });
+        state.apply(&Command::DrainServer { server: server(1), is_leaving: true });
+        let mut topology = Topology::default();
+        let holder = |n| heartbeat(n, vec![VolumeReport { placement, ..report(1) }]);
+        for heartbeat in [holder(1), holder(2)].into_iter().chain(third) {
+            topology.receive(heartbeat, BootTime::default()).unwrap();
+        }
+        obstacles(&state, &topology, server(1)).concat()
+    }
+
+    #[test]
+    fn a_drain_that_cannot_proceed_names_the_limit_that_stops_it() {
+        let empty = || heartbeat(3, Vec::new());
+        let full = DirReport { free_bytes: 0, is_low: true, ..dir(8, 0) };
+        assert_eq!(obstacle(Some(empty())), "");
+        for (third, cause) in [
+            (None, "volume 1 cannot move, because no running server is without a replica"),
+            (Some(Heartbeat { rack: "other".into(), ..empty() }), "replication 001 allows none"),
+            (Some(Heartbeat { dirs: vec![dir(1, 1)], ..empty() }), "raise --max-volumes"),
+            (Some(Heartbeat { dirs: vec![full], ..empty() }), "free disk space"),
+        ] {
+            let obstacle = obstacle(third);
+            assert!(obstacle.contains(cause), "{cause} in {obstacle}");
+        }
+    }
+}

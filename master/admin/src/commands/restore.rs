@@ -1,0 +1,78 @@
+//! Makes way for `dulse volume restore`, where a volume has only replicas that are out of service. The backup may be
+//! older or newer than they are, so they are set aside.
+
+use std::time::Duration;
+
+use dulse_master_core::{
+    cluster::Cluster,
+    topology::replicas::{FoundReplica, find_replicas, needs_sidecar},
+};
+use dulse_master_raft::finding::shell_word;
+use dulse_protocol::replicas::NamedReplica;
+use dulse_shared::{
+    id::VolumeId,
+    net::peer::PeerClient,
+    wire::{Code, FeatureLevel, Problem, RestoreVolume},
+};
+
+use super::reset::Choice;
+
+/// A server reports the change at once.
+const REPORT_WAIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// It needs `--may-lose` if the volume could continue with one of them. The caller holds [`Cluster::decisions`].
+pub(crate) async fn set_aside_unused_replicas(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    RestoreVolume { volume, may_lose, .. }: &RestoreVolume,
+) -> Result<(), Problem> {
+    let id = volume.id;
+    let config = cluster.log.read_marks(|state, marks| marks.config(state, id).cloned());
+    let config = config.filter(|it| (&it.collection, it.ttl) == (&volume.collection, volume.ttl));
+    let Some(config) = config.filter(|_| cluster.feature_level() >= FeatureLevel::MARKS) else {
+        return Ok(());
+    };
+    let unused = unused_replicas(cluster, id, |it| (Choice::of(id, it), refusal(id, it)));
+    for (choice, refusal) in &unused {
+        if !may_lose && !choice.lacks_shards(cluster, peers, &config).await {
+            return Err(Problem::new(Code::Conflict, refusal.clone()));
+        }
+    }
+    for (choice, _) in &unused {
+        choice.send::<()>(cluster, peers, NamedReplica::SET_ASIDE_ROUTE).await?;
+    }
+    let began = cluster.clock.boot();
+    while let Some(name) = unused_replicas(cluster, id, |it| it.name()).first() {
+        if cluster.clock.since(began) > REPORT_WAIT {
+            let message = format!("{name} still reports its replica of volume {id}: try again");
+            return Err(Problem::new(Code::Conflict, message));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// The best comes first. There are none while a replica is in service.
+fn unused_replicas<T>(
+    cluster: &Cluster,
+    id: VolumeId,
+    view: impl Fn(&FoundReplica<'_>) -> T,
+) -> Vec<T> {
+    cluster.read_marks(|state, topology, marks| {
+        let found = marks.config(state, id).map(|config| find_replicas(state, topology, config));
+        let mut found =
+            found.filter(|it| !it.iter().any(FoundReplica::is_current)).unwrap_or_default();
+        // The files of an interrupted restore have no sidecar yet.
+        found.retain(|it| it.set_aside().is_none() && (it.has_sidecar || needs_sidecar(marks, id)));
+        found.iter().map(&view).collect()
+    })
+}
+
+fn refusal(id: VolumeId, replica: &FoundReplica<'_>) -> String {
+    format!(
+        "cannot restore volume {id}: it has a replica that is not in service, {replica}. Continue with that by \
+         `dulse volume repair {id} --from {}`, or pass --may-lose to set it aside",
+        shell_word(&replica.name())
+    )
+}

@@ -1,0 +1,69 @@
+//! `POST /ui/actions`: authenticates a step of an action, and takes it to the leader.
+
+use std::time::Duration;
+
+use axum::{
+    Json,
+    body::to_bytes,
+    extract::{Request, State},
+};
+use dulse_master_core::{
+    cluster::{activity::Activity, forward::at_leader},
+    http::{cluster::JsonBody, params::bad_request, render::JsonReply, state::HttpState},
+};
+use dulse_shared::wire::{Code, Problem};
+
+use super::admin_auth::Claim;
+use crate::commands::actions::{ActionRequest, Outcome, Step, perform};
+
+/// On the leader's cluster port.
+pub(super) const LEADER_ROUTE: &str = "/leader/action";
+/// Enough for the ticket of a scrub of 150,000 replicas.
+pub(super) const MAX_ACTION_BYTES: usize = 2 << 20;
+/// For the request's body, and for the leader's response.
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(super) async fn act(State(state): State<HttpState>, request: Request) -> JsonReply<Outcome> {
+    let claim = Claim::of(&state, request.headers())?;
+    let body = tokio::time::timeout(LIMIT, to_bytes(request.into_body(), MAX_ACTION_BYTES)).await;
+    let body = body
+        .map_err(|_| Problem::new(Code::TooSlow, "the action's body did not arrive in time"))?
+        .map_err(|error| bad_request(format!("cannot read an action of up to 2 MiB: {error}")))?;
+    let credential = claim.verify(&state, &body).await?;
+    let request: ActionRequest = serde_json::from_slice(&body).map_err(invalid)?;
+
+    let (cluster, peers) = (&*state.cluster, &state.peers);
+    let here = || perform(cluster, peers, &request);
+    let outcome = at_leader(cluster, peers, LEADER_ROUTE, || &request, LIMIT, here).await;
+    let outcome = outcome.map_err(explain_older_leader)?;
+    if request.step == Step::Start {
+        tracing::info!("confirmed with {credential}: {}", request.action);
+        // Events are public, so they do not name the key.
+        let text = format!("an administrator confirmed: {}", request.action);
+        cluster.events.record_activity(Activity::Action, "", text, cluster.wall_ms());
+    }
+    Ok(Json(outcome))
+}
+
+/// Forwarded by a follower.
+pub(super) async fn act_as_leader(
+    State(state): State<HttpState>,
+    body: JsonBody<ActionRequest>,
+) -> JsonReply<Outcome> {
+    let Json(request) = body.map_err(invalid)?;
+    perform(&state.cluster, &state.peers, &request).await.map(Json)
+}
+
+fn invalid(error: impl std::fmt::Display) -> Problem {
+    bad_request(format!("invalid action: {error}"))
+}
+
+fn explain_older_leader(problem: Problem) -> Problem {
+    if problem.code != Code::NoRoute {
+        return problem;
+    }
+    Problem::new(
+        Code::Conflict,
+        "the leader runs an older version: upgrade it, or use the command line",
+    )
+}

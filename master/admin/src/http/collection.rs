@@ -1,0 +1,73 @@
+//! `/col/delete` and `/collection/info`: collections as a whole.
+
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use dulse_master_core::{
+    cluster::forward::at_leader,
+    http::{
+        params::{Params, bad_request},
+        render::Reply,
+        state::HttpState,
+        status::VERSION,
+    },
+};
+use dulse_shared::{
+    id::Collection,
+    wire::{ChangeCopies, CopiesChanged, Problem, route},
+};
+use serde_json::json;
+
+use crate::commands::{dispatch, removal::check_deletable};
+
+/// A deletion takes one Raft command for every few thousand volumes.
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn named(params: &Params) -> Result<Collection, Problem> {
+    let missing = || bad_request("missing required parameter: pass collection=NAME");
+    params.collection()?.ok_or_else(missing)
+}
+
+/// Deletes a collection; its files stay in the trash for a day.
+pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> Reply {
+    let (head, body) = request.into_parts();
+    let params = Params::read(head.uri.query(), &head.headers, body).await?;
+    let collection = named(&params)?;
+    // Here too, because the leader may run an older version.
+    check_deletable(&collection)?;
+    let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
+    let (cluster, peers) = (&state.cluster, &state.peers);
+    let here = || dispatch::change(cluster, peers, &asked);
+    let call = || asked.clone();
+    let done: CopiesChanged =
+        at_leader(cluster, peers, route::CHANGE_REPLICAS, call, LIMIT, here).await?;
+    params.reply(&done)
+}
+
+/// A collection's size. A file counts once, and its bytes once for each replica.
+pub(super) async fn info(State(state): State<HttpState>, request: Request) -> Reply {
+    let (head, body) = request.into_parts();
+    let params = Params::read(head.uri.query(), &head.headers, body).await?;
+    let collection = named(&params)?;
+    let limit_bytes = state.cluster.layouts().volume_size_limit_bytes;
+    let info = state.cluster.read(|replicated, topology| {
+        let (mut volumes, mut replicas, mut files, mut used_bytes) = (0, 0, 0, 0);
+        for config in replicated.configs().filter(|config| config.collection == collection) {
+            let reports: Vec<_> = topology.reports_of(config).map(|(_, report)| report).collect();
+            volumes += 1;
+            replicas += config.members.len() as u64;
+            files += reports.iter().map(|report| report.live_needles).max().unwrap_or(0);
+            used_bytes += reports.iter().map(|report| report.size_bytes).sum::<u64>();
+            used_bytes += state.cluster.coding.survey().shard_bytes_of(config.id);
+        }
+        json!({
+            "Version": VERSION,
+            "Collection": collection,
+            "TotalSize": replicas * limit_bytes,
+            "FileCount": files,
+            "UsedSize": used_bytes,
+            "VolumeCount": volumes,
+        })
+    });
+    params.reply(&info)
+}

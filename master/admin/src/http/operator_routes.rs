@@ -1,0 +1,121 @@
+//! The routes of the cluster port that serve operator commands.
+
+use axum::{
+    Json, Router,
+    extract::{DefaultBodyLimit, State},
+    routing::{get, post},
+};
+use dulse_master_core::{
+    cluster::{boards::Colocations, upgrade},
+    coding::conversion,
+    http::{
+        cluster::{JsonBody, MAX_SMALL_BYTES, masters, parsed},
+        render::JsonReply,
+        state::{HttpState, Serving},
+    },
+};
+use dulse_shared::wire::{
+    ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
+    FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery, route,
+};
+
+use super::{actions, actions::MAX_ACTION_BYTES};
+use crate::{
+    commands::{
+        colocation,
+        colocation::{COLOCATIONS, MOVE_MASTER},
+        dispatch,
+    },
+    recovery::{continuation, takeover},
+};
+
+pub fn operator_routes() -> Router<HttpState> {
+    Router::new()
+        .route(route::MASTERS, post(change_masters))
+        .route(MOVE_MASTER, post(move_master))
+        .route(COLOCATIONS, get(colocations))
+        .route(route::RECOVER, post(recover))
+        .route(route::CHANGE_REPLICAS, post(change_replicas))
+        .route(ChangeCluster::ROUTE, post(change_cluster))
+        .route(ChangeCoding::ROUTE, post(change_coding))
+        .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
+        .merge(super::backup::routes())
+        .merge(super::restart::cluster_routes())
+        .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
+        .route(
+            actions::LEADER_ROUTE,
+            post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
+        )
+}
+
+async fn move_master(State(state): State<HttpState>, body: JsonBody<String>) -> JsonReply<()> {
+    colocation::permit_move(&state.cluster, &parsed(body, "master move")?).await.map(Json)
+}
+
+async fn colocations(State(state): State<HttpState>) -> JsonReply<Colocations> {
+    // A master that has just started may not have been told yet.
+    state.cluster.cluster_id()?;
+    Ok(Json(state.cluster.colocations.own.lock().clone()))
+}
+
+async fn finalize_upgrade(
+    State(state): State<HttpState>,
+    body: JsonBody<()>,
+) -> JsonReply<FinalizedUpgrade> {
+    parsed(body, "upgrade finalization")?;
+    upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
+}
+
+/// Changes the masters. Operators' commands find the leader by themselves.
+async fn change_masters(
+    State(state): State<HttpState>,
+    body: JsonBody<ChangeMasters>,
+) -> JsonReply<Masters> {
+    let request = parsed(body, "membership change")?;
+    state.cluster.log.change_masters(request).await?;
+    Ok(masters(State(state)).await)
+}
+
+async fn change_replicas(
+    State(state): State<HttpState>,
+    body: JsonBody<ChangeCopies>,
+) -> JsonReply<CopiesChanged> {
+    let request = parsed(body, "replica change")?;
+    if let ChangeCopies::Forget { server, is_sure } = &request
+        && state.cluster.log.is_recovering()
+    {
+        return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
+    }
+    state.cluster.log.require_leadership()?;
+    dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
+}
+
+async fn change_cluster(
+    State(state): State<HttpState>,
+    body: JsonBody<ChangeCluster>,
+) -> JsonReply<CopiesChanged> {
+    let request = parsed(body, "cluster change")?;
+    state.cluster.log.require_leadership()?;
+    dispatch::change_cluster(&state.cluster, &state.peers, &request).await.map(Json)
+}
+
+async fn change_coding(
+    State(state): State<HttpState>,
+    body: JsonBody<Option<ChangeCoding>>,
+) -> JsonReply<CodingStatus> {
+    let request = parsed(body, "erasure coding")?;
+    state.cluster.log.require_leadership()?;
+    if let Some(change) = request {
+        conversion::change_coding(&state.cluster, change).await?;
+    }
+    Ok(Json(state.coding_status().await))
+}
+
+async fn recover(
+    State(state): State<HttpState>,
+    body: JsonBody<StartRecovery>,
+) -> JsonReply<RecoveryOutcome> {
+    let request = parsed(body, "recovery")?;
+    let Serving { cluster, assigner, peers, .. } = &*state;
+    takeover::recover(cluster, assigner, peers, &request).await.map(Json)
+}

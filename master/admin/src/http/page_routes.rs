@@ -1,0 +1,77 @@
+//! The routes of the public port that serve pages and administration.
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::StatusCode,
+    middleware::{Next, from_fn, from_fn_with_state},
+    response::Response,
+    routing::{any, get, post},
+};
+use dulse_master_core::http::state::HttpState;
+use dulse_shared::{
+    net::origin::refuse_pages,
+    wire::{Code, Problem},
+};
+
+use super::{
+    actions, admin_auth, collection, collection_list, file_pages, grow, openapi, restart,
+    server_list, ui, vacuum, volume_detail,
+};
+
+pub fn page_routes(state: &HttpState) -> Router<HttpState> {
+    Router::new()
+        .route("/vol/grow", any(grow::grow))
+        .route("/vol/vacuum", any(vacuum::vacuum))
+        .route("/col/delete", any(collection::delete))
+        .route_layer(from_fn_with_state(state.clone(), refuse_administration))
+        .route_layer(from_fn(refuse_pages))
+        .route("/collection/info", any(collection::info))
+        .route("/cluster/collections", get(collection_list::as_json))
+        .route("/cluster/volumes/{id}", get(volume_detail::as_json))
+        .route("/cluster/safe-to-stop", get(restart::safe_to_stop))
+        .route("/openapi.json", get(openapi::master))
+        .route("/openapi-volume.json", get(openapi::volume))
+        .route("/favicon.ico", get(async || StatusCode::NO_CONTENT))
+        .route("/", get(ui::cluster))
+        .route("/ui", get(ui::cluster))
+        .route("/ui/", get(ui::cluster))
+        .route("/ui/index.html", get(ui::cluster))
+        .route("/ui/volumes", get(ui::volumes))
+        .route("/ui/volumes/{id}", get(volume_detail::as_page))
+        .route("/ui/collections", get(collection_list::as_page))
+        .route("/ui/actions", post(actions::act))
+        .route("/ui/events", get(ui::events))
+        .route("/ui/servers", get(server_list::as_page))
+        .route("/ui/fids", get(file_pages::files))
+        .route("/ui/s3", get(ui::files))
+        // The console's first address, which bookmarks have.
+        .route("/ui/files", get(ui::files))
+        .route("/ui/status.json", get(ui::status_json))
+        .route("/ui/history.json", get(ui::history))
+        .route("/ui/s3-history.json", get(ui::s3_history))
+        .route("/ui/{asset}", get(ui::assets))
+}
+
+/// Refuses unauthenticated administration if clients need tokens or S3 keys, or there is an admin token.
+async fn refuse_administration(
+    State(state): State<HttpState>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let why = match state.tokens.write {
+        _ if state.s3_only => "by --s3-only",
+        Some(_) => "when uploads require a JWT",
+        None => {
+            if state.admin_key.is_some() {
+                admin_auth::check_token(&state, request.headers())?;
+            }
+            return Ok(next.run(request).await);
+        }
+    };
+    let message = format!(
+        "{} is disabled {why}: use the `dulse volume` and `dulse collection` commands",
+        request.uri().path()
+    );
+    Err(Problem::new(Code::Forbidden, message))
+}

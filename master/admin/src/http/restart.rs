@@ -1,0 +1,49 @@
+//! The routes that pace a rolling restart: `/cluster/safe-to-stop`, and two on the cluster port.
+
+use axum::{Json, Router, extract::State, routing::post};
+use dulse_master_core::{
+    health::restart,
+    http::{
+        cluster::{JsonBody, parsed},
+        render::JsonReply,
+        state::HttpState,
+    },
+};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Code, Member, PREPARE_STOP_ROUTE, Problem, SYNCING_VOLUMES_ROUTE},
+};
+use serde_json::{Value, json};
+
+pub(super) fn cluster_routes() -> Router<HttpState> {
+    Router::new()
+        .route(PREPARE_STOP_ROUTE, post(prepare_stop))
+        .route(SYNCING_VOLUMES_ROUTE, post(syncing_volumes))
+}
+
+/// Waiting cannot help a cluster that is configured without redundancy, so that is only reported.
+pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> JsonReply<Value> {
+    let assessment = state.assessor.current().await;
+    let turn =
+        assessment.stop_turn.as_ref().map(|server| format!("{server} has the turn to restart"));
+    if let Some(reason) = restart::obstacle(&state.cluster, &assessment).or(turn) {
+        return Err(Problem::new(Code::NotReady, format!("do not stop a server yet: {reason}")));
+    }
+    let is_redundant = restart::is_redundant(&state.cluster, &assessment);
+    Ok(Json(json!({ "status": if is_redundant { "safe" } else { "not_redundant" } })))
+}
+
+async fn prepare_stop(
+    State(state): State<HttpState>,
+    body: JsonBody<String>,
+) -> JsonReply<Option<String>> {
+    let (address, assessment) = (parsed(body, "stop")?, state.assessor.as_leader()?);
+    restart::take_turn(&state.cluster, &assessment, &address).map(Json)
+}
+
+async fn syncing_volumes(
+    State(state): State<HttpState>,
+    body: JsonBody<Member>,
+) -> JsonReply<Vec<VolumeId>> {
+    restart::syncing_volumes(&state.cluster, parsed(body, "startup")?).map(Json)
+}

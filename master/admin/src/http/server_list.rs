@@ -1,0 +1,109 @@
+//! The volume servers as table rows, those that need attention first: a few on the cluster page, and
+//! all at `/ui/servers`.
+
+use std::collections::HashMap;
+
+use askama::Template;
+use axum::{
+    extract::State,
+    http::{HeaderMap, Uri},
+};
+use dulse_master_core::http::{
+    client_location::adapt_to_client,
+    disk_usage::Usage,
+    render::Reply,
+    state::HttpState,
+    view::{Information, ServerView, health_view},
+};
+use dulse_shared::net::{
+    pages::{Frame, page},
+    table::Table,
+};
+
+use super::ui::frame;
+
+pub(super) struct ServerRow {
+    pub(super) server: ServerView,
+    /// The URL of its status page.
+    pub(super) page: String,
+    /// `None` unless it is alive.
+    pub(super) usage: Option<Usage>,
+}
+
+#[derive(Template)]
+#[template(path = "servers.html")]
+struct ServersPage {
+    frame: Frame,
+    table: Table<ServerRow>,
+    has_locations: bool,
+}
+
+impl ServerRow {
+    pub(super) fn is_up(&self) -> bool {
+        self.server.is_alive && self.server.state != "unreachable"
+    }
+
+    /// The CSS class of its colour.
+    pub(super) fn shade(&self) -> &'static str {
+        match self.trouble() {
+            _ if !self.is_up() => "bad",
+            Some(_) => "warn",
+            None => "good",
+        }
+    }
+
+    /// Why it needs attention, in a word or two.
+    pub(super) fn trouble(&self) -> Option<&'static str> {
+        let ServerView { state, dirs, plan, .. } = &self.server;
+        if *state != "alive" {
+            Some(*state)
+        } else if dirs.iter().any(|dir| dir.trouble.is_some()) {
+            Some("disk failed")
+        } else if dirs.iter().any(|dir| dir.is_low) {
+            Some("disk full")
+        } else if plan == "draining" {
+            Some("draining")
+        } else {
+            (!plan.is_empty()).then_some("maintenance")
+        }
+    }
+
+    /// Its address, or its id if another server has had that address too.
+    pub(super) fn unique_name(&self) -> &str {
+        if self.server.shares_address { &self.server.id } else { &self.server.url }
+    }
+}
+
+/// Moves the servers out of `information`.
+pub(super) fn take_rows(
+    state: &HttpState,
+    information: &mut Information,
+    headers: &HeaderMap,
+) -> Vec<ServerRow> {
+    adapt_to_client(&mut information.servers, headers);
+    let usages: HashMap<&str, Usage> =
+        information.disk_usage.servers.iter().map(|it| (it.address.as_str(), it.usage)).collect();
+    let row = |server: ServerView| ServerRow {
+        page: state.relay.http.url(&server.public_url, "/ui"),
+        usage: usages.get(server.url.as_str()).copied().filter(|_| server.is_alive),
+        server,
+    };
+    let mut rows: Vec<ServerRow> = information.servers.drain(..).map(row).collect();
+    rows.sort_by_key(|row| (row.is_up(), row.trouble().is_none()));
+    rows
+}
+
+/// Whether the column is worth its space.
+pub(super) fn has_locations(rows: &[ServerRow]) -> bool {
+    rows.iter().any(|row| !row.server.location.is_empty())
+}
+
+pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri, headers: HeaderMap) -> Reply {
+    let rows = take_rows(&state, &mut health_view(&state).await.information, &headers);
+    let has_locations = has_locations(&rows);
+    let table = Table::new(rows, &[], &uri, |row| {
+        let ServerView { url, state, location, version, .. } = &row.server;
+        format!("{url} {state} {} {location} {version}", row.trouble().unwrap_or_default())
+    });
+    page(ServersPage { frame: frame("Cluster"), table, has_locations }.render())
+}

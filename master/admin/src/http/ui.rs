@@ -1,0 +1,243 @@
+//! The pages of the cluster, its volumes and its events, and the S3 console. All but the last are
+//! rendered on the server.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use axum::{
+    extract::State,
+    http::{HeaderMap, HeaderValue, Uri, header, uri::Authority},
+    response::Response,
+};
+use dulse_master_core::{
+    cluster::boards::Scope,
+    http::{
+        deprecated::fields::with_layouts,
+        overview::{Span, spans},
+        params::Params,
+        render::Reply,
+        routes::no_route,
+        state::HttpState,
+        view::{EventView, StatusView, VolumeView, all_volumes, event_views, status_view},
+    },
+};
+use dulse_master_raft::finding::Finding;
+use dulse_protocol::status::{Level, Statement};
+use dulse_shared::{
+    history::Sample,
+    net::{
+        address::{DEFAULT_S3_PORT, ServerAddress},
+        pages::{Frame, asset, asset_among, graphs, page},
+        peer::PeerClient,
+        table::{Column, Table},
+    },
+    wire::MasterRole,
+};
+
+use super::server_list::{ServerRow, has_locations, take_rows};
+
+#[derive(Template)]
+#[template(path = "cluster.html")]
+struct ClusterPage<'a> {
+    frame: Frame,
+    /// Without its servers, which are in `rows`.
+    view: StatusView,
+    rows: Vec<ServerRow>,
+    has_locations: bool,
+    now: Sample,
+    http: &'a PeerClient,
+    /// `host:port` by which the browser has reached this master.
+    here: String,
+    /// Whether a file can be stored without a key.
+    is_open: bool,
+    is_s3_only: bool,
+}
+
+#[derive(Template)]
+#[template(path = "volumes.html")]
+struct VolumesPage {
+    frame: Frame,
+    table: Table<VolumeView>,
+    /// How many volumes are in which state.
+    states: BTreeMap<String, usize>,
+}
+
+#[derive(Template)]
+#[template(path = "events.html")]
+struct EventsPage {
+    frame: Frame,
+    table: Table<EventView>,
+}
+
+#[derive(Template)]
+#[template(path = "files.html")]
+struct FilesPage {
+    frame: Frame,
+    s3_port: u16,
+    is_open: bool,
+}
+
+/// S3 is served on other ports, and perhaps by other servers.
+pub(super) const FILES_POLICY: HeaderValue = HeaderValue::from_static(
+    "default-src 'self'; connect-src *; img-src *; frame-ancestors 'none'",
+);
+
+/// The page is rendered anew every two seconds, and a browser is slow to lay out a long table.
+const MAX_SERVER_ROWS: usize = 12;
+
+const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
+    Column::text("Id", |a, b| a.id.cmp(&b.id)),
+    Column::text("Collection", |a, b| a.collection.cmp(&b.collection)),
+    Column::text("State", |a, b| a.state.cmp(b.state)),
+    Column::number("Replicas", |a, b| a.copies.cmp(&b.copies)),
+    Column::number("Size", |a, b| a.size_bytes.cmp(&b.size_bytes)),
+    Column::number("Needles", |a, b| a.live_needles.cmp(&b.live_needles)),
+    Column::number("Garbage", |a, b| a.garbage_percent().cmp(&b.garbage_percent())),
+    Column::text("TTL", |a, b| a.ttl.cmp(&b.ttl)),
+];
+
+#[expect(clippy::unused_self, reason = "templates call methods of the page")]
+impl ClusterPage<'_> {
+    fn role(&self, role: &MasterRole) -> &'static str {
+        match role {
+            MasterRole::Leader => "leader",
+            MasterRole::Follower => "follower",
+            MasterRole::Learner => "learner",
+        }
+    }
+
+    fn is_unreachable(&self, master: &str) -> bool {
+        self.view.information.unreachable_masters.iter().any(|address| address == master)
+    }
+
+    /// The CSS class of its colour.
+    fn shade(&self, statement: &Statement) -> &'static str {
+        match statement.level {
+            Level::Good => "good",
+            Level::Info => "",
+            Level::Warning => "warn",
+            Level::Critical => "bad",
+        }
+    }
+
+    fn version_of(&self, master: &str) -> &str {
+        let process = self.view.information.versions.iter().find(|it| it.address == master);
+        process.and_then(|process| process.info.version.as_deref()).unwrap_or("unknown")
+    }
+
+    /// The most severe first, and notices last.
+    fn findings(&self) -> Vec<&Finding> {
+        self.view.health.findings.iter().chain(&self.view.information.notices).collect()
+    }
+
+    fn spans(&self, message: &str) -> Vec<Span> {
+        spans(message)
+    }
+
+    fn servers_up(&self) -> usize {
+        self.rows.iter().filter(|row| row.is_up()).count()
+    }
+
+    fn first_rows(&self) -> &[ServerRow] {
+        self.rows.get(..MAX_SERVER_ROWS).unwrap_or(&self.rows)
+    }
+
+    /// `None` where clients do not use the advertised names, and so may not reach them.
+    fn page_of(&self, master: &str) -> Option<String> {
+        let is_reachable = !self.rows.iter().any(|row| row.server.follows_request_host);
+        let address = master.parse::<ServerAddress>().ok().filter(|_| is_reachable)?;
+        Some(self.http.url(&address.public(), "/ui"))
+    }
+}
+
+pub(super) fn frame(tab: &'static str) -> Frame {
+    Frame { cluster: String::new(), tab }
+}
+
+/// `host:port` by which the browser has reached this master.
+pub(super) fn own_address(state: &HttpState, headers: &HeaderMap) -> String {
+    let host =
+        headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
+    let advertised = || {
+        let own = state.cluster.log.masters().into_iter().find(|master| master.is_this_one)?;
+        Some(own.address.parse::<ServerAddress>().ok()?.public())
+    };
+    host.map(|host| host.to_string()).or_else(advertised).unwrap_or_default()
+}
+
+pub(super) async fn cluster(State(state): State<HttpState>, headers: HeaderMap) -> Reply {
+    let mut view = status_view(&state, Scope::All).await;
+    view.information.masters.sort_by(|a, b| a.address.cmp(&b.address));
+    let rows = take_rows(&state, &mut view.information, &headers);
+    let cluster_page = ClusterPage {
+        frame: frame("Cluster"),
+        view,
+        has_locations: has_locations(&rows),
+        rows,
+        now: state.history.now(),
+        http: &state.relay.http,
+        here: own_address(&state, &headers),
+        is_open: state.is_open(),
+        is_s3_only: state.s3_only,
+    };
+    page(cluster_page.render())
+}
+
+pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
+    let volumes = all_volumes(&state);
+    let mut states = BTreeMap::new();
+    for volume in &volumes {
+        *states.entry(volume.state_words()).or_default() += 1;
+    }
+    // Links may have the column's former title.
+    let renamed = uri
+        .to_string()
+        .replace("sort=Copies", "sort=Replicas")
+        .replace("sort=-Copies", "sort=-Replicas");
+    let uri = renamed.parse().unwrap_or(uri);
+    let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
+        let (VolumeView { id, ttl, disk, .. }, collection) = (volume, volume.collection_label());
+        let (state, servers) = (volume.state_words(), volume.servers.join(" "));
+        format!("{id} {collection} {state} {ttl} {disk} {servers}")
+    });
+    page(VolumesPage { frame: frame("Volumes"), table, states }.render())
+}
+
+pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
+    let events = event_views(&state, usize::MAX, Scope::All);
+    let table = Table::new(events, &[], &uri, |one| {
+        format!("{} {}", one.event.kind_words(), one.event.text)
+    });
+    page(EventsPage { frame: frame("Events"), table }.render())
+}
+
+/// The file browser, an S3 client. Its script signs each request and sends it to the S3 port.
+pub(super) async fn files(State(state): State<HttpState>) -> Reply {
+    let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
+    let is_open = state.is_open();
+    let mut response = page(FilesPage { frame: frame("S3"), s3_port, is_open }.render())?;
+    response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, FILES_POLICY);
+    Ok(response)
+}
+
+pub(super) async fn assets(uri: Uri) -> Reply {
+    let path = uri.path();
+    asset(path)
+        .or_else(|| asset_among(dulse_s3_console::ASSETS, path))
+        .ok_or_else(|| no_route(path))
+}
+
+pub(super) async fn history(State(state): State<HttpState>, uri: Uri) -> Response {
+    graphs(&state.history, &uri)
+}
+
+pub(super) async fn s3_history(State(state): State<HttpState>, uri: Uri) -> Response {
+    graphs(&state.s3_history, &uri)
+}
+
+/// The status pages' data as JSON.
+pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
+    let view =
+        StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
+    params.reply(&with_layouts(&state, view))
+}

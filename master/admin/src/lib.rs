@@ -1,0 +1,11 @@
+//! What operators ask of a master. Internal: it has no stable API.
+//!
+//! It is not optimized in a release build. The layers, top first. Each imports only those below it.
+//!
+//! - `http`: the pages, and the routes of the commands.
+//! - `recovery`: continues a cluster after its masters have lost their quorum.
+//! - `commands`: operator commands, such as drain, move and repair.
+
+pub mod commands;
+pub mod http;
+pub mod recovery;

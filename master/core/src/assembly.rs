@@ -1,0 +1,185 @@
+//! Assembles the layers of a master, starts their loops and serves its ports.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    middleware::{self, Next},
+    response::Response,
+};
+use dulse_master_raft::{
+    cluster_state::desired::DefaultReplication,
+    config::{MasterConfig, MasterOptions},
+    raft::Raft,
+};
+use dulse_shared::{
+    clock::Clock,
+    history::{History, Look},
+    net::{
+        metrics::{Metrics, RequestMetrics},
+        peer::PeerClient,
+        port::Port,
+        tasks::Tasks,
+    },
+};
+
+use super::{gauges, graphs::ClusterTraffic};
+use crate::{
+    assign::{Assigner, Combiner},
+    catalog_service::CatalogService,
+    cluster::{Cluster, boards::Settings},
+    coding,
+    coding::Coordinator,
+    control::{
+        growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
+        replication::ReplicationController,
+    },
+    convergence,
+    health::{Assessor, forecast::Forecaster},
+    http::{HttpState, Relay, Serving, cluster_routes},
+};
+
+/// How often heartbeat timeouts are checked, and so the most by which one is detected late.
+const TICK: Duration = Duration::from_millis(500);
+/// How often the leader checks for interrupted creations and expired volumes.
+const UNFINISHED_TICK: Duration = Duration::from_secs(1);
+/// The pause between two rebuilds for applied entries. It batches changes, and delays a follower's
+/// lookups by as much.
+const APPLIED_PAUSE: Duration = Duration::from_millis(20);
+
+/// Assembles what the routes share, and starts the loops of replication, erasure coding and convergence.
+pub fn serving(
+    config: MasterConfig,
+    options: MasterOptions,
+    raft: &Raft,
+    peers: PeerClient,
+    clock: Clock,
+    metrics: Metrics,
+    tasks: &Tasks,
+) -> HttpState {
+    let limit_bytes = config.volume_size_limit_bytes;
+    let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
+    if let Some(tls) = &config.listening.tls {
+        cluster.masters.own_tls.get_or_init(|| tls.clone());
+    }
+    let default_replication = DefaultReplication {
+        placement: config.default_replication,
+        is_implicit: options.is_replication_implicit,
+    };
+    cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
+    let replication =
+        ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
+    tasks.spawn("replicas", replication.run(tasks.clone()));
+    tasks.spawn("marks", marks::run(cluster.clone(), tasks.clone()));
+    cluster.coding.configure(options.into());
+    coding::register_metrics(&metrics, cluster.clone());
+    let coordinator = Coordinator::new(cluster.clone(), peers.clone());
+    tasks.spawn_loop("erasure coding", coordinator.run());
+    let provisioner = Arc::new(Provisioner::new(cluster.clone(), peers.clone(), tasks.clone()));
+    tasks.spawn_loop("convergence", convergence::run(cluster.clone(), peers.clone()));
+    let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
+    tasks.spawn_loop("assessment", assessor.clone().keep_relaying());
+    let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner));
+    Arc::new(Serving {
+        assessor,
+        combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), tasks),
+        assigner,
+        relay: Relay::new(
+            config.listening.tls.as_ref().map(|tls| &tls.authorities),
+            config.dir.clone(),
+            raft.disk_progress().clone(),
+        ),
+        watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
+        cluster,
+        peers,
+        max_needle_bytes: config.max_needle_bytes,
+        access: config.listening.access_with(options.s3_only),
+        s3_only: options.s3_only,
+        tokens: config.listening.tokens,
+        dir: config.dir,
+        metrics,
+        tasks: tasks.clone(),
+        s3_port: OnceLock::new(),
+        history: History::default(),
+        s3_history: History::default(),
+        forecaster: Forecaster::default(),
+        admin_key: options.admin_key,
+    })
+}
+
+pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
+    tasks.spawn_loop("applied changes", follow_applied(http.cluster.clone(), raft.clone()));
+    let cluster = http.cluster.clone();
+    gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
+    tasks.spawn_loop("master tick", async move {
+        loop {
+            tokio::time::sleep(cluster.clock.until_tick(TICK)).await;
+            cluster.tick();
+        }
+    });
+    let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());
+    tasks.spawn("history", async move {
+        let look = || traffic.look(&http_too.cluster, &http_too.assessor);
+        http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
+    });
+    let (http_too, inner) = (http.clone(), tasks.clone());
+    tasks.spawn("S3 history", async move {
+        let look = || Look { traffic: http_too.cluster.gateways.traffic(), ..Look::default() };
+        http_too.s3_history.keep(http_too.cluster.clock.clone(), inner, look).await;
+    });
+    let (http_too, inner) = (http.clone(), tasks.clone());
+    tasks.spawn("forecast", async move {
+        http_too.forecaster.observe(&http_too.cluster, &inner).await;
+    });
+    tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
+    tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
+    let (assigner, inner) = (http.assigner.clone(), tasks.clone());
+    let clock = http.cluster.clock.clone();
+    tasks.spawn("unfinished volumes", async move {
+        while inner.pause(clock.until_tick(UNFINISHED_TICK)).await {
+            assigner.provisioner().complete_creations().await;
+            assigner.provisioner().delete_expired().await;
+        }
+    });
+}
+
+/// Every master serves lookups from its own layouts, so they are rebuilt as soon as an entry is
+/// applied.
+async fn follow_applied(cluster: Arc<Cluster>, raft: Raft) {
+    let mut seen = raft.applied.index();
+    loop {
+        seen = raft.applied.after(seen).await;
+        cluster.refresh();
+        tokio::time::sleep(APPLIED_PAUSE).await;
+    }
+}
+
+/// Starts to serve both ports. Raft's threads serve the cluster port and must stay responsive, so
+/// its other routes run in the background. Returns those routes.
+pub fn serve(
+    http: HttpState,
+    (public, public_routes): (Port, Router),
+    (cluster, operator_routes): (Port, Router<HttpState>),
+    raft: &Raft,
+    catalog: &CatalogService,
+    tasks: &Tasks,
+) -> Router {
+    let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
+    let requests = RequestMetrics::register(&metrics, "master");
+    public.serve(public_routes, requests, clock.clone(), tasks);
+    let background = middleware::from_fn_with_state(tasks.clone(), in_background);
+    let routes = cluster_routes(http, operator_routes).merge(catalog.routes());
+    let routes = routes.layer(background);
+    let requests = RequestMetrics::register(&metrics, "master_cluster");
+    let tasks = tasks.on(raft.runtime().clone());
+    cluster.serve_cluster(routes.clone().merge(raft.routes()), requests, clock, &tasks);
+    routes
+}
+
+async fn in_background(State(tasks): State<Tasks>, request: Request, next: Next) -> Response {
+    tasks.done_in_background(next.run(request)).await
+}

@@ -1,0 +1,414 @@
+//! Assigns fids: a needle key from the granted range, a random cookie, and a writable volume.
+//!
+//! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
+//! only when the key range is exhausted, when the layout has no writable volume and must grow, for
+//! a volume's first fid, or for a new server's first volume.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use dulse_master_raft::{
+    cluster_state::Command,
+    key_range::{KeyRange, MAX_GRANT},
+};
+use dulse_shared::{
+    clock::BootTime,
+    id::{Cookie, Fid, NeedleKey, ServerId, VolumeId},
+    wire::{Code, Problem},
+};
+use rand::RngExt;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, watch};
+
+use super::{
+    fair_share::FairShares,
+    newcomers::{self, Newcomers},
+};
+use crate::{
+    cluster::Cluster,
+    control::growth::{Demand, Progress, Provisioner},
+    placement::{LocationFilter, takes_volumes},
+    plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
+    volume_layout::{
+        ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
+    },
+};
+
+/// The longest wait for a writable volume.
+const GROWTH_LIMIT: Duration = Duration::from_secs(10);
+/// How long to wait for volumes whose members have restarted, before new ones are created.
+const RETURN_LIMIT: Duration = Duration::from_secs(2);
+/// On average, one assignment in this many checks whether the layout should spread to another
+/// server.
+const SPREAD_EVERY: u32 = 100;
+/// The poll interval while an assignment waits for volume servers to report.
+const JOIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// Followers forward it to the leader, so its serialized names are fixed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AssignRequest {
+    /// The number of fids, from 1 to [`MAX_GRANT`].
+    pub count: u64,
+    pub key: LayoutKey,
+    /// The client named no replication, so the leader chooses it: a follower that has just started may not have
+    /// applied the recorded default yet.
+    #[serde(default)]
+    pub(crate) follows_default: bool,
+    /// Where the primary must be.
+    #[serde(rename = "wish")]
+    pub location: LocationFilter,
+    /// The expected size of each needle, or 0 if it is unknown.
+    #[serde(default)]
+    pub(crate) data_bytes: u64,
+    /// How many volumes to create if the layout must grow. By default the plan decides.
+    pub(crate) volumes_to_grow: Option<usize>,
+    /// For locality: the volume server in the uploading process, which it prefers as the primary.
+    /// Older leaders do not balance the disks, so they must ignore it. Their followers send `near`.
+    #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) local_server: Option<String>,
+}
+
+impl AssignRequest {
+    pub(super) fn demand(&self, volumes: Option<usize>) -> Demand {
+        Demand { volumes, follows_default: self.follows_default }
+    }
+}
+
+/// `count` consecutive fids, from `fid` on.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Assignment {
+    pub fid: Fid,
+    pub count: u64,
+    /// The volume's primary.
+    pub(crate) place: Arc<ServerLocation>,
+}
+
+pub struct Assigner {
+    cluster: Arc<Cluster>,
+    provisioner: Arc<Provisioner>,
+    pub keys: KeyRange,
+    /// The bytes that were recently assigned to each volume.
+    expected: ExpectedBytes,
+    /// Counts the assignments that name a local server, and S3's batches. The others are random.
+    shares: parking_lot::Mutex<FairShares>,
+    newcomers: Newcomers,
+    /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
+    recording: Mutex<()>,
+}
+
+impl Assigner {
+    pub fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>) -> Self {
+        let keys = KeyRange::new(cluster.log.clone());
+        Self {
+            cluster,
+            provisioner,
+            keys,
+            expected: ExpectedBytes::default(),
+            shares: parking_lot::Mutex::default(),
+            newcomers: Newcomers::default(),
+            recording: Mutex::default(),
+        }
+    }
+
+    fn with_current_default<'a>(&self, request: &'a AssignRequest) -> Cow<'a, AssignRequest> {
+        let (mut request, collection) = (Cow::Borrowed(request), &request.key.collection);
+        let placement = self.cluster.placement_of(collection);
+        if request.follows_default && request.key.placement != placement {
+            request.to_mut().key.placement = placement;
+        }
+        request
+    }
+
+    /// Assigns fids in a volume other than those in `avoid`, which have just refused a write.
+    pub async fn assign(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<Assignment, Problem> {
+        self.cluster.log.require_leadership()?;
+        if !(1..=MAX_GRANT).contains(&request.count) {
+            let message = format!(
+                "invalid count {}: a request can assign 1 to {MAX_GRANT} fids",
+                request.count
+            );
+            return Err(Problem::new(Code::BadRequest, message));
+        }
+        let request = &*self.with_current_default(request);
+        if self.cluster.layouts().layouts.contains_key(&request.key) {
+            self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
+        }
+        let newcomers = self.newcomers.find(&self.cluster, request);
+        if !newcomers.is_empty() {
+            Box::pin(newcomers::create_volumes(&self.provisioner, request, &newcomers)).await;
+        }
+        let picked = self
+            .pick_near(request, &newcomers, avoid)
+            .or_else(|| newcomers.iter().find_map(|at| self.pick_at(request, at, avoid, &[])))
+            .or_else(|| self.pick(request, avoid));
+        let (volume, place) = match picked {
+            Some(picked) => picked,
+            None => {
+                let anywhere = self.wait_for_writable(request, avoid).await;
+                let anywhere = anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
+                self.pick_near(&self.with_current_default(request), &[], avoid).unwrap_or(anywhere)
+            }
+        };
+        self.record_creation(volume).await?;
+        let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
+            Problem::new(
+                Code::Internal,
+                "internal error: cannot assign a fid because the invalid needle key 0 was \
+                 allocated",
+            )
+        })?;
+        let fid = Fid { volume, key, cookie: Cookie::random() };
+        Ok(Assignment { fid, count: request.count, place })
+    }
+
+    /// Commits that a writable volume exists, before its first fid is assigned. Until then the masters
+    /// treat it as empty: if its files are missing, they create it again and leave it out of backups.
+    async fn record_creation(&self, id: VolumeId) -> Result<(), Problem> {
+        let log = &self.cluster.log;
+        let is_recorded = || log.read(|state| !state.unmade.contains(&id));
+        if is_recorded() {
+            return Ok(());
+        }
+        let _recording = self.recording.lock().await;
+        if !is_recorded() {
+            log.require_leadership()?;
+            log.propose(Command::NoteMade { volumes: vec![id] }).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn provisioner(&self) -> &Provisioner {
+        &self.provisioner
+    }
+
+    /// For a request that names a local server: picks a volume whose primary is that server, as far as the disks
+    /// then fill evenly. `newcomers` come first. S3's batches are evened out without a local server too, because
+    /// they are too few and too large for chance.
+    fn pick_near(
+        &self,
+        request: &AssignRequest,
+        newcomers: &[LocationFilter],
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let local = match &request.local_server {
+            Some(url) => self.local_filter(request, url),
+            None if request.key.collection.is_s3() && request.count > 1 => None,
+            None => return None,
+        };
+        let servers: Vec<_> = self.cluster.read(|state, topology| {
+            let usable = topology.alive().filter(|server| takes_volumes(state, server));
+            usable.map(|server| (server.id, server.free_bytes(&request.key.disk))).collect()
+        });
+        let bytes = request.data_bytes.saturating_mul(request.count);
+        let ahead = self.shares.lock().ahead(&servers, bytes);
+        let stopping = self.servers_about_to_stop();
+        // Every volume may have a replica on some server that is ahead.
+        let picked = fewer_and_fewer(ahead.len()).find_map(|count| {
+            let spared = [&stopping[..], &ahead[..count]].concat();
+            let mut locations = newcomers.iter().chain(&local).chain([&request.location]);
+            locations.find_map(|location| self.pick_at(request, location, avoid, &spared))
+        })?;
+        let layouts = self.cluster.layouts();
+        let holders = layouts.volumes.get(&picked.0).into_iter().flat_map(|it| it.holders.iter());
+        let holders: Vec<_> = holders.map(|holder| holder.server).collect();
+        let is_any_starved = {
+            let mut shares = self.shares.lock();
+            shares.charge(&servers, &holders, bytes);
+            shares.is_any_starved(&servers)
+        };
+        if let Some(layout) = layouts.layouts.get(&request.key).filter(|_| is_any_starved) {
+            self.spread(request, layout);
+        }
+        Some(picked)
+    }
+
+    /// Selects the volumes whose primary is the server at `url`, unless that should get no more data. If S3 has no
+    /// such volume, one is created for later requests.
+    fn local_filter(&self, request: &AssignRequest, url: &str) -> Option<LocationFilter> {
+        let key = &request.key;
+        if !self.cluster.read(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
+            return None;
+        }
+        let location =
+            LocationFilter { data_node: Some(url.to_owned()), ..request.location.clone() };
+        let layouts = self.cluster.layouts();
+        let layout = layouts.layouts.get(key)?;
+        // A layout without writable volumes grows anyway, and returning ones need no replacement.
+        if key.collection.is_s3()
+            && layout.writable.counts(&location).volumes == 0
+            && layout.returning == 0
+            && !layout.writable.ids().is_empty()
+        {
+            self.provisioner.grow_ahead(key, &location, request.demand(Some(1)));
+        }
+        Some(location)
+    }
+
+    /// Picks a volume of a server that is about to stop only if there is no other.
+    fn pick(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let pick = |spared: &[ServerId]| self.pick_at(request, &request.location, avoid, spared);
+        pick(&self.servers_about_to_stop()).or_else(|| pick(&[]))
+    }
+
+    /// The volume servers of the process that has the turn to restart.
+    fn servers_about_to_stop(&self) -> Vec<ServerId> {
+        let mut turns = self.cluster.stop_turns.lock();
+        turns.open(&self.cluster).map(|turn| turn.servers.clone()).unwrap_or_default()
+    }
+
+    /// `location` may be narrower than the request's, which alone decides about growth. The volume has no
+    /// replica on a `spared` server.
+    fn pick_at(
+        &self,
+        request: &AssignRequest,
+        location: &LocationFilter,
+        avoid: &[VolumeId],
+        spared: &[ServerId],
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let layouts = self.cluster.layouts();
+        let now = self.cluster.clock.boot();
+        let layout = layouts.layouts.get(&request.key)?;
+        let counts = layout.writable.counts(&request.location);
+        if need_of(counts) == Need::Soon {
+            self.grow_ahead(request);
+        }
+        let wanted_bytes = request.data_bytes.saturating_mul(request.count);
+        let expected_bytes = |volume| self.expected.of(volume, now).saturating_add(wanted_bytes);
+        let wanted =
+            Wanted { avoid, location, turn: Turn::at(now), expected_bytes: &expected_bytes };
+        let is_allowed = |id| {
+            let holders = layouts.volumes.get(&id).map_or(&[][..], |volume| &volume.holders);
+            !holders.iter().any(|holder| spared.contains(&holder.server))
+        };
+        let (volume, place) = layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
+        self.expect(request, layout, volume, now);
+        if rand::rng().random_ratio(1, SPREAD_EVERY) {
+            self.spread(request, layout);
+        }
+        Some((volume.id, place.clone()))
+    }
+
+    /// Gives a busy layout a volume on a server that is the primary of none of its writable
+    /// volumes.
+    fn spread(&self, request: &AssignRequest, layout: &VolumeLayout) {
+        let AssignRequest { key, location, .. } = request;
+        let idle = self.cluster.read(|state, topology| {
+            let server = idle_server(state, topology, &layout.writable, &key.disk, location)?;
+            Some(LocationFilter { data_node: Some(server.url.clone()), ..location.clone() })
+        });
+        if let Some(there) = idle {
+            self.provisioner.grow_ahead(key, &there, request.demand(Some(1)));
+        }
+    }
+
+    /// Records the bytes that the picked volume is about to receive. If too few volumes then have
+    /// space, the layout grows.
+    fn expect(
+        &self,
+        request: &AssignRequest,
+        layout: &VolumeLayout,
+        volume: WritableVolume,
+        now: BootTime,
+    ) {
+        let each = if request.data_bytes > 0 { request.data_bytes } else { layout.needle_bytes };
+        let bytes = each.saturating_mul(request.count);
+        self.expected.add(volume.id, bytes, now);
+        let expected_bytes = |volume| self.expected.of(volume, now);
+        if expected_bytes(volume.id) < volume.until_nearly_full_bytes {
+            return;
+        }
+        let counts = layout.writable.counts(&request.location);
+        if expected_need_of(&layout.writable, counts, &expected_bytes) == Need::Soon {
+            self.grow_ahead(request);
+        }
+    }
+
+    fn grow_ahead(&self, request: &AssignRequest) {
+        let demand = request.demand(request.volumes_to_grow);
+        self.provisioner.grow_ahead(&request.key, &request.location, demand);
+    }
+
+    async fn wait_for_writable(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
+        let grown = tokio::time::timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid));
+        grown.await.unwrap_or_else(|_| {
+            let message = format!(
+                "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try \
+                 again, and check the volume server logs if this persists"
+            );
+            Err(Problem::new(Code::NoWritableVolume, message))
+        })
+    }
+
+    async fn grow_until_writable(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
+        let mut layouts = self.cluster.watch_layouts();
+        // The replication of the layout that has grown. The default may have changed since.
+        let (mut grown, begun) = (None, self.cluster.clock.boot());
+        let demand = request.demand(request.volumes_to_grow);
+        loop {
+            let current = layouts.borrow_and_update().clone();
+            let request = &*self.with_current_default(request);
+            let AssignRequest { key, location, .. } = request;
+            if let Some(picked) = self.pick(request, avoid) {
+                return Ok(picked);
+            }
+            let is_returning = current.layouts.get(key).is_some_and(|layout| layout.returning > 0);
+            let is_early = self.cluster.clock.since(begun) < RETURN_LIMIT;
+            if self.cluster.awaits_servers(&current, key) || (is_returning && is_early) {
+                // Wait for a server to report, or for the waiting period to end.
+                let _ = tokio::time::timeout(JOIN_PAUSE, layouts.changed()).await;
+                continue;
+            }
+            if grown == Some(key.placement) {
+                return Err(all_refuse());
+            }
+            let Some(mut progress) = self.provisioner.grow(&current, key, location, demand) else {
+                continue;
+            };
+            tokio::select! {
+                _ = layouts.changed() => {}
+                ended = end_of(&mut progress) => grown = ended?.then_some(key.placement),
+            }
+        }
+    }
+}
+
+/// From `count` down to 0: by halves while it is large, and then by ones.
+fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(count), |&n| if n > 8 { Some(n / 2) } else { n.checked_sub(1) })
+}
+
+/// Waits for a growth to end, and returns whether it created volumes. Its task disappears only when the process
+/// stops.
+async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<bool, Problem> {
+    let is_over = |progress: &Progress| *progress != Progress::Running;
+    match progress.wait_for(is_over).await.as_deref() {
+        Ok(Progress::Ended(result)) => result.clone().map(|()| true),
+        Ok(Progress::Obsolete) => Ok(false),
+        Ok(Progress::Running) | Err(_) => {
+            let message = "cannot assign a fid: the master is shutting down; use another master, \
+                           or try again";
+            Err(Problem::new(Code::NotReady, message))
+        }
+    }
+}
+
+fn all_refuse() -> Problem {
+    let message = "no writable volumes: all eligible volumes reject writes; run `dulse status` \
+                   for the cause";
+    Problem::new(Code::NoWritableVolume, message)
+}

@@ -1,0 +1,14 @@
+//! The embedded catalog as a service: any master takes a call, and the leader serves it from [`dulse_master_raft::catalog`].
+//!
+//! - `service`: the calls. `routes`: the same on the cluster port.
+//! - `forwarder`: batches a follower's calls to the leader. `commit_queue`: batches commits into log entries.
+//! - `lineage`: detects a catalog that was rolled back or cloned.
+
+mod commit_queue;
+mod forwarder;
+mod lineage;
+mod offer_deadlines;
+mod routes;
+mod service;
+
+pub use service::CatalogService;

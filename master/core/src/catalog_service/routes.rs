@@ -1,0 +1,97 @@
+//! The catalog's routes on the cluster port. Only the leader serves them; nothing is forwarded.
+
+use axum::{
+    Json, Router,
+    body::{Body, Bytes},
+    extract::{DefaultBodyLimit, Request, State},
+    middleware::{self, Next},
+    response::Response,
+    routing::{get, post},
+};
+use dulse_catalog::protocol::{
+    CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
+};
+use dulse_shared::{
+    id::ClusterId,
+    net::feature_level::caller_level,
+    wire::{Code, FeatureLevel, Page, Problem, ProblemBody, Row},
+};
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+
+use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
+
+type Answer<T> = Result<Json<T>, Problem>;
+
+impl CatalogService {
+    /// The routes for followers and gateways.
+    #[doc(hidden)]
+    pub fn routes(&self) -> Router {
+        Router::new()
+            .route(ROWS, post(rows))
+            .route(SCAN, post(scan))
+            .route(COMMIT, post(commit))
+            .route(COMMITS, post(commits))
+            .route(EXPORT, get(export))
+            .route(LEVEL, post(level))
+            .route(CLUSTER, post(cluster))
+            .route(SALVAGE, post(salvage))
+            .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
+            .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
+            .with_state(self.clone())
+    }
+}
+
+async fn refuse_outdated(
+    State(service): State<CatalogService>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    service
+        .raft()
+        .applied
+        .feature_level()
+        .admit("this S3 gateway", caller_level(request.headers()))?;
+    Ok(next.run(request).await)
+}
+
+async fn rows(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<Option<Row>>> {
+    service.rows_here(&parsed::<Vec<String>>(&body)?).await.map(Json)
+}
+
+async fn scan(State(service): State<CatalogService>, body: Bytes) -> Answer<Page> {
+    service.scan_here(parsed(&body)?).await.map(Json)
+}
+
+async fn commit(State(service): State<CatalogService>, body: Bytes) -> Answer<bool> {
+    service.commit_here(parsed(&body)?).await.map(Json)
+}
+
+async fn commits(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<CommitResult>> {
+    let each = parsed::<Vec<_>>(&body)?.into_iter().map(|commit| service.commit_here(commit));
+    let body = |Problem { code, message }| ProblemBody { error: message, code, request_id: None };
+    Ok(Json(join_all(each).await.into_iter().map(|held| held.map_err(body)).collect()))
+}
+
+async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> {
+    service.export_here().await
+}
+
+async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {
+    service.require_election()?;
+    Ok(Json(service.raft().applied.feature_level()))
+}
+
+async fn cluster(State(service): State<CatalogService>, _: Bytes) -> Answer<ClusterId> {
+    service.require_election()?;
+    dulse_catalog::Catalog::cluster_id(&service).await.map(Json)
+}
+
+async fn salvage(State(service): State<CatalogService>, _: Bytes) -> Answer<Option<Salvage>> {
+    service.require_election()?;
+    service.raft().salvage_catalog().await.map(Json)
+}
+
+fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
+}

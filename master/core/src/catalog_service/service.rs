@@ -1,0 +1,233 @@
+//! The embedded catalog back end. Any master takes a call, and the leader serves it.
+//!
+//! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
+//! only while it has certainly reached no log.
+
+use std::{io, sync::Arc, time::Duration};
+
+use axum::body::Body;
+use dulse_catalog::{
+    CommitOutcome, Export,
+    protocol::{self, EXPORT, SCAN},
+    row_stream::read_export,
+};
+use dulse_master_raft::{catalog::is_corrupt, raft::Raft};
+use dulse_shared::{
+    id::ClusterId,
+    net::{
+        address::ServerAddress,
+        batcher::{Batcher, Limits},
+        peer::PeerClient,
+        tasks::Tasks,
+    },
+    wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Page, Problem, Row, Scan},
+};
+use futures_util::future::BoxFuture;
+
+use super::{
+    commit_queue::CommitQueue,
+    forwarder::{Forwarder, READ_LIMIT, read_refused},
+    lineage::LineageKeeper,
+};
+use crate::cluster::{
+    Cluster,
+    forward::{at_leader, forwarding_error, route_to_leader},
+    rollback,
+};
+
+const CONFIRMATION_LIMITS: Limits =
+    Limits { queued: 32 << 10, batch_weight: 1, in_flight: 32, patience: Duration::ZERO };
+
+/// The catalog as any master has it. Cheap to clone.
+#[derive(Clone)]
+pub struct CatalogService(Arc<Parts>);
+
+struct Parts {
+    raft: Raft,
+    cluster: Arc<Cluster>,
+    peers: PeerClient,
+    queue: CommitQueue,
+    /// Concurrent reads share one call of Raft's core, which runs on another thread.
+    confirmations: Batcher<(), Result<(), Problem>>,
+    forwarder: Forwarder,
+    lineage: Arc<LineageKeeper>,
+}
+
+impl CatalogService {
+    #[doc(hidden)]
+    pub fn start(
+        raft: Raft,
+        cluster: Arc<Cluster>,
+        peers: PeerClient,
+        has_peers: bool,
+        tasks: &Tasks,
+    ) -> Self {
+        let queue = CommitQueue::start(raft.clone(), has_peers, tasks);
+        let forwarder = Forwarder::new(cluster.clone(), peers.clone(), tasks);
+        let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
+        let confirming = raft.clone();
+        let confirmations = Batcher::new(CONFIRMATION_LIMITS, tasks, move |reads: Vec<()>| {
+            let raft = confirming.clone();
+            async move { vec![raft.confirm_leadership().await.map_err(Problem::from); reads.len()] }
+        });
+        Self(Arc::new(Parts { raft, cluster, peers, queue, confirmations, forwarder, lineage }))
+    }
+
+    /// The rows that have these keys, in their order, all from one state.
+    pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
+        let here = || self.rows_here(keys);
+        route_to_leader(&self.0.cluster, here, |_| Box::pin(self.0.forwarder.rows(keys))).await
+    }
+
+    /// Rows in the order of their keys.
+    pub async fn scan(&self, scan: &Scan) -> Result<Page, Problem> {
+        let here = || self.scan_here(scan.clone());
+        at_leader(&self.0.cluster, &self.0.peers, SCAN, || scan, READ_LIMIT, here).await
+    }
+
+    /// Applies a commit if its conditions hold, and returns whether they did. After
+    /// [`Code::WriteUnknown`] it may still be applied; after any other error it never is.
+    pub async fn commit(&self, commit: &Commit) -> Result<bool, Problem> {
+        let here = || self.commit_here(commit.clone());
+        route_to_leader(&self.0.cluster, here, |_| self.0.forwarder.commit(commit)).await
+    }
+
+    async fn export_at(&self, leader: ServerAddress) -> Result<Body, Problem> {
+        let body = self.0.peers.download(&leader.cluster(), EXPORT).await;
+        body.map_err(|error| forwarding_error(&leader, error))
+    }
+
+    pub(super) fn raft(&self) -> &Raft {
+        &self.0.raft
+    }
+
+    /// Refuses unless this master is the elected leader of a founded cluster.
+    pub(super) fn require_election(&self) -> Result<(), Problem> {
+        let log = &self.0.cluster.log;
+        if !log.is_elected() || log.is_recovering() {
+            return Err(log.not_leading(log.leadership().leader));
+        }
+        self.0.cluster.cluster_id().map(drop)
+    }
+
+    async fn confirm(&self) -> Result<(), Problem> {
+        self.require_election()?;
+        if self.0.raft.status.leads_nobody() {
+            return Ok(());
+        }
+        self.0.confirmations.call((), 0).await.map_err(read_refused)?
+    }
+
+    pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
+        self.confirm().await?;
+        if keys.iter().any(|key| key == OUTDATED_KEY) {
+            self.prepare_deletions().await?;
+        }
+        self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
+    }
+
+    /// Fails while a rollback could still be unnoticed.
+    async fn prepare_deletions(&self) -> Result<(), Problem> {
+        if !self.0.lineage.is_in_force() {
+            return rollback::require_verified(&self.0.cluster);
+        }
+        let anchored = Box::pin(self.0.lineage.anchor()).await;
+        anchored.map_err(|problem| match self.0.raft.catalog.damage() {
+            Some(reason) => self.damaged(&reason),
+            None => problem,
+        })
+    }
+
+    /// Before a leader stops without a successor, lets the volume servers see its last commits.
+    #[doc(hidden)]
+    pub async fn await_witness(&self) {
+        match self.0.lineage.is_in_force() {
+            true => self.0.lineage.anchor_last_commits().await,
+            false => rollback::await_witness(&self.0.cluster).await,
+        }
+    }
+
+    pub(super) async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
+        self.confirm().await?;
+        if scan.from == OUTDATED_KEY {
+            Box::pin(self.0.lineage.ask_new_servers()).await;
+        }
+        let scanned = self.0.raft.catalog.blocking(move |catalog| catalog.scan(&scan)).await;
+        let page = scanned.map_err(|error| self.read_failed(&error))?;
+        Ok(Page { now_ms: self.0.cluster.wall_ms(), ..page })
+    }
+
+    pub(super) async fn commit_here(&self, commit: Commit) -> Result<bool, Problem> {
+        self.require_election()?;
+        if let Some(reason) = self.0.raft.catalog.damage() {
+            return Err(self.damaged(&reason));
+        }
+        rollback::tenure(&self.0.cluster);
+        let held = self.0.queue.submit(commit).await;
+        self.0.lineage.note_change();
+        held
+    }
+
+    pub(super) async fn export_here(&self) -> Result<Body, Problem> {
+        self.confirm().await?;
+        self.0
+            .raft
+            .catalog
+            .send(FeatureLevel::HIGHEST)
+            .await
+            .map_err(|error| self.read_failed(&error))
+    }
+
+    fn read_failed(&self, error: &io::Error) -> Problem {
+        match error.kind() {
+            _ if is_corrupt(error) => self.damaged(&error.to_string()),
+            io::ErrorKind::ResourceBusy => Problem::new(Code::Overloaded, error.to_string()),
+            _ => Problem::new(Code::Internal, format!("cannot read the S3 catalog: {error}")),
+        }
+    }
+
+    fn damaged(&self, reason: &str) -> Problem {
+        let (code, remedy) = match self.0.raft.status.leads_nobody() {
+            true => (Code::Corrupt, "run"),
+            // Callers retry, and find the successor.
+            false => (Code::NoLeader, "unless a healthy master takes over, run"),
+        };
+        Problem::new(
+            code,
+            format!("the S3 catalog is damaged ({reason}): {remedy} `dulse s3 rebuild`"),
+        )
+    }
+}
+
+impl dulse_catalog::Catalog for CatalogService {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(self.rows(keys))
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(Self::scan(self, scan))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async { protocol::commit_outcome(Self::commit(self, commit).await) })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async {
+            let (here, there) = (|| self.export_here(), |leader| self.export_at(leader));
+            let body = route_to_leader(&self.0.cluster, here, there).await?;
+            read_export(body.into_data_stream()).await
+        })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async {
+            self.0.cluster.cluster_id()?;
+            Ok(self.0.raft.applied.feature_level())
+        })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { self.0.cluster.cluster_id() })
+    }
+}

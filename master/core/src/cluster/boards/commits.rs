@@ -1,0 +1,64 @@
+//! The reported commit positions that marks do not cover yet. Followers keep them too, in case they are elected.
+//! Its lock comes after that of the cluster state.
+
+use std::collections::BTreeMap;
+
+use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
+use dulse_protocol::marks::CommitReport;
+use dulse_shared::{clock::BootTime, id::VolumeId, wire::FeatureLevel};
+use parking_lot::Mutex;
+
+/// For each volume, the latest report, and since when its mark lags.
+#[derive(Debug, Default)]
+pub struct CommitBoard(Mutex<BTreeMap<VolumeId, (CommitReport, BootTime)>>);
+
+impl CommitBoard {
+    pub(crate) fn note(
+        &self,
+        state: &ClusterState,
+        marks: &Marks,
+        reports: &[CommitReport],
+        now: BootTime,
+    ) {
+        if state.feature_level < FeatureLevel::MARKS {
+            return;
+        }
+        let mut pending = self.0.lock();
+        for report in reports.iter().filter(|report| may_raise(state, marks, report)) {
+            let (known, _) = pending.entry(report.volume).or_insert((*report, now));
+            if known.epoch != report.epoch || known.position.tip < report.position.tip {
+                *known = *report;
+            }
+        }
+    }
+
+    /// The reports that raise a mark now, those that have waited longest first. It drops the obsolete ones.
+    pub(crate) fn due(&self, state: &ClusterState, marks: &Marks) -> Vec<CommitReport> {
+        let mut pending = self.0.lock();
+        pending.retain(|_, (report, _)| may_raise(state, marks, report));
+        let is_current = |report: &CommitReport| {
+            state.volume(report.volume).is_some_and(|it| it.epoch == report.epoch)
+        };
+        let mut due: Vec<_> = pending.values().filter(|(report, _)| is_current(report)).collect();
+        due.sort_by_key(|(_, since)| *since);
+        due.into_iter().map(|(report, _)| *report).collect()
+    }
+
+    /// Sends these volumes to the back of the queue, because their marks were raised.
+    pub(crate) fn note_raised(&self, reports: &[CommitReport], now: BootTime) {
+        let mut pending = self.0.lock();
+        for report in reports {
+            pending.entry(report.volume).and_modify(|(_, since)| *since = now);
+        }
+    }
+
+    pub(crate) fn latest(&self, id: VolumeId) -> Option<CommitReport> {
+        self.0.lock().get(&id).map(|(report, _)| *report)
+    }
+}
+
+/// A follower may apply the report's epoch later.
+fn may_raise(state: &ClusterState, marks: &Marks, report: &CommitReport) -> bool {
+    let config = state.volume(report.volume);
+    config.is_some_and(|config| report.raises(&marks.of(config.id), config.epoch.max(report.epoch)))
+}

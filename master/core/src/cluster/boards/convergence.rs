@@ -1,0 +1,71 @@
+//! This master's flags, and what it has seen of uploads. None of it is replicated.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use dulse_master_raft::cluster_state::desired::DefaultReplication;
+use dulse_shared::{clock::BootTime, id::ReplicaPlacement};
+use parking_lot::Mutex;
+
+use crate::volume_layout::LayoutKey;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Settings {
+    pub default_replication: DefaultReplication,
+    pub s3_only: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct ConvergenceBoard {
+    settings: OnceLock<Settings>,
+    /// The default replication as last applied.
+    pub(in crate::cluster) recorded: Mutex<Option<DefaultReplication>>,
+    /// Only layouts that have volumes, so that made-up requests neither fill it nor affect the verdict.
+    pub(crate) requested_at: Mutex<HashMap<LayoutKey, BootTime>>,
+    refused_assigns: AtomicU64,
+    /// The voters whose default replication differs from this master's.
+    pub(crate) dissenters: Mutex<Vec<String>>,
+}
+
+impl ConvergenceBoard {
+    pub(crate) fn configure(&self, settings: Settings) {
+        self.settings.get_or_init(|| settings);
+    }
+
+    pub fn settings(&self) -> Settings {
+        self.settings.get().copied().unwrap_or_default()
+    }
+
+    /// The replication of an assignment that names none: the recorded one, unless this master's
+    /// `--default-replication` asks for more replicas.
+    pub fn default_replication(&self) -> ReplicaPlacement {
+        let own = self.settings().default_replication;
+        let prevails = |recorded: &DefaultReplication| {
+            own.is_implicit || own.placement.copies() <= recorded.placement.copies()
+        };
+        self.recorded.lock().filter(prevails).unwrap_or(own).placement
+    }
+
+    /// Notes an assignment that was requested in a layout with volumes.
+    pub(crate) fn note_request(&self, key: &LayoutKey, now: BootTime) {
+        let mut requested_at = self.requested_at.lock();
+        match requested_at.get_mut(key) {
+            Some(at) => *at = now,
+            None => drop(requested_at.insert(key.clone(), now)),
+        }
+    }
+
+    pub(crate) fn note_refusal(&self) {
+        self.refused_assigns.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The assignments that this master has refused, for lack of a writable volume or a leader.
+    pub(crate) fn refused_assigns(&self) -> u64 {
+        self.refused_assigns.load(Ordering::Relaxed)
+    }
+}

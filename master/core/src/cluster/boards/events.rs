@@ -1,0 +1,171 @@
+//! The recent events of this master, oldest first.
+//!
+//! Timestamps increase strictly and identify the events, so a client can ask for those after its
+//! last one, even across a restart of the master. [`Activity`] is kept apart: released clients cannot
+//! parse it, and the thousands of volumes of one server would displace all other events.
+
+use std::collections::VecDeque;
+
+use dulse_master_raft::raft::Leadership;
+use dulse_shared::wire::{ClusterEvent, EventKind};
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use crate::{
+    cluster::{
+        activity::{Activity, VolumeObserver},
+        events::Observer,
+    },
+    topology::Topology,
+};
+
+/// In each of the two lists.
+const MAX_EVENTS: usize = 1_000;
+
+/// Which kinds of events a reader gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Released,
+    All,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(untagged)]
+enum Kind {
+    Released(EventKind),
+    Activity(Activity),
+}
+
+/// In JSON, a superset of [`ClusterEvent`].
+#[derive(Clone, Serialize)]
+pub struct NumberedEvent {
+    pub(crate) at_ms: u64,
+    kind: Kind,
+    server: String,
+    pub text: String,
+    /// Counts from 1 in its list, at each start of the master.
+    number: u64,
+}
+
+impl NumberedEvent {
+    pub const fn kind_words(&self) -> &'static str {
+        match self.kind {
+            Kind::Released(kind) => kind.words(),
+            Kind::Activity(kind) => kind.words(),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Lists {
+    released: VecDeque<NumberedEvent>,
+    activity: VecDeque<NumberedEvent>,
+    last_ms: u64,
+}
+
+impl Lists {
+    fn push(&mut self, kind: Kind, server: String, text: String, at_ms: u64) {
+        self.last_ms = at_ms.max(self.last_ms + 1);
+        let list = match kind {
+            Kind::Released(_) => &mut self.released,
+            Kind::Activity(_) => &mut self.activity,
+        };
+        let number = list.back().map_or(1, |last| last.number + 1);
+        if list.len() >= MAX_EVENTS {
+            list.pop_front();
+        }
+        list.push_back(NumberedEvent { at_ms: self.last_ms, kind, server, text, number });
+    }
+}
+
+#[derive(Default)]
+pub struct EventBoard {
+    observer: Mutex<Observer>,
+    pub(in crate::cluster) volume_observer: Mutex<VolumeObserver>,
+    lists: Mutex<Lists>,
+}
+
+impl EventBoard {
+    /// The events of the volume servers since the last call. The caller records them, in order.
+    pub(crate) fn observe_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
+        self.observer.lock().observe_servers(topology)
+    }
+
+    /// The same for the leadership.
+    pub(crate) fn observe_leader(&self, leadership: &Leadership) -> Vec<ClusterEvent> {
+        self.observer.lock().observe_leader(leadership).into_iter().collect()
+    }
+
+    /// Records and logs events at `at_ms`, in Unix milliseconds.
+    pub fn record(&self, new: Vec<ClusterEvent>, at_ms: u64) {
+        let mut lists = self.lists.lock();
+        for event in new {
+            log(&event);
+            lists.push(Kind::Released(event.kind), event.server, event.text, at_ms);
+        }
+    }
+
+    /// Does not log it: the code that does the work has. `server` may be empty.
+    pub fn record_activity(&self, kind: Activity, server: &str, text: String, at_ms: u64) {
+        self.lists.lock().push(Kind::Activity(kind), server.to_owned(), text, at_ms);
+    }
+
+    /// The events after `at_ms`, oldest first.
+    pub fn since(&self, at_ms: u64, scope: Scope) -> Vec<NumberedEvent> {
+        let lists = self.lists.lock();
+        let included = [Some(&lists.released), (scope == Scope::All).then_some(&lists.activity)];
+        let newer = included
+            .into_iter()
+            .flatten()
+            .flat_map(|list| list.range(list.partition_point(|event| event.at_ms <= at_ms)..));
+        let mut events: Vec<NumberedEvent> = newer.cloned().collect();
+        events.sort_by_key(|event| event.at_ms);
+        events
+    }
+
+    /// The last `count`, newest first.
+    pub(crate) fn newest(&self, count: usize, scope: Scope) -> Vec<NumberedEvent> {
+        self.since(0, scope).into_iter().rev().take(count).collect()
+    }
+}
+
+fn log(ClusterEvent { kind, text, .. }: &ClusterEvent) {
+    if *kind == EventKind::Left {
+        tracing::warn!("{text}");
+    } else {
+        tracing::info!("{text}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_thousand_are_told_in_order_from_where_somebody_is() {
+        let board = EventBoard::default();
+        for term in 1..=MAX_EVENTS + 3 {
+            let leader = Some(format!("a:{term}").parse().unwrap());
+            let leadership = Leadership { is_leader: false, term: 1, leader };
+            board.record(board.observe_leader(&leadership), 7);
+        }
+        let times = |events: Vec<NumberedEvent>| -> Vec<u64> {
+            events.iter().map(|numbered| numbered.at_ms).collect()
+        };
+        assert_eq!(times(board.since(0, Scope::All)), (10..=1_009).collect::<Vec<u64>>());
+        assert_eq!(times(board.since(1_007, Scope::All)), [1_008, 1_009]);
+        assert_eq!(times(board.newest(2, Scope::All)), [1_009, 1_008]);
+    }
+
+    #[test]
+    fn activity_displaces_no_other_event_and_is_listed_only_on_request() {
+        let board = EventBoard::default();
+        let leader = Some("a:1".parse().unwrap());
+        board.record(board.observe_leader(&Leadership { is_leader: false, term: 1, leader }), 7);
+        for _ in 0..2 * MAX_EVENTS {
+            board.record_activity(Activity::VolumeFull, "", String::new(), 7);
+        }
+        assert_eq!(board.since(0, Scope::Released).len(), 1);
+        assert_eq!(board.since(0, Scope::All).len(), 1 + MAX_EVENTS);
+    }
+}

@@ -1,0 +1,38 @@
+//! The version and the certificate of each master, as this master last heard them.
+
+use std::{collections::BTreeMap, sync::OnceLock};
+
+use dulse_shared::{net::public_tls::PublicTls, version, wire::MasterReport};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+/// What a process says about itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ProcessInfo {
+    /// `None` if it is unreachable, or of a release that does not tell.
+    pub version: Option<String>,
+    pub(crate) certificate_expires_at_secs: Option<u64>,
+}
+
+#[derive(Default)]
+pub struct MasterBoard {
+    pub(crate) own_tls: OnceLock<PublicTls>,
+    /// The other masters that respond, by address.
+    pub others: Mutex<BTreeMap<String, ProcessInfo>>,
+}
+
+impl MasterBoard {
+    pub(crate) fn own(&self) -> ProcessInfo {
+        ProcessInfo {
+            version: Some(version::current().to_owned()),
+            certificate_expires_at_secs: self.own_tls.get().and_then(PublicTls::expires_at_secs),
+        }
+    }
+
+    pub(crate) fn info(&self, master: &MasterReport) -> ProcessInfo {
+        if master.is_this_one {
+            return self.own();
+        }
+        self.others.lock().get(&master.address).cloned().unwrap_or_default()
+    }
+}

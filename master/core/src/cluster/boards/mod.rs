@@ -1,0 +1,23 @@
+//! In-memory state that a loop shares with the routes and with other loops. None of it is replicated.
+//!
+//! A board holds data and queries on it. The work is done in the layer of the same name.
+
+mod coding;
+mod colocation;
+mod commits;
+mod convergence;
+mod events;
+mod gateways;
+mod masters;
+mod stop_turn;
+
+pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
+pub(crate) use colocation::ColocationBoard;
+pub use colocation::{Colocation, Colocations, Permission};
+pub(crate) use commits::CommitBoard;
+pub(crate) use convergence::{ConvergenceBoard, Settings};
+pub use events::Scope;
+pub(crate) use events::{EventBoard, NumberedEvent};
+pub(crate) use gateways::{GatewayBoard, GatewayView};
+pub(crate) use masters::{MasterBoard, ProcessInfo};
+pub(crate) use stop_turn::{StopTurn, StopTurns};

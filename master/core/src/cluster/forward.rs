@@ -1,0 +1,127 @@
+//! Takes a request that only the leader can serve to the leader's cluster port.
+//!
+//! While there is no leader, a request waits for the election, which takes less than a second if a
+//! quorum is running. A request to an unresponsive leader is abandoned as soon as this master no
+//! longer regards it as the leader, and is then retried.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::{Code, Problem},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
+
+use super::Cluster;
+
+/// How long a request waits for a leader. An election and the first key grant take less, and a
+/// client that knows other masters should not be kept from them for longer.
+const LEADER_WAIT: Duration = Duration::from_millis(1_500);
+/// Between two checks of who leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A leader that has transferred leadership still responds to the requests that it had accepted.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
+
+/// Calls `here` if this master leads, and otherwise posts `body` to `path` on the leader. Only for
+/// requests that are safe to repeat.
+pub async fn at_leader<Q, A, F>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    path: &str,
+    body: impl Fn() -> Q,
+    limit: Duration,
+    here: impl Fn() -> F,
+) -> Result<A, Problem>
+where
+    Q: Serialize + Sync,
+    A: DeserializeOwned,
+    F: Future<Output = Result<A, Problem>>,
+{
+    let body = &body;
+    let there =
+        |leader| async move { ask_leader(cluster, peers, leader, path, &body(), limit).await };
+    route_to_leader(cluster, here, there).await
+}
+
+/// One attempt of a request that is safe to repeat. It is abandoned when the known leader changes.
+pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    leader: ServerAddress,
+    path: &str,
+    body: &Q,
+    limit: Duration,
+) -> Result<A, Problem> {
+    let address = leader.cluster();
+    tokio::select! {
+        response = peers.post(&address, path, body, limit) => {
+            response.map_err(|error| forwarding_error(&leader, error))
+        }
+        () = another_leads(cluster, &leader) => Err(cluster.log.not_leading(None)),
+    }
+}
+
+/// Calls `here` if this master leads, else `there` with the leader. Retries across an election for as
+/// long as they fail with [`Code::NoLeader`].
+pub(crate) async fn route_to_leader<A, H, T>(
+    cluster: &Cluster,
+    here: impl Fn() -> H,
+    there: impl Fn(ServerAddress) -> T,
+) -> Result<A, Problem>
+where
+    H: Future<Output = Result<A, Problem>>,
+    T: Future<Output = Result<A, Problem>>,
+{
+    let mut deadline = None;
+    loop {
+        let done = if cluster.log.is_elected() {
+            here().await
+        } else if let Some(leader) = cluster.log.forwarding_target() {
+            there(leader).await
+        } else {
+            Err(cluster.log.not_leading(None))
+        };
+        if !matches!(&done, Err(problem) if problem.code == Code::NoLeader) {
+            return done;
+        }
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if Instant::now() >= deadline {
+            return done;
+        }
+    }
+}
+
+/// Resolves a little after a master other than `leader` is known to lead.
+pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
+    while cluster.log.leadership().leader.is_none_or(|known| known == *leader) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    tokio::time::sleep(LAST_RESPONSE_WAIT).await;
+}
+
+/// Resolves when `leader` is no longer the known leader.
+async fn another_leads(cluster: &Cluster, leader: &ServerAddress) {
+    while cluster.log.forwarding_target().as_ref() == Some(leader) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub fn forwarding_error(leader: &ServerAddress, error: PeerError) -> Problem {
+    match error {
+        // It is stopping, or has lost its leadership.
+        PeerError::Refused { code: Some(Code::NotReady), message, .. } => {
+            Problem::new(Code::NoLeader, message)
+        }
+        PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
+        error => {
+            let message =
+                format!("cannot forward the request to the leader {}: {error}", leader.public());
+            Problem::new(Code::NoLeader, message)
+        }
+    }
+}

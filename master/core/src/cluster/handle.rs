@@ -1,0 +1,374 @@
+//! [`Cluster`]: the replicated state, the topology, and the layouts that are built from both.
+//!
+//! One mutex guards the topology, and is never held across I/O. Take it before the lock of the
+//! replicated state. When either input changes, the layouts are rebuilt and published under that
+//! mutex, so an older build never replaces a newer one. Readers take the latest build without that
+//! lock. In a large cluster a rebuild is slow, so [`RebuildBudget`] may defer it to a later tick.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_master_raft::{
+    cluster_log::ClusterLog,
+    cluster_state::{ClusterState, Outcome, desired::DesiredChange, marks::Marks},
+    raft::ProposeError,
+};
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::{ClusterId, Collection, ReplicaPlacement, ServerId, VolumeId},
+    wire::{Code, FeatureLevel, Incarnation, Member, Problem, VolumeReport},
+};
+use parking_lot::Mutex;
+use tokio::sync::{RwLock, watch};
+
+use super::{
+    boards::{
+        CodingBoard, ColocationBoard, CommitBoard, ConvergenceBoard, EventBoard, GatewayBoard,
+        MasterBoard, StopTurns,
+    },
+    leases::Leases,
+    rebuild_budget::RebuildBudget,
+    rollback,
+};
+use crate::{
+    topology::{Change, SILENCE_LIMIT, Topology, contradiction::is_same_kind},
+    volume_layout::{LayoutKey, Layouts},
+};
+
+/// After it starts, a master waits this long for a server's first heartbeat before it treats the
+/// server as dead. Slightly longer than the heartbeat timeout.
+const JOIN_WINDOW: Duration = SILENCE_LIMIT.saturating_add(Duration::from_secs(1));
+
+/// Bounds for the volume size limit, unless `--volume-size-limit` sets it.
+const MIN_VOLUME_BYTES: u64 = 32 << 20;
+const MAX_VOLUME_BYTES: u64 = 30 << 30;
+
+/// What this master knows about the cluster. Every loop and route shares one.
+pub struct Cluster {
+    /// The replicated state.
+    pub log: Arc<dyn ClusterLog>,
+    pub clock: Clock,
+    pub events: EventBoard,
+    pub gateways: GatewayBoard,
+    pub masters: MasterBoard,
+    pub commits: CommitBoard,
+    pub leases: Leases,
+    pub coding: CodingBoard,
+    pub colocations: ColocationBoard,
+    pub convergence: ConvergenceBoard,
+    /// The servers that the last round of a survivor's recovery waited for. `dulse cluster forget` reads it.
+    pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
+    pub stop_turns: Mutex<StopTurns>,
+    /// Held shared while foreign volumes are admitted. A recovery holds it exclusively, to stop
+    /// admissions.
+    pub admissions: RwLock<()>,
+    /// Serializes operator decisions that must not interleave: keeping one replica, restoring a
+    /// volume and moving a master.
+    pub decisions: tokio::sync::Mutex<()>,
+    /// Held from planning new volumes until they are committed, so that no volume slot is promised twice, and
+    /// the default replication stays meanwhile.
+    pub planning: tokio::sync::Mutex<()>,
+    /// `--volume-size-limit`, if it is set.
+    volume_size_limit_bytes: Option<u64>,
+    topology: Mutex<Topology>,
+    layouts: watch::Sender<Arc<Layouts>>,
+    /// The applied Raft index from which the current layouts were built.
+    layouts_index: watch::Sender<u64>,
+    /// The topology has changed, or a rebuild was deferred, since the layouts were built.
+    is_stale: AtomicBool,
+    budget: Mutex<RebuildBudget>,
+    pub started: BootTime,
+    /// This master's latest term as leader.
+    pub(super) tenure: Mutex<Option<rollback::Tenure>>,
+    /// Whether this master has skipped volume ids since its start.
+    pub(super) has_skipped_ids: AtomicBool,
+}
+
+impl Cluster {
+    pub fn new(
+        log: Arc<dyn ClusterLog>,
+        volume_size_limit_bytes: Option<u64>,
+        clock: Clock,
+    ) -> Self {
+        let cluster = Self {
+            log,
+            volume_size_limit_bytes,
+            started: clock.boot(),
+            events: EventBoard::default(),
+            gateways: GatewayBoard::default(),
+            masters: MasterBoard::default(),
+            commits: CommitBoard::default(),
+            leases: Leases::default(),
+            coding: CodingBoard::default(),
+            colocations: ColocationBoard::default(),
+            convergence: ConvergenceBoard::default(),
+            awaited_servers: Mutex::default(),
+            stop_turns: Mutex::default(),
+            clock,
+            admissions: RwLock::default(),
+            decisions: tokio::sync::Mutex::default(),
+            planning: tokio::sync::Mutex::default(),
+            topology: Mutex::default(),
+            layouts: watch::Sender::new(Arc::default()),
+            layouts_index: watch::Sender::new(0),
+            is_stale: AtomicBool::new(false),
+            budget: Mutex::default(),
+            tenure: Mutex::default(),
+            has_skipped_ids: AtomicBool::new(false),
+        };
+        cluster.follow_desired(&mut cluster.topology.lock());
+        cluster.rebuild(&cluster.topology.lock());
+        cluster.observe_leader();
+        cluster
+    }
+
+    pub fn layouts(&self) -> Arc<Layouts> {
+        self.layouts.borrow().clone()
+    }
+
+    /// Subscribes to the layouts.
+    pub(crate) fn watch_layouts(&self) -> watch::Receiver<Arc<Layouts>> {
+        self.layouts.subscribe()
+    }
+
+    /// Fails until the masters have founded the cluster.
+    pub fn cluster_id(&self) -> Result<ClusterId, Problem> {
+        let id = self.log.read(|state| state.cluster);
+        id.ok_or_else(|| {
+            let message = self.log.obstacle().unwrap_or_else(|| {
+                "the masters have not initialized the cluster yet: try again shortly".to_owned()
+            });
+            Problem::new(Code::NotReady, message)
+        })
+    }
+
+    /// The replica placement of a collection's new volumes, unless a request names one.
+    pub fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
+        let placement = self.layouts.borrow().placements.get(collection).copied();
+        placement.unwrap_or_else(|| self.convergence.default_replication())
+    }
+
+    /// Commits a change that may set the default replication. It decides which volumes follow a raise, so every
+    /// volume that was planned under the previous default is committed before it.
+    pub async fn change_default(&self, change: DesiredChange) -> Result<Outcome, ProposeError> {
+        let _planning = self.planning.lock().await;
+        let outcome = self.log.propose_desired(change).await;
+        self.refresh();
+        outcome
+    }
+
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.log.read(|state| state.feature_level)
+    }
+
+    /// Fails with `message` below this feature level.
+    pub fn require_level(&self, level: FeatureLevel, message: &str) -> Result<(), Problem> {
+        if self.feature_level() < level {
+            Err(Problem::new(Code::Conflict, message))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Runs `read` on a consistent view of the replicated state and the topology. It holds both
+    /// locks, so it must not block.
+    pub fn read<R>(&self, read: impl FnOnce(&ClusterState, &Topology) -> R) -> R {
+        let topology = self.topology.lock();
+        self.log.read(|state| read(state, &topology))
+    }
+
+    /// The same, with the marks of that state.
+    pub fn read_marks<R>(&self, read: impl FnOnce(&ClusterState, &Topology, &Marks) -> R) -> R {
+        let topology = self.topology.lock();
+        self.log.read_marks(|state, marks| read(state, &topology, marks))
+    }
+
+    /// Changes the topology. A change of sizes only marks the layouts as stale. Any other change
+    /// rebuilds them, if the budget allows.
+    pub fn update_topology<R>(
+        &self,
+        update: impl FnOnce(&mut Topology, BootTime) -> (R, Change),
+    ) -> R {
+        let mut topology = self.topology.lock();
+        let (result, change) = update(&mut topology, self.clock.boot());
+        match change {
+            Change::None => {}
+            Change::Sizes => self.is_stale.store(true, Ordering::Relaxed),
+            Change::Layout => self.rebuild_within_budget(&topology),
+        }
+        result
+    }
+
+    /// Records a server's response to a creation, so that the volume is writable before the next
+    /// heartbeat.
+    pub(crate) fn record_creation(&self, member: Member, report: VolumeReport) {
+        self.update_topology(|topology, now| ((), topology.record_creation(member, report, now)));
+    }
+
+    /// Rebuilds stale layouts now, whatever the budget, for a caller that needs the latest change.
+    pub fn rebuild_if_stale(&self) {
+        // Another thread may be rebuilding under this lock. The flag is reliable only once we hold
+        // it.
+        let topology = self.topology.lock();
+        if self.is_stale.load(Ordering::Relaxed) {
+            self.rebuild(&topology);
+        }
+    }
+
+    /// Periodic work: declares silent servers dead, and makes up for deferred rebuilds. A death
+    /// rebuilds the layouts whatever the budget.
+    pub fn tick(&self) {
+        self.observe_leader();
+        let mut topology = self.topology.lock();
+        self.follow_desired(&mut topology);
+        let dead = topology.expire(self.clock.boot());
+        let is_stale = self.is_stale.load(Ordering::Relaxed);
+        if !dead.is_empty() {
+            self.rebuild(&topology);
+        } else if is_stale || !self.are_layouts_current() {
+            self.rebuild_within_budget(&topology);
+        }
+    }
+
+    /// Rebuilds the layouts after a change of the replicated state. If the budget is spent, a later
+    /// tick does.
+    pub fn refresh(&self) {
+        let mut topology = self.topology.lock();
+        self.follow_desired(&mut topology);
+        if !self.are_layouts_current() {
+            self.rebuild_within_budget(&topology);
+        }
+    }
+
+    /// Copies what is read inside [`Cluster::read`], where the desired state is out of reach.
+    fn follow_desired(&self, topology: &mut Topology) {
+        let desired = self.log.desired();
+        topology.follow_roster(&desired.roster, self.clock.boot());
+        *self.convergence.recorded.lock() = desired.default_replication;
+    }
+
+    /// Subscribes to the applied Raft index from which the layouts were built.
+    pub(crate) fn watch_layouts_index(&self) -> watch::Receiver<u64> {
+        self.layouts_index.subscribe()
+    }
+
+    fn are_layouts_current(&self) -> bool {
+        *self.layouts_index.borrow() == self.log.applied()
+    }
+
+    fn observe_leader(&self) {
+        let happened = self.events.observe_leader(&self.log.leadership());
+        self.events.record(happened, self.wall_ms());
+    }
+
+    fn observe_volumes(&self, new: &Layouts) {
+        let (old, mut observer) = (self.layouts(), self.events.volume_observer.lock());
+        for (kind, text) in self.log.read(|state| observer.observe(state, &old, new)) {
+            self.events.record_activity(kind, "", text, self.wall_ms());
+        }
+    }
+
+    pub fn wall_ms(&self) -> u64 {
+        self.clock.wall_ns() / 1_000_000
+    }
+
+    /// Whether this master has started too recently to conclude that the layout has no server or no
+    /// writable volume.
+    pub(crate) fn awaits_servers(&self, layouts: &Layouts, key: &LayoutKey) -> bool {
+        if self.clock.since(self.started) >= JOIN_WINDOW {
+            return false;
+        }
+        let has_unreported = layouts.layouts.get(key).is_some_and(|l| l.unreported > 0);
+        has_unreported || self.topology.lock().alive().next().is_none()
+    }
+
+    /// Whether a lookup should wait before it concludes that the volume has no replica, or does not
+    /// exist.
+    pub(crate) fn awaits_holder(&self, id: VolumeId) -> bool {
+        let is_new = self.clock.since(self.started) < JOIN_WINDOW;
+        let is_follower = !self.log.leads();
+        self.read(|state, topology| match state.volumes.get(&id) {
+            Some(config) => {
+                let mut members = config.members.iter();
+                let is_about_to_report = |member: &Member| match topology.server(member.server) {
+                    Some(server) if !server.is_alive => is_follower && server.seq == 0,
+                    Some(server) if server.is_stale(config) => false,
+                    // The layouts that list its replica are deferred, or newer than the caller's.
+                    Some(server)
+                        if server.volumes.get(&id).is_some_and(|it| is_same_kind(config, it)) =>
+                    {
+                        true
+                    }
+                    // A member serves an admitted replica before its next heartbeat reports that.
+                    Some(server) if server.foreign.iter().any(|file| file.id == id) => true,
+                    // A follower may hear of a new volume before its server has reported it here.
+                    Some(server) => {
+                        is_follower && server.incarnation == member.run && !server.ever_had(id)
+                    }
+                    None => is_follower,
+                };
+                (is_follower && state.unmade.contains(&id))
+                    || config.members.iter().any(is_about_to_report)
+                    || (is_new && members.any(|member| !topology.has_reported(member.server)))
+            }
+            // The leader may have assigned a fid in a volume that this master has yet to apply.
+            None => is_new || (is_follower && !state.deleted.contains(id)),
+        })
+    }
+
+    /// Whether this master has just started and some member has not reported yet. That member must
+    /// not be treated as lost.
+    pub fn awaits_members(&self, state: &ClusterState, topology: &Topology) -> bool {
+        let mut members = state.volumes.values().flat_map(|config| &config.members);
+        self.clock.since(self.started) < JOIN_WINDOW
+            && members.any(|member| !topology.has_reported(member.server))
+    }
+
+    fn rebuild_within_budget(&self, topology: &Topology) {
+        let now = self.clock.boot();
+        let may_rebuild = self.budget.lock().is_left(now);
+        if may_rebuild {
+            self.rebuild(topology);
+        } else {
+            self.is_stale.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn rebuild(&self, topology: &Topology) {
+        let began = self.clock.boot();
+        self.is_stale.store(false, Ordering::Relaxed);
+        // Read the index before the state: an entry that is applied in between only causes one more
+        // rebuild.
+        let applied = self.log.applied();
+        let limit_bytes =
+            self.volume_size_limit_bytes.unwrap_or_else(|| volume_size_limit(topology));
+        let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
+        self.events.record(self.events.observe_servers(topology), self.wall_ms());
+        self.observe_volumes(&layouts);
+        self.layouts.send_if_modified(|present| {
+            let is_new = **present != layouts;
+            if is_new {
+                *present = Arc::new(layouts);
+            }
+            is_new
+        });
+        self.layouts_index
+            .send_if_modified(|layouts_index| std::mem::replace(layouts_index, applied) != applied);
+        let took = self.clock.since(began);
+        self.budget.lock().spend(took);
+    }
+}
+
+/// A hundredth of the smallest disk, so that it holds many volumes and each can be vacuumed within
+/// the reserve.
+fn volume_size_limit(topology: &Topology) -> u64 {
+    let dirs = topology.servers().flat_map(|server| &server.dirs);
+    let smallest = dirs.map(|dir| dir.total_bytes).filter(|bytes| *bytes > 0).min();
+    smallest.map_or(MAX_VOLUME_BYTES, |disk| (disk / 100).clamp(MIN_VOLUME_BYTES, MAX_VOLUME_BYTES))
+}

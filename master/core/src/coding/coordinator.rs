@@ -1,0 +1,164 @@
+//! The loop of erasure coding: poll, plan on that poll alone, act.
+//!
+//! A round never waits for a job. All progress is in the cluster state or on the volume servers, so
+//! another leader continues where this one stops.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_master_raft::cluster_state::Command;
+use dulse_shared::{
+    id::{ClusterId, ServerId},
+    net::peer::PeerClient,
+    wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards, FeatureLevel},
+};
+use futures_util::future::join_all;
+
+use super::{
+    planner::{CodingPlanner, Work},
+    poll::Poller,
+};
+use crate::cluster::{Cluster, boards::Survey};
+
+/// Between two rounds while volumes are converted or repaired.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+/// While every running job has more than this left, no step is about to be due.
+const LONG_JOB_BYTES: u64 = 64 << 20;
+const LONG_JOB_PAUSE: Duration = Duration::from_millis(300);
+const PAUSE: Duration = Duration::from_secs(1);
+/// Rounds between two polls of a cluster without shards. A returning server may bring some.
+const ROUNDS_PER_IDLE_POLL: u32 = 30;
+/// Rounds that stay fast after the last change. Work that waits longer waits for something slow.
+const BUSY_ROUNDS: u32 = 300;
+/// An order only starts a job, and a discard renames a few files.
+const LIMIT: Duration = Duration::from_secs(5);
+
+pub(crate) struct Coordinator {
+    cluster: Arc<Cluster>,
+    peers: PeerClient,
+    poller: Poller,
+    planner: CodingPlanner,
+    rounds_since_poll: u32,
+    rounds_since_change: u32,
+}
+
+impl Coordinator {
+    pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
+        let (poller, planner) = Default::default();
+        Self { cluster, peers, poller, planner, rounds_since_poll: 0, rounds_since_change: 0 }
+    }
+
+    pub(crate) async fn run(mut self) {
+        loop {
+            let period = self.round().await;
+            let pause = self.cluster.clock.until_tick(period);
+            if tokio::time::timeout(pause, self.cluster.coding.wake.notified()).await.is_ok() {
+                self.rounds_since_change = 0;
+            }
+        }
+    }
+
+    /// Returns the pause before the next round.
+    async fn round(&mut self) -> Duration {
+        let cluster = self.cluster.clone();
+        let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
+        // A server that has not reported since this master started is not lost.
+        let is_early = cluster.read(|state, topology| cluster.awaits_members(state, topology));
+        let is_coded =
+            cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
+        let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
+            // Coded volumes are not healthy before the first poll.
+            return if is_coded { BUSY_PAUSE } else { PAUSE };
+        };
+        self.rounds_since_poll += 1;
+        let has_shards = is_coded || !cluster.coding.survey().volumes.is_empty();
+        if has_shards || self.rounds_since_poll >= ROUNDS_PER_IDLE_POLL {
+            let survey = self.poller.poll(&cluster, &self.peers, id, has_shards).await;
+            cluster.coding.publish(Arc::new(survey));
+            self.rounds_since_poll = 0;
+        }
+        if !cluster.log.leads() {
+            self.planner = CodingPlanner::default();
+            cluster.coding.failures.lock().clear();
+            cluster.coding.moves.lock().clear();
+            return PAUSE;
+        }
+        let survey = cluster.coding.survey();
+        let work = self.planner.plan(&cluster, id);
+        let has_changed = !work.recodings.is_empty() || !work.orders.is_empty();
+        self.rounds_since_change =
+            if has_changed { 0 } else { self.rounds_since_change.saturating_add(1) };
+        self.perform(work, id).await;
+        let is_busy =
+            has_changed || (self.rounds_since_change < BUSY_ROUNDS && self.is_busy(&survey));
+        match least_left_bytes(&survey) {
+            _ if !is_busy => PAUSE,
+            Some(LONG_JOB_BYTES..) if !has_changed => LONG_JOB_PAUSE,
+            _ => BUSY_PAUSE,
+        }
+    }
+
+    fn is_busy(&self, survey: &Survey) -> bool {
+        let is_converted = |coding: &Coding| coding.stage != CodingStage::Coded;
+        least_left_bytes(survey).is_some()
+            || self.cluster.log.read(|state| {
+                state.configs().any(|config| config.coding.as_deref().is_some_and(is_converted))
+            })
+    }
+
+    async fn perform(&self, work: Work, id: ClusterId) {
+        let Work { wanted_codes, recodings, orders, discards } = work;
+        for change in wanted_codes {
+            if let Err(error) = self.cluster.log.propose_desired(change).await {
+                tracing::warn!(
+                    "cannot record the erasure code that a volume returns to, will retry: {error}"
+                );
+                return;
+            }
+        }
+        let has_recodings = !recodings.is_empty();
+        let recodings = recodings.into_values().map(async |recoding| {
+            let (volume, stage) =
+                (recoding.id, recoding.coding.as_ref().map(|coding| coding.stage));
+            match self.cluster.log.propose(Command::RecodeVolume(recoding)).await {
+                Ok(_) => tracing::info!(
+                    "volume {volume} is {}",
+                    stage.map_or("replicated", CodingStage::words)
+                ),
+                Err(error) => tracing::warn!(
+                    "cannot change the coding of volume {volume}, will retry: {error}"
+                ),
+            }
+        });
+        let orders =
+            orders.iter().map(|(server, order)| self.post(*server, CodingOrder::ROUTE, order));
+        let discards = discards.into_iter().map(async |(server, shards)| {
+            self.post(server, DiscardShards::ROUTE, &DiscardShards { cluster: id, shards }).await;
+        });
+        tokio::join!(join_all(recodings), join_all(orders), join_all(discards));
+        if has_recodings {
+            self.cluster.refresh();
+        }
+    }
+
+    /// The next round repeats a request that fails.
+    async fn post(&self, server: ServerId, route: &str, request: &(impl serde::Serialize + Sync)) {
+        let address =
+            self.cluster.read(|_, topology| Some(topology.server(server)?.cluster_url.clone()));
+        let Some(address) = address else { return };
+        if let Err::<(), _>(error) = self.peers.post(&address, route, request, LIMIT).await {
+            tracing::debug!("an erasure coding request failed, will retry: {error}");
+        }
+    }
+}
+
+/// What the running job that is nearest to its end has left.
+fn least_left_bytes(survey: &Survey) -> Option<u64> {
+    let jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
+    let left = jobs.filter_map(|(_, job)| match job.state {
+        CodingJobState::Running { done_bytes, total_bytes } => {
+            Some(total_bytes.saturating_sub(done_bytes))
+        }
+        _ => None,
+    });
+    left.min()
+}

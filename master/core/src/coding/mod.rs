@@ -1,0 +1,38 @@
+//! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what
+//! they report. The safety decisions are in [`crate::plan::coding`].
+//!
+//! - `poll`: collects the reports. `tolerance`, `status`, `metrics`: what is shown.
+//! - `sites`: codes and servers for shards. `begin`: the first step of an encoding or decoding.
+//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due.
+//! - `planner`: one round's decisions. `coordinator`: the loop.
+
+mod balance;
+mod begin;
+pub mod conversion;
+mod coordinator;
+mod metrics;
+mod planner;
+mod poll;
+mod recycle;
+mod repair;
+mod schedule;
+mod sites;
+mod stalled_decoding;
+mod status;
+mod tolerance;
+
+pub(crate) use balance::{has_shard_work, movable_shards, shard_targets};
+pub use balance::{moves_under_way, plan_shard_moves};
+pub use begin::ClusterView;
+pub(crate) use coordinator::Coordinator;
+pub(crate) use metrics::register_metrics;
+#[cfg(test)]
+pub(crate) use planner::CodingPlanner;
+pub(crate) use planner::is_short_of;
+pub(crate) use repair::drain_obstacle;
+pub(crate) use schedule::is_complete;
+pub use sites::needs_narrower_code;
+pub(crate) use stalled_decoding::StalledDecoding;
+pub use status::coding_status;
+pub(crate) use status::{findings, notices};
+pub(crate) use tolerance::{DomainMap, Holdings, Scope, may_hold_data};

@@ -1,0 +1,69 @@
+//! Returns coded volumes to uploads once all their needles are deleted, so that empty ones do not pile up.
+//!
+//! They are decoded, and not deleted: a backup keeps its last copy of a deleted volume, and would bring back the
+//! needles that it had then.
+
+use std::collections::HashMap;
+
+use dulse_master_raft::cluster_state::Recoding;
+use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
+
+use super::{begin::ClusterView, sites::Sites};
+use crate::{
+    cluster::boards::Survey,
+    placement::{ServerCapacity, can_place},
+};
+
+/// Uploads fill a collection's volumes evenly. With more than these, none would become full and be coded for long.
+const MAX_OPEN_VOLUMES: usize = 8;
+
+/// The decoding of one emptied volume, if its collection can use it.
+pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Recoding> {
+    let ClusterView { state, topology } = cluster_view;
+    let coded = survey.volumes.keys().filter_map(|id| state.volume(*id));
+    let mut emptied = coded
+        .filter(|config| is_empty(cluster_view, config) && survey.view(config).is_settled())
+        .peekable();
+    emptied.peek().filter(|_| state.feature_level >= FeatureLevel::CONVERGENCE)?;
+
+    let mut open = HashMap::<_, usize>::new();
+    for config in state.configs() {
+        let is_open = match config.coding.as_deref() {
+            Some(coding) => coding.stage == CodingStage::Decoding,
+            None => {
+                !config.closed
+                    && topology
+                        .reports_of(config)
+                        .all(|(_, report)| report.condition != Condition::Full)
+            }
+        };
+        *open.entry((&config.collection, &config.disk)).or_default() += usize::from(is_open);
+    }
+    emptied
+        .filter(|config| {
+            open.get(&(&config.collection, &config.disk))
+                .is_none_or(|count| *count < MAX_OPEN_VOLUMES)
+        })
+        .find_map(|config| decode_for_uploads(cluster_view, config))
+}
+
+pub(super) fn is_empty(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> bool {
+    cluster_view
+        .topology
+        .last_report_of(config)
+        .is_some_and(|report| report.live_needles == 0 && !report.was_never_written())
+}
+
+/// Only if the members that stay are servers on which a new volume could be created.
+fn decode_for_uploads(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Option<Recoding> {
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let (recoding, sites) = (
+        cluster_view.decode(config, coding).ok()?,
+        Sites::of(cluster_view.state, cluster_view.topology, config),
+    );
+    let stays = |capacity: &&ServerCapacity| {
+        config.has_member(capacity.server) && !recoding.dismissed.contains(&capacity.server)
+    };
+    let capacities: Vec<ServerCapacity> = sites.capacities.iter().filter(stays).cloned().collect();
+    can_place(config.placement, &capacities).then_some(recoding)
+}

@@ -1,0 +1,316 @@
+//! Which shard is rebuilt next, and where. Repair, drain and balance all end in the same order.
+//!
+//! A volume has one rebuild at a time: its adoption begins an epoch, which would void a second one.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+use dulse_master_raft::cluster_state::Recoding;
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::{ServerId, VolumeId},
+    wire::{
+        Coding, CodingJob, CodingJobState, CodingStage, CodingTask, Generation, ShardId,
+        VolumeConfig, VolumeState,
+    },
+};
+
+use super::{
+    balance::shard_targets,
+    begin::ClusterView,
+    schedule::{has_capacity, is_complete},
+    sites::{Sites, other_holders},
+    stalled_decoding::StalledDecoding,
+};
+use crate::{
+    cluster::boards::{CodingBoard, Survey, spare_shards},
+    placement::{ServerCapacity, is_forgotten},
+    plan::coding::{CodingView, adopt_shard},
+};
+
+/// Shards that a server rebuilds at a time.
+const REBUILDS_AT_ONCE: usize = 2;
+/// Between two orders for one shard.
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+/// The same for a shard with pages that could not be reconstructed. They can be when another holder returns.
+const LOST_PAGES_PAUSE: Duration = Duration::from_secs(3_600);
+/// After this long without a domain for a shard, the volume gets a narrower code.
+const NARROWING_DELAY: Duration = Duration::from_secs(24 * 3_600);
+
+pub(super) enum Repair {
+    Rebuild { server: ServerId, generation: Generation, task: CodingTask },
+    Recode(Recoding),
+}
+
+/// Why a shard is rebuilt, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Need {
+    Lost,
+    Corrupt,
+    Draining,
+    Balancing(ServerId),
+}
+
+/// What the leader remembers between two rounds.
+#[derive(Default)]
+pub(super) struct Repairs {
+    absent_since: BTreeMap<ServerId, BootTime>,
+    ordered_at: BTreeMap<ShardId, BootTime>,
+}
+
+/// One round's planning.
+struct Planner<'a> {
+    cluster_view: ClusterView<'a>,
+    survey: &'a Survey,
+    board: &'a CodingBoard,
+    clock: &'a Clock,
+    memory: &'a mut Repairs,
+    rebuilding: HashMap<ServerId, usize>,
+    /// At most one volume in a round, so that the next one sees the space that it takes.
+    may_narrow: bool,
+}
+
+impl Repairs {
+    /// The next step for each volume that needs one, those with the fewest spare shards first.
+    pub(super) fn plan(
+        &mut self,
+        cluster_view: ClusterView<'_>,
+        survey: &Survey,
+        board: &CodingBoard,
+        clock: &Clock,
+    ) -> Vec<(VolumeId, Repair)> {
+        let now = clock.boot();
+        self.absent_since.retain(|server, _| !survey.responded.contains(server));
+        self.ordered_at.retain(|_, at| now.since(*at) < LOST_PAGES_PAUSE);
+        let mut rebuilding = HashMap::new();
+        for (server, job) in survey.volumes.values().flat_map(|facts| &facts.jobs) {
+            *rebuilding.entry(*server).or_default() += usize::from(is_rebuilding(job));
+        }
+        let configs = survey.volumes.keys().filter_map(|id| cluster_view.state.volume(*id));
+        let mut generations: Vec<(usize, &VolumeConfig, &Generation)> = configs
+            .filter_map(|config| {
+                let generation = config.coding.as_deref()?.active()?;
+                Some((spare_shards(&survey.view(config), generation)?, config, generation))
+            })
+            .collect();
+        generations.sort_by_key(|(spare, ..)| *spare);
+        let may_narrow =
+            has_capacity(cluster_view, survey) && is_complete(cluster_view, board.settings(), now);
+        let mut planner =
+            Planner { cluster_view, survey, board, clock, memory: self, rebuilding, may_narrow };
+        let planned = generations.into_iter().filter_map(|(_, config, generation)| {
+            Some((config.id, planner.next_step(&survey.view(config), generation)?))
+        });
+        planned.collect()
+    }
+}
+
+/// Why a draining server's shard can neither move nor be given up for a narrower code.
+pub(crate) fn drain_obstacle(
+    cluster_view: ClusterView<'_>,
+    survey: &Survey,
+    config: &VolumeConfig,
+    server: ServerId,
+) -> Option<String> {
+    if let Some(stalled) = StalledDecoding::of(cluster_view, survey, config) {
+        return Some(stalled.to_string());
+    }
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let (generation, sites) =
+        (coding.active()?, Sites::of(cluster_view.state, cluster_view.topology, config));
+    if sites.domain_count() < generation.code.total_shards() {
+        return cluster_view.narrow(config, coding, &sites).err();
+    }
+    let number = generation.holders.iter().position(|holder| *holder == server)?;
+    let shard = survey.view(config).shard(generation, number)?;
+    let targets = shard_targets(cluster_view, config, shard.id, shard.size_bytes);
+    targets.is_empty().then(|| "no failure domain without a shard has space for one".to_owned())
+}
+
+pub(super) fn is_rebuilding(job: &CodingJob) -> bool {
+    matches!((job.task, &job.state), (CodingTask::Rebuild { .. }, CodingJobState::Running { .. }))
+}
+
+impl Planner<'_> {
+    fn next_step(&mut self, view: &CodingView<'_>, generation: &Generation) -> Option<Repair> {
+        if let Some(coding) = adoption(view, generation) {
+            return Some(Repair::Recode(self.cluster_view.recoding(view.config, Some(coding))));
+        }
+        let shard = |number| ShardId { volume: view.config.id, generation: generation.id, number };
+        let shards = (0..generation.code.total_shards() as u8).map(shard);
+        let mut needs: Vec<(Need, ShardId)> =
+            shards.filter_map(|shard| Some((self.need(view, generation, shard)?, shard))).collect();
+        if needs.is_empty() || view.facts.jobs.iter().any(|(_, job)| is_rebuilding(job)) {
+            return None;
+        }
+        needs.sort_unstable();
+        let sites = Sites::of(self.cluster_view.state, self.cluster_view.topology, view.config);
+        let placed = needs.iter().find_map(|(need, shard)| {
+            Some((*shard, self.target(view, generation, &sites, *need, *shard)?))
+        });
+        let Some((shard, server)) = placed else {
+            return self.narrow(view, generation, &sites, &needs).map(Repair::Recode);
+        };
+        let (now, running) = (self.clock.boot(), self.rebuilding.entry(server).or_default());
+        let is_recent =
+            self.memory.ordered_at.get(&shard).is_some_and(|at| now.since(*at) < RETRY_PAUSE);
+        if is_recent || *running >= REBUILDS_AT_ONCE {
+            return None;
+        }
+        *running += 1;
+        self.memory.ordered_at.insert(shard, now);
+        let task = CodingTask::Rebuild { number: shard.number, epoch: view.config.epoch };
+        Some(Repair::Rebuild { server, generation: generation.clone(), task })
+    }
+
+    fn need(
+        &mut self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        id: ShardId,
+    ) -> Option<Need> {
+        let holder = *generation.holders.get(usize::from(id.number))?;
+        let Some(shard) = view.shard(generation, id.number.into()) else {
+            let is_lost = self.survey.responded.contains(&holder) || self.is_given_up(holder);
+            return is_lost.then_some(Need::Lost);
+        };
+        let mut moves = self.board.moves.lock();
+        if moves.get(&id) == Some(&holder) {
+            moves.remove(&id);
+        }
+        if self.cluster_view.state.leaving.contains(&holder) {
+            Some(Need::Draining)
+        } else if shard.is_corrupt
+            || (shard.lost_pages > 0 && !self.memory.ordered_at.contains_key(&id))
+        {
+            Some(Need::Corrupt)
+        } else {
+            moves.get(&id).copied().map(Need::Balancing)
+        }
+    }
+
+    fn absent_for(&mut self, server: ServerId) -> Duration {
+        let now = self.clock.boot();
+        now.since(*self.memory.absent_since.entry(server).or_insert(now))
+    }
+
+    /// Whether the shards of a server that does not respond are rebuilt. That costs k times their size in traffic,
+    /// so a server that may be restarting is waited for.
+    fn is_given_up(&mut self, server: ServerId) -> bool {
+        let ClusterView { state, topology } = self.cluster_view;
+        let is_replaced = topology.server(server).is_some_and(|gone| {
+            topology.alive().any(|other| other.id != server && other.url == gone.url)
+        });
+        let is_awaited =
+            state.awaited.get(&server).is_some_and(|until| self.clock.wall_secs() < *until);
+        let is_overdue = self.absent_for(server) >= self.board.settings().shard_repair_delay;
+        is_replaced || is_forgotten(state, topology, server) || (is_overdue && !is_awaited)
+    }
+
+    /// The server for a shard: its holder, one that has an older file of it, or the best in a free domain. Those
+    /// that have just failed to rebuild it come last.
+    fn target(
+        &self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        sites: &Sites,
+        need: Need,
+        id: ShardId,
+    ) -> Option<ServerId> {
+        let holder = *generation.holders.get(usize::from(id.number))?;
+        let others = other_holders(self.cluster_view.topology, generation, holder);
+        let sizes =
+            view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
+        let shard_bytes = sizes.map(|(_, shard)| shard.size_bytes).max()?;
+        let has_failed = |server| {
+            let mut jobs = view.facts.jobs.iter().filter(|(at, _)| *at == server);
+            jobs.any(|(_, job)| {
+                matches!(
+                    (job.task, &job.state),
+                    (CodingTask::Rebuild { .. }, CodingJobState::Failed { .. })
+                )
+            })
+        };
+        let mut capacities = sites.ranked(&others);
+        let usable_bytes = |capacity: &ServerCapacity| match need {
+            // The new file replaces the corrupt one.
+            Need::Corrupt if capacity.server == holder => capacity.reclaim_bytes,
+            Need::Lost => capacity.repair_bytes,
+            _ => capacity.new_replica_bytes,
+        };
+
+        capacities.retain(|capacity| shard_bytes <= usable_bytes(capacity));
+        capacities.retain(|capacity| {
+            let racks = others.iter().map(|(_, rack)| *rack).chain([&*capacity.rack]);
+            // A shard in the wrong rack is better than none.
+            let keeps_racks = need <= Need::Corrupt || sites.survives_racks(generation.code, racks);
+            let is_meant =
+                !matches!(need, Need::Balancing(to) if to != capacity.server || has_failed(to));
+            let is_free =
+                capacity.server == holder || !generation.holders.contains(&capacity.server);
+            keeps_racks && is_meant && is_free && self.survey.responded.contains(&capacity.server)
+        });
+        let has_file =
+            |server| view.facts.shards.iter().any(|(at, shard)| (*at, shard.id) == (server, id));
+        capacities.sort_by_key(|capacity| {
+            let adds_dependency = sites.adds_dependency(capacity, &others, generation.code);
+            (
+                has_failed(capacity.server),
+                capacity.server != holder,
+                adds_dependency,
+                !has_file(capacity.server),
+            )
+        });
+        if capacities.is_empty() {
+            self.board.moves.lock().remove(&id);
+        }
+        capacities.first().map(|capacity| capacity.server)
+    }
+
+    /// A narrower code, or replicas, for a volume that has lost a domain for good.
+    fn narrow(
+        &mut self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        sites: &Sites,
+        needs: &[(Need, ShardId)],
+    ) -> Option<Recoding> {
+        let (ClusterView { state, topology }, config) = (self.cluster_view, view.config);
+        let may_change =
+            |coding: &&Coding| matches!(coding.stage, CodingStage::Coded | CodingStage::Switching);
+        let coding = config.coding.as_deref().filter(may_change).filter(|_| self.may_narrow)?;
+        let mut homeless =
+            needs.iter().filter_map(|(_, id)| generation.holders.get(usize::from(id.number)));
+        let is_for_good = homeless.any(|holder| {
+            state.leaving.contains(holder)
+                || is_forgotten(state, topology, *holder)
+                || (!self.survey.responded.contains(holder)
+                    && self.absent_for(*holder) >= NARROWING_DELAY)
+        });
+        let (domains, now) = (sites.domain_count(), self.clock.boot());
+        let has_rested = self.board.has_rested(config.id, RETRY_PAUSE, now);
+        if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
+            return None;
+        }
+        // A log that can be completed is about to be.
+        if config.state != VolumeState::Writable && domains >= config.log_copies() {
+            return None;
+        }
+        let planned = self.cluster_view.narrow(config, coding, sites);
+        self.may_narrow = planned.is_err();
+        planned.map_err(|error| self.board.note_obstacle(config.id, error, now)).ok()
+    }
+}
+
+/// The coding state with a shard that was rebuilt on another server, unless its holder has a better one.
+fn adoption(view: &CodingView<'_>, generation: &Generation) -> Option<Coding> {
+    let mut shards =
+        view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
+    shards.find_map(|(server, shard)| {
+        let old = view.shard(generation, shard.id.number.into());
+        let is_better = shard.is_intact() || old.is_none_or(|old| !old.is_intact());
+        is_better.then(|| adopt_shard(view, *server, shard))?
+    })
+}

@@ -1,0 +1,208 @@
+//! How many more losses a volume survives, counted from where its replicas and shards are now.
+//!
+//! The domains that hold the most of it are removed first. A corrupt replica or shard keeps a volume readable, but
+//! is no spare.
+
+use std::collections::{BTreeMap, HashMap};
+
+use dulse_master_raft::cluster_state::ClusterState;
+use dulse_shared::{
+    id::ServerId,
+    wire::{Coding, VolumeConfig, VolumeState},
+};
+
+use crate::{
+    cluster::boards::Survey,
+    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
+};
+
+/// What fails as one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scope {
+    Server,
+    /// A file system. Servers that share one count once.
+    Disk,
+    Machine,
+}
+
+/// The domain of each running server, for one scope.
+pub(crate) struct DomainMap(HashMap<ServerId, usize>);
+
+impl DomainMap {
+    pub(crate) fn new(topology: &Topology, scope: Scope) -> Self {
+        let mut machines: BTreeMap<&str, Vec<&VolumeServer>> = BTreeMap::new();
+        for server in topology.alive() {
+            machines.entry(host_of(&server.url)).or_default().push(server);
+        }
+        let mut domains: Vec<Vec<&VolumeServer>> = Vec::new();
+        for servers in machines.into_values() {
+            match scope {
+                Scope::Server => domains.extend(servers.into_iter().map(|server| vec![server])),
+                Scope::Disk => domains.extend(group_by_disk(servers)),
+                Scope::Machine => domains.push(servers),
+            }
+        }
+        let numbered = domains.iter().enumerate();
+        Self(
+            numbered
+                .flat_map(|(domain, servers)| servers.iter().map(move |server| (server.id, domain)))
+                .collect(),
+        )
+    }
+
+    /// The number of domains that `servers` are in.
+    pub(crate) fn count(&self, servers: impl Iterator<Item = ServerId>) -> usize {
+        self.shares(servers).len()
+    }
+
+    /// How many of `servers` each domain has, the most first.
+    fn shares(&self, servers: impl Iterator<Item = ServerId>) -> Vec<usize> {
+        let mut domains: Vec<usize> =
+            servers.filter_map(|server| self.0.get(&server).copied()).collect();
+        domains.sort_unstable();
+        let mut shares: Vec<usize> = domains.chunk_by(usize::eq).map(<[usize]>::len).collect();
+        shares.sort_unstable_by(|one, other| other.cmp(one));
+        shares
+    }
+
+    /// The domains that can be lost while `needed` of `holders` remain.
+    fn spare(&self, holders: &[Holder], needed: usize) -> Option<usize> {
+        holders.len().checked_sub(needed)?;
+        let shares = self
+            .shares(holders.iter().filter(|holder| holder.is_intact).map(|holder| holder.server));
+        let mut left: usize = shares.iter().sum();
+        let survived = shares.into_iter().take_while(|share| {
+            left -= share;
+            left >= needed
+        });
+        Some(survived.count())
+    }
+}
+
+fn group_by_disk(servers: Vec<&VolumeServer>) -> Vec<Vec<&VolumeServer>> {
+    let mut groups: Vec<Vec<&VolumeServer>> = Vec::new();
+    for server in servers {
+        let is_joined = |group: &mut Vec<&VolumeServer>| {
+            group.iter().any(|other| other.shares_disk_with(server))
+        };
+        let joined = groups.extract_if(.., is_joined).flatten().chain([server]).collect();
+        groups.push(joined);
+    }
+    groups
+}
+
+/// A volume takes uploads once all members have created it, a moment before the masters record that.
+pub(crate) fn may_hold_data(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> bool {
+    !state.unmade.contains(&config.id)
+        || topology.reports_of(config).count() == config.members.len()
+}
+
+#[derive(Clone, Copy)]
+struct Holder {
+    server: ServerId,
+    is_intact: bool,
+}
+
+/// The running servers that hold a volume.
+pub(crate) struct Holdings {
+    members: Vec<Holder>,
+    /// The members that are not stubs.
+    full_replicas: Vec<Holder>,
+    /// With the number that a read needs.
+    shards: Option<(Vec<Holder>, usize)>,
+}
+
+impl Holdings {
+    pub(crate) fn of(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Self {
+        let members = topology.reports_of(config).filter(|(server, _)| !server.is_stale(config));
+        let members = members.map(|(server, report)| {
+            let is_replaced = config.state == VolumeState::Repairing { target: server.id };
+            let is_intact =
+                has_healthy_replica(server, config.id) && !report.has_bad_needles && !is_replaced;
+            Holder { server: server.id, is_intact }
+        });
+        let members: Vec<Holder> = members.collect();
+        let Some(generation) = config.coding.as_deref().and_then(Coding::active) else {
+            return Self { members, full_replicas: Vec::new(), shards: None };
+        };
+        let view = survey.view(config);
+        let shard = |(number, server): (usize, &ServerId)| {
+            let holder = topology.server(*server).filter(|server| server.is_alive)?;
+            // Until a poll covers the volume, its shards count neither as lost nor as spares.
+            let is_intact = survey.volumes.contains_key(&config.id)
+                && view.shard(generation, number)?.is_intact()
+                && holder.hung_disks() == 0;
+            Some(Holder { server: *server, is_intact })
+        };
+        let is_full = |member: &&Holder| {
+            view.facts.replicas.get(&member.server).is_some_and(|replica| replica.base.is_none())
+        };
+        let shards = generation.holders.iter().enumerate().filter_map(shard).collect();
+        Self {
+            full_replicas: members.iter().filter(is_full).copied().collect(),
+            shards: Some((shards, generation.code.data_shards())),
+            members,
+        }
+    }
+
+    /// The further simultaneous losses that it survives. `None` if it cannot be read now.
+    pub(crate) fn tolerates(&self, domains: &DomainMap) -> Option<usize> {
+        let by_members = domains.spare(&self.members, 1);
+        let Some((shards, needed)) = &self.shards else { return by_members };
+        by_members.min(domains.spare(shards, *needed).max(domains.spare(&self.full_replicas, 1)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{clock::BootTime, wire::Heartbeat};
+
+    use super::*;
+    use crate::testing::{dir, heartbeat, server};
+
+    /// Servers from 1 on, each in the domain at its place.
+    fn domains(of_servers: &[usize]) -> DomainMap {
+        DomainMap((1..).map(server).zip(of_servers.iter().copied()).collect())
+    }
+
+    fn holders(intact: u128, corrupt: u128) -> Vec<Holder> {
+        (1..=intact + corrupt)
+            .map(|n| Holder { server: server(n), is_intact: n <= intact })
+            .collect()
+    }
+
+    #[test]
+    fn the_domains_with_the_most_shards_are_lost_first() {
+        assert_eq!(domains(&[1, 2, 3, 4, 5, 6]).spare(&holders(6, 0), 4), Some(2));
+        assert_eq!(domains(&[1, 1, 2, 3, 4, 5]).spare(&holders(6, 0), 4), Some(1));
+        assert_eq!(domains(&[1, 1, 1, 2, 3, 4]).spare(&holders(6, 0), 4), Some(0));
+        assert_eq!(domains(&[1, 2, 3]).spare(&holders(3, 0), 4), None);
+    }
+
+    #[test]
+    fn a_corrupt_shard_is_no_spare() {
+        let domains = domains(&[1, 2, 3, 4, 5, 6]);
+        assert_eq!(domains.spare(&holders(5, 1), 4), Some(1));
+        assert_eq!(domains.spare(&holders(3, 3), 4), Some(0));
+    }
+
+    #[test]
+    fn servers_that_share_a_file_system_are_one_disk() {
+        let mut topology = Topology::default();
+        for (n, file_systems) in
+            [(1, vec![7]), (2, vec![8]), (3, vec![7, 8]), (4, vec![9]), (5, vec![])]
+        {
+            let dirs = vec![dir(8, 0); file_systems.len()];
+            topology
+                .receive(Heartbeat { dirs, ..heartbeat(n, Vec::new()) }, BootTime::default())
+                .unwrap();
+            topology.note_file_systems(server(n), file_systems);
+        }
+        let count = |scope| DomainMap::new(&topology, scope).count((1..=5).map(server));
+        assert_eq!([Scope::Server, Scope::Disk, Scope::Machine].map(count), [5, 3, 1]);
+    }
+}

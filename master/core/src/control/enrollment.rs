@@ -1,0 +1,151 @@
+//! Keeps the roster: the leader records each server's address and latest token. The token tells
+//! two directories with one server id apart, so that a copy at another address cannot displace the one in service.
+//!
+//! It does not say whether a directory is current. Marks decide that for each replica.
+
+pub mod level_4;
+
+use std::time::Duration;
+
+use dulse_master_raft::cluster_state::{
+    desired::DesiredChange,
+    roster::{Claim, RosterEntry},
+};
+use dulse_protocol::heartbeat::{HeartbeatError, Refusal, ServerFacts};
+use dulse_shared::{
+    clock::BootTime,
+    id::ServerId,
+    wire::{Code, FeatureLevel, Heartbeat, Problem, RunToken},
+};
+use tokio::time::timeout;
+
+use crate::{
+    cluster::{Cluster, volume_ids},
+    topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology},
+};
+
+/// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
+const TOKEN_WAIT: Duration = Duration::from_millis(300);
+
+/// A change of the roster that a heartbeat calls for.
+pub struct Enrollment {
+    server: ServerId,
+    entry: RosterEntry,
+    /// The generation of the present entry.
+    replaces: Option<u64>,
+    is_new_run: bool,
+}
+
+/// Records a heartbeat in the topology, unless it is from a copy of a directory.
+pub(super) fn admit(
+    cluster: &Cluster,
+    topology: &mut Topology,
+    heartbeat: Heartbeat,
+    facts: &ServerFacts,
+    now: BootTime,
+) -> Result<(Received, Option<Enrollment>), HeartbeatError> {
+    let claim = &Claim { generation: facts.generation, tokens: facts.tokens.clone() };
+    let facts = DirectoryFacts {
+        is_beside_master: facts.is_beside_master,
+        outdated_volumes: facts.outdated_volumes.clone(),
+        redundant_volumes: facts.redundant_volumes.iter().copied().collect(),
+    };
+    // What is listed if the sender is refused.
+    let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
+    let server = copy.server;
+    let known = cluster.log.desired().roster.servers.get(&server).cloned();
+    let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
+    let refusal = known.as_ref().and_then(|known| match has_marks {
+        true => (!is_in_service(known, &copy)).then(|| outdated(known, &copy)),
+        false => cluster.log.read(|state| level_4::refusal(state, topology, known, &copy)),
+    });
+    // Its remedy depends on its volumes, and a full report follows the refusal.
+    let is_described = heartbeat.since == 0 || !has_marks;
+    if let Some(message) = refusal {
+        if is_described {
+            topology.copies.note(copy);
+        }
+        return Err(Refusal::MustNotServe(message).into());
+    }
+    let rival_generation =
+        known.as_ref().and_then(|known| known.rival_generation).filter(|_| !has_marks);
+    let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
+    let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
+    // Without the token, a later heartbeat of the same run has overtaken this one.
+    let has_news = known.as_ref().is_some_and(|known| {
+        known.is_met_by(claim)
+            && RosterEntry { generation: known.generation, ..entry.clone() } != **known
+    });
+    let is_due = is_new_run || has_news;
+    let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
+        Rejection::Twin { .. } => {
+            if is_described {
+                topology.copies.note(copy.clone());
+            }
+            HeartbeatError::from(Refusal::MustNotServe(rejection.to_string()))
+        }
+        Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()).into(),
+    })?;
+    let replaces = known.map(|known| known.generation);
+    Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
+}
+
+/// Whether a directory is the server's: it has the roster's token, or has replaced the one at its address.
+fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
+    known.url == copy.entry.url
+        || known.token.is_none_or(|token| copy.claim.tokens.contains(&token))
+}
+
+fn outdated(known: &RosterEntry, copy: &RefusedCopy) -> String {
+    let (url, original) = (&copy.entry.url, &known.url);
+    format!(
+        "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
+         this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \
+         For a disk that was moved, see `dulse status`"
+    )
+}
+
+impl Enrollment {
+    /// It gets a generation above that of every other copy, so that those are outdated from then on.
+    pub fn of_copy(topology: &Topology, copy: &RefusedCopy) -> Self {
+        let server = copy.server;
+        let known = topology.roster().entry(server);
+        let copies = topology.copies.iter().filter(|other| other.server == server);
+        let generations = copies.map(|other| other.claim.generation);
+        let generation = generations.chain(known.and_then(|known| known.rival_generation)).max();
+        let entry = RosterEntry { generation: generation.unwrap_or(0), ..copy.entry.clone() };
+        Self { server, entry, replaces: known.map(|known| known.generation), is_new_run: true }
+    }
+
+    /// On the leader. It fails unless the run is in the roster afterwards: only then may it get an epoch or a lease.
+    pub async fn commit(self, cluster: &Cluster) -> Result<(), Problem> {
+        if cluster.feature_level() < FeatureLevel::ROSTER {
+            return Ok(());
+        }
+        let Self { server, entry, replaces, is_new_run } = self;
+        let run = entry.run;
+        let change = DesiredChange::EnrollServer { server, entry, replaces };
+        if is_new_run {
+            // So that every copy of the masters' state that has a server can be recognized as one.
+            volume_ids::check_database(cluster).await?;
+            cluster.log.propose_desired(change).await?;
+        } else if let Ok(Err(error)) =
+            timeout(TOKEN_WAIT, cluster.log.propose_desired(change)).await
+        {
+            tracing::warn!("cannot record the token of server {server}, will retry: {error}");
+        }
+        cluster.refresh();
+        match cluster.log.desired().roster.entry(server) {
+            Some(entry) if entry.run == run => Ok(()),
+            _ => Err(Problem::new(Code::NotReady, "the roster has changed meanwhile: try again")),
+        }
+    }
+}
+
+/// The token that a server is told of.
+pub(crate) fn token_of(topology: &Topology, server: ServerId) -> Option<RunToken> {
+    let entry = topology.roster().entry(server)?;
+    let value = entry.token?;
+    let is_contested = topology.copies.iter().any(|copy| copy.claim.tokens.contains(&value));
+    Some(RunToken::new(value, entry.generation, is_contested))
+}

@@ -1,0 +1,51 @@
+//! Raises the volumes' marks to the commit positions that heartbeats report. An idle cluster commits nothing.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_master_raft::{cluster_state::marks::MarkChange, raft::ProposeError};
+use dulse_protocol::marks::CommitReport;
+use dulse_shared::net::tasks::Tasks;
+use tokio::time::timeout;
+
+use crate::cluster::Cluster;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// It bounds the growth of the Raft log. If 100,000 volumes are all busy, their marks lag by 25 seconds.
+const MAX_PER_ROUND: usize = 8_192;
+/// The most that always fit into one Raft command.
+const MAX_PER_COMMAND: usize = 2_048;
+/// A slow log delays a stop by at most this.
+const STOP_WAIT: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(cluster: Arc<Cluster>, tasks: Tasks) {
+    while tasks.pause(cluster.clock.until_tick(INTERVAL)).await {
+        tokio::select! {
+            () = raise_due(&cluster) => {}
+            () = tasks.stopped() => {}
+        }
+    }
+    raise_before_stop(&cluster).await;
+}
+
+/// A stopped server's files may be replaced at once, so its last writes do not wait for the next round.
+pub(super) async fn raise_before_stop(cluster: &Cluster) {
+    drop(timeout(STOP_WAIT, raise_due(cluster)).await);
+}
+
+async fn raise_due(cluster: &Cluster) {
+    let mut due = cluster.log.read_marks(|state, marks| cluster.commits.due(state, marks));
+    due.truncate(MAX_PER_ROUND);
+    if cluster.log.leads()
+        && let Err(error) = raise(cluster, &due).await
+    {
+        tracing::warn!("cannot record how far the volumes are written, will retry: {error}");
+    }
+}
+
+pub(super) async fn raise(cluster: &Cluster, commits: &[CommitReport]) -> Result<(), ProposeError> {
+    for commits in commits.chunks(MAX_PER_COMMAND) {
+        cluster.log.propose_desired(MarkChange::Raise(commits.to_vec()).into()).await?;
+        cluster.commits.note_raised(commits, cluster.clock.boot());
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! The loop that commits what [`ConvergencePlanner`] decides. Repair and erasure coding then copy the data.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_master_raft::{
+    cluster_state::{Command, desired::DesiredChange},
+    raft::ProposeError,
+};
+use dulse_shared::net::peer::PeerClient;
+
+use super::{
+    defaults::{is_due, record_default},
+    planner::{ConvergencePlanner, Step},
+    space::Movable,
+};
+use crate::cluster::Cluster;
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// Rounds between two comparisons of the masters' flags, once the default replication is recorded.
+const ROUNDS_PER_COMPARISON: u32 = 10;
+
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
+    let mut planner = ConvergencePlanner::default();
+    for round in (0..ROUNDS_PER_COMPARISON).cycle() {
+        if round == 0 || is_due(&cluster, cluster.convergence.settings().default_replication) {
+            record_default(&cluster, &peers).await;
+        }
+        if let Some(step) = planner.plan(&cluster)
+            && let Err(error) = commit(&cluster, step).await
+        {
+            tracing::warn!("cannot begin to copy a volume, will retry: {error}");
+            planner = ConvergencePlanner::default();
+        }
+        tokio::time::sleep(cluster.clock.until_tick(PAUSE)).await;
+    }
+}
+
+async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
+    match step {
+        Step::Raise(volume) => {
+            tracing::info!("raising the replication of volume {volume} to the default");
+            cluster.log.propose_desired(DesiredChange::RaiseReplication { volume }).await?;
+        }
+        Step::Move(item, moved) => {
+            let (from, to) = cluster
+                .read(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
+            tracing::info!(
+                "moving data of volume {} from {from} to {to}, to free capacity or separate its replicas",
+                item.volume()
+            );
+            match item {
+                Movable::Shard(shard) => cluster.coding.move_shard(shard, moved.to),
+                Movable::Replica(id) => {
+                    cluster
+                        .log
+                        .propose(Command::MoveCopies { volumes: vec![(id, Some(moved))] })
+                        .await?;
+                }
+            }
+        }
+    }
+    cluster.refresh();
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! Which automatic data movement is due. It performs no I/O.
+//!
+//! One volume moves at a time. Nothing moves while a repair can proceed, or after a server has just failed.
+
+use std::time::Duration;
+
+use dulse_master_raft::cluster_state::{Move, desired::DesiredState};
+use dulse_shared::{
+    clock::BootTime,
+    id::VolumeId,
+    wire::{FeatureLevel, VolumeConfig, VolumeState},
+};
+
+use super::{
+    raise::{next_raise, pending_raises},
+    separation::crowded_volumes,
+    served::{ServedLayout, served_layouts},
+    space::{Movable, plan_space},
+};
+use crate::{
+    cluster::{Cluster, boards::Survey},
+    coding::{ClusterView, StalledDecoding, has_shard_work, is_complete},
+    control::replication::is_being_created,
+    placement::{TargetFinder, can_place, capacities},
+    volume_layout::Layouts,
+};
+
+/// After a move, heartbeats have reported the freed space by then.
+const SETTLE_PAUSE: Duration = Duration::from_millis(1_200);
+/// After a move that failed. It is also the longest wait for a source to delete what was moved.
+const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    Raise(VolumeId),
+    Move(Movable, Move),
+}
+
+/// What the leader remembers between two rounds.
+#[derive(Debug, Default)]
+pub(crate) struct ConvergencePlanner {
+    /// The last move, and when it was last seen under way.
+    last_move: Option<(Movable, Move, BootTime)>,
+    resumes_at: BootTime,
+}
+
+impl ConvergencePlanner {
+    pub(crate) fn plan(&mut self, cluster: &Cluster) -> Option<Step> {
+        if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
+            *self = Self::default();
+            return None;
+        }
+        let (desired, served) = (cluster.log.desired(), served_layouts(cluster));
+        let (layouts, survey, now) =
+            (cluster.layouts(), cluster.coding.survey(), cluster.clock.boot());
+        let step = cluster.read(|state, topology| {
+            let cluster_view = ClusterView { state, topology };
+            if cluster.awaits_members(state, topology)
+                || is_copying(cluster_view, &layouts)
+                || has_shard_work(&cluster.coding)
+            {
+                if let Some((.., seen_at)) = &mut self.last_move {
+                    *seen_at = now;
+                }
+                return None;
+            }
+            self.await_last_move(cluster_view, &survey, now);
+            let is_paused = self.last_move.is_some() || now < self.resumes_at;
+            if is_paused || !is_complete(cluster_view, cluster.coding.settings(), now) {
+                return None;
+            }
+            let raise = desired.default_replication.and_then(|default| {
+                next_raise(
+                    cluster_view,
+                    &pending_raises(cluster_view, &desired, default),
+                    default.placement,
+                )
+                .ok()?
+            });
+            let next_move = || {
+                served.iter().find_map(|layout| next_move(cluster_view, &survey, &layouts, layout))
+            };
+            raise
+                .map(Step::Raise)
+                .or_else(|| separate_replicas(cluster_view, &desired, &layouts))
+                .or_else(next_move)
+                .or_else(|| move_for_decoding(cluster_view, &survey))
+        });
+        if let Some(Step::Move(item, moved)) = step {
+            self.last_move = Some((item, moved, now));
+        }
+        step
+    }
+
+    /// A plan made before the source has freed its space would move one volume too many.
+    fn await_last_move(&mut self, cluster_view: ClusterView<'_>, survey: &Survey, now: BootTime) {
+        let Some((item, Move { from, .. }, seen_at)) = self.last_move else { return };
+        let config = cluster_view.state.volume(item.volume());
+        let (has_failed, has_files) = match item {
+            Movable::Replica(id) => (
+                config.is_some_and(|config| config.has_member(from)),
+                cluster_view.topology.live_report(from, id).is_some(),
+            ),
+            Movable::Shard(shard) => (
+                config.is_some_and(|config| config.has_shard_on(from)),
+                survey.has_shard(from, shard),
+            ),
+        };
+        if has_failed || !has_files || now.since(seen_at) >= FAILURE_PAUSE {
+            self.last_move = None;
+            self.resumes_at = now.plus(if has_failed { FAILURE_PAUSE } else { SETTLE_PAUSE });
+        }
+    }
+}
+
+/// Whether a replica is being moved or repaired, or is about to be.
+fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    let is_repairable = |config: &VolumeConfig| {
+        let lacks_replicas = topology.reports_of(config).count() < config.log_copies();
+        matches!(config.state, VolumeState::Repairing { .. })
+            || (lacks_replicas && finder.has_target(config))
+    };
+    let is_doubtful = |config: &&VolumeConfig| {
+        let is_in_sync = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_in_sync);
+        (!is_in_sync || config.members.len() < config.log_copies())
+            && topology.has_replica(config)
+            && !is_being_created(state, topology, config)
+    };
+    state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
+        || state.configs().filter(is_doubtful).any(is_repairable)
+}
+
+fn separate_replicas(
+    cluster_view: ClusterView<'_>,
+    desired: &DesiredState,
+    layouts: &Layouts,
+) -> Option<Step> {
+    let state = cluster_view.state;
+    let may_move = |id: VolumeId| {
+        desired.may_separate(state, id)
+            && !state.moves.contains_key(&id)
+            && layouts.volumes.get(&id).is_some_and(|volume| volume.is_in_sync)
+    };
+    let mut crowded = crowded_volumes(cluster_view).filter(|it| may_move(it.config.id));
+    crowded.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
+}
+
+/// A stub leaves a server on which it cannot become a full replica.
+fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Step> {
+    cluster_view.state.configs().find_map(|config| {
+        let moved =
+            StalledDecoding::of(cluster_view, survey, config)?.relief(cluster_view, config)?;
+        Some(Step::Move(Movable::Replica(config.id), moved))
+    })
+}
+
+/// A layout gets space when it refuses uploads. One that is in use gets it while its last volume still fills, so
+/// that uploads need not wait for the move.
+fn next_move(
+    cluster_view: ClusterView<'_>,
+    survey: &Survey,
+    layouts: &Layouts,
+    served: &ServedLayout,
+) -> Option<Step> {
+    let (layout, limit_bytes) = (layouts.layouts.get(&served.key), layouts.volume_size_limit_bytes);
+    let is_blocked = layout.is_none_or(|layout| layout.writable.ids().is_empty());
+    let is_nearly_full = layout.is_none_or(|layout| layout.remaining_bytes < limit_bytes);
+    let plan = |bytes| plan_space(cluster_view, survey, &served.key, bytes);
+    let can_grow = || {
+        let capacities = capacities(cluster_view.topology, cluster_view.state, &served.key.disk);
+        capacities.is_ok_and(|capacities| can_place(served.key.placement, &capacities))
+    };
+    let is_due = (served.is_in_use && is_nearly_full) || (is_blocked && !can_grow());
+    if !is_due {
+        return None;
+    }
+    // Space for a whole volume if possible, so that uploads do not wait again at once.
+    let goals = [Some(limit_bytes), Some(limit_bytes / 4), is_blocked.then_some(0)];
+    let (item, moved) = *goals.into_iter().flatten().find_map(plan)?.first()?;
+    Some(Step::Move(item, moved))
+}

@@ -1,0 +1,263 @@
+//! Which replicas and shards move so that a layout can grow.
+//!
+//! A new volume needs space and a slot on several servers, so one added server does not help a full cluster until
+//! it has taken data from another. A plan exists only if it ends with growth possible, and it takes the capacity
+//! of no server that growth may need. Moves therefore stop by themselves, and never reverse each other.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use dulse_master_raft::cluster_state::Move;
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{ShardId, VolumeConfig, VolumeState},
+};
+
+use crate::{
+    cluster::boards::Survey,
+    coding::{ClusterView, movable_shards, shard_targets},
+    placement::{
+        MIN_VOLUME_SPACE_BYTES, ReplicaTarget, ServerCapacity, TargetFinder, can_place, capacities,
+    },
+    topology::{VolumeServer, has_healthy_replica},
+    volume_layout::LayoutKey,
+};
+
+/// More moves than this are a rebalancing, which is the operator's decision.
+const MAX_MOVES: usize = 8;
+/// Servers that are tried as sources, and replicas or shards of each. They bound the work in a large cluster.
+const MAX_SOURCES: usize = 16;
+const MAX_CANDIDATES: usize = 64;
+
+/// What a move carries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Movable {
+    Replica(VolumeId),
+    Shard(ShardId),
+}
+
+impl Movable {
+    pub(super) const fn volume(self) -> VolumeId {
+        match self {
+            Self::Replica(id) | Self::Shard(ShardId { volume: id, .. }) => id,
+        }
+    }
+}
+
+/// A server's capacity for new volumes as the plan leaves it. It is negative inside the reserve.
+#[derive(Clone, Copy, Debug)]
+struct Balance {
+    bytes: i64,
+    slots: i64,
+}
+
+struct Search<'a> {
+    cluster_view: ClusterView<'a>,
+    survey: &'a Survey,
+    key: &'a LayoutKey,
+    wanted_bytes: i64,
+    capacities: Vec<ServerCapacity>,
+    /// By the index in `capacities`.
+    balances: Vec<Balance>,
+}
+
+/// The moves after which a volume of the layout can be created and take `wanted_bytes`. It is empty if that is
+/// possible already, and `None` if no plan is found.
+pub(crate) fn plan_space(
+    cluster_view: ClusterView<'_>,
+    survey: &Survey,
+    key: &LayoutKey,
+    wanted_bytes: u64,
+) -> Option<Vec<(Movable, Move)>> {
+    let capacities = capacities(cluster_view.topology, cluster_view.state, &key.disk).ok()?;
+    let balance = |capacity: &ServerCapacity| {
+        Some(Balance::of(cluster_view.topology.server(capacity.server)?, capacity, key))
+    };
+    let balances = capacities.iter().map(balance).collect::<Option<_>>()?;
+    let wanted_bytes = wanted_bytes.max(MIN_VOLUME_SPACE_BYTES).cast_signed();
+    Search { cluster_view, survey, key, wanted_bytes, capacities, balances }.run()
+}
+
+impl Balance {
+    fn of(server: &VolumeServer, capacity: &ServerCapacity, key: &LayoutKey) -> Self {
+        let dirs =
+            || server.dirs.iter().filter(|dir| dir.disk == key.disk && dir.trouble.is_none());
+        let bytes =
+            dirs().map(|dir| dir.free_bytes.cast_signed() - dir.min_free_bytes.cast_signed());
+        let bytes = bytes.max().unwrap_or(i64::MIN / 2);
+        let slots: i64 =
+            dirs().map(|dir| i64::from(dir.max_volumes) - i64::from(dir.volumes)).sum();
+        let slots = match capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
+            true if capacity.free_slots > 0 => capacity.free_slots.cast_signed(),
+            true => slots.min(0),
+            // Without `--max-volumes`, slots return with the space.
+            false if slots == 0 => 1,
+            false => slots,
+        };
+        Self { bytes, slots }
+    }
+
+    /// After it has taken `cargo`, or given it up if `sign` is negative.
+    fn after(self, item: Movable, bytes: i64, sign: i64) -> Self {
+        let slots = i64::from(matches!(item, Movable::Replica(_)));
+        Self { bytes: self.bytes - sign * bytes, slots: self.slots - sign * slots }
+    }
+}
+
+impl Search<'_> {
+    fn run(mut self) -> Option<Vec<(Movable, Move)>> {
+        let mut freed: Vec<(usize, Vec<(Movable, Move)>)> = Vec::new();
+        for source in self.sources() {
+            if self.can_grow(None) {
+                break;
+            }
+            let (before, planned) =
+                (self.balances.clone(), freed.iter().flat_map(|(_, moves)| moves));
+            match self.free_up(source, planned.map(|(item, _)| item.volume()).collect()) {
+                Some(moves) => freed.push((source, moves)),
+                None => self.balances = before,
+            }
+        }
+        if !self.can_grow(None) {
+            return None;
+        }
+        // Racks and machines may have made some sources useless.
+        freed.retain(|(source, _)| {
+            let before = self.balances[*source];
+            self.balances[*source].slots = 0;
+            let is_needed = !self.can_grow(None);
+            if is_needed {
+                self.balances[*source] = before;
+            }
+            is_needed
+        });
+        let moves: Vec<_> = freed.into_iter().flat_map(|(_, moves)| moves).collect();
+        (moves.len() <= MAX_MOVES).then_some(moves)
+    }
+
+    fn is_enough(&self, balance: Balance) -> bool {
+        balance.bytes >= self.wanted_bytes && balance.slots > 0
+    }
+
+    /// Whether the servers with enough capacity satisfy the replication, if `also` had enough too.
+    fn can_grow(&self, also: Option<usize>) -> bool {
+        let capacity = |(index, capacity): (usize, &ServerCapacity)| {
+            let has_capacity = also == Some(index) || self.is_enough(self.balances[index]);
+            ServerCapacity { free_slots: has_capacity.into(), ..capacity.clone() }
+        };
+        can_place(
+            self.key.placement,
+            &self.capacities.iter().enumerate().map(capacity).collect::<Vec<_>>(),
+        )
+    }
+
+    fn targets(&self) -> Vec<usize> {
+        let mut targets: Vec<usize> =
+            (0..self.capacities.len()).filter(|at| self.is_enough(self.balances[*at])).collect();
+        targets.sort_by_key(|at| Reverse(self.balances[*at].bytes));
+        targets
+    }
+
+    /// The servers without enough capacity: first those that would suffice alone, then those that lack the least.
+    fn sources(&self) -> Vec<usize> {
+        if self.targets().is_empty() || self.can_grow(None) {
+            return Vec::new();
+        }
+        let mut sources: Vec<usize> =
+            (0..self.capacities.len()).filter(|at| !self.is_enough(self.balances[*at])).collect();
+        sources.sort_by_cached_key(|at| {
+            (!self.can_grow(Some(*at)), Reverse(self.balances[*at].bytes))
+        });
+        sources.truncate(MAX_SOURCES);
+        sources
+    }
+
+    /// The moves that give `source` enough capacity, of other volumes than `moved`.
+    fn free_up(
+        &mut self,
+        source: usize,
+        mut moved: BTreeSet<VolumeId>,
+    ) -> Option<Vec<(Movable, Move)>> {
+        let ClusterView { state, topology } = self.cluster_view;
+        let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+        let from = topology.server(self.capacities[source].server)?;
+        let mut moves = Vec::new();
+        for (item, size_bytes) in self.candidates(from, self.balances[source]) {
+            let (config, bytes) = (state.volume(item.volume())?, size_bytes.cast_signed());
+            let lacks_only_slot = self.balances[source].bytes >= self.wanted_bytes;
+            if moved.contains(&config.id) || (lacks_only_slot && matches!(item, Movable::Shard(_)))
+            {
+                continue;
+            }
+            let allowed = match item {
+                Movable::Shard(shard) => {
+                    Some(shard_targets(self.cluster_view, config, shard, size_bytes))
+                }
+                Movable::Replica(_) => None,
+            };
+            let target = self.targets().into_iter().find(|at| {
+                let to = self.capacities[*at].server;
+                let frees_nothing = topology.server(to).is_some_and(|to| to.shares_disk_with(from));
+                (lacks_only_slot || !frees_nothing)
+                    && self.is_enough(self.balances[*at].after(item, bytes, 1))
+                    && allowed.as_ref().map_or_else(
+                        || {
+                            finder.find(config, Some(&Move { from: from.id, to }), |_| false)
+                                != ReplicaTarget::Nowhere
+                        },
+                        |allowed| allowed.contains(&to),
+                    )
+            });
+            let Some(target) = target else { continue };
+            self.balances[target] = self.balances[target].after(item, bytes, 1);
+            self.balances[source] = self.balances[source].after(item, bytes, -1);
+            moved.insert(config.id);
+            moves.push((item, Move { from: from.id, to: self.capacities[target].server }));
+            if self.is_enough(self.balances[source]) {
+                return Some(moves);
+            }
+            if moves.len() == MAX_MOVES {
+                break;
+            }
+        }
+        None
+    }
+
+    /// What can leave a server: the largest first if it lacks space, and the smallest if it lacks only a slot.
+    fn candidates(&self, from: &VolumeServer, balance: Balance) -> Vec<(Movable, u64)> {
+        let ClusterView { state, topology } = self.cluster_view;
+        let targets: Vec<ServerId> =
+            self.targets().into_iter().map(|at| self.capacities[at].server).collect();
+        let can_move = |config: &VolumeConfig| {
+            config.disk == self.key.disk
+                && config.state == VolumeState::Writable
+                && !state.moves.contains_key(&config.id)
+                && topology.reports_of(config).count() >= config.log_copies()
+        };
+        let replicas = from.volumes.values().filter(|report| {
+            state.volume(report.id).is_some_and(|config| {
+                can_move(config)
+                    && config.coding.is_none()
+                    // The only replica of a volume moves when an operator says so.
+                    && config.members.len() > 1
+                    && config.has_member(from.id)
+                    && has_healthy_replica(from, config.id)
+                    && report.condition.takes_deletes()
+                    && targets.iter().any(|to| !config.has_member(*to))
+            })
+        });
+        let shards = movable_shards(state, self.survey, from.id).filter(|(config, _)| {
+            can_move(config) && targets.iter().any(|to| !config.has_shard_on(*to))
+        });
+        let mut candidates: Vec<(Movable, u64)> =
+            replicas.map(|report| (Movable::Replica(report.id), report.size_bytes)).collect();
+        if balance.bytes < self.wanted_bytes {
+            candidates
+                .extend(shards.map(|(_, shard)| (Movable::Shard(shard.id), shard.size_bytes)));
+            candidates.sort_by_key(|(_, bytes)| Reverse(*bytes));
+        } else {
+            candidates.sort_by_key(|(_, bytes)| *bytes);
+        }
+        candidates.truncate(MAX_CANDIDATES);
+        candidates
+    }
+}

@@ -1,0 +1,112 @@
+//! The master's gauges in `/metrics`. They are computed for each scrape.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use dulse_master_raft::finding::Finding;
+use dulse_shared::{
+    net::metrics::{Metrics, encode_family, encode_gauge},
+    wire::{Condition, mirror::MirrorStatus},
+};
+use parking_lot::Mutex;
+use prometheus_client::{
+    encoding::DescriptorEncoder,
+    metrics::{family::Family, gauge::Gauge},
+};
+
+use crate::{
+    cluster::Cluster,
+    health::{Assessment, Assessor, processes},
+    volume_layout::VolumeStatus,
+};
+
+/// Adds them to the process' metrics.
+pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<Assessor>) {
+    let build: Family<[(&str, &str); 2], Gauge> = Family::default();
+    build.get_or_create(&[("role", "master"), ("version", env!("CARGO_PKG_VERSION"))]).set(1);
+    metrics.add("master_build_info", "Version of the running dulse binary", build);
+    let (found, noticed) = (CodeCounts::default(), CodeCounts::default());
+    metrics.compute(move |encoder| {
+        let assessment = assessor.latest();
+        encode_counts(encoder, &cluster)?;
+        encode_redundancy(encoder, &assessment)?;
+        encode_certificates(encoder, &cluster)?;
+        encode_mirrors(encoder, &assessment.mirrors)?;
+        let findings = recount(&found, &assessment.health.findings);
+        let help = "Active health findings, by code";
+        encode_family(encoder, "health_findings", help, "code", findings)?;
+        let notices = recount(&noticed, &assessment.notices);
+        encode_family(encoder, "health_notices", "Active notices, by code", "code", notices)
+    });
+}
+
+fn encode_counts(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {
+    let layouts = cluster.layouts();
+    let mut gauge = |name, help, value: u64| encode_gauge(encoder, name, help, value);
+    gauge("raft_is_leader", "1 if this master is the leader.", cluster.log.leads().into())?;
+    let live = cluster.read(|_, topology| topology.alive().count() as u64);
+    gauge("volume_servers_live", "Volume servers with a recent heartbeat.", live)?;
+    let count = |is_counted: fn(VolumeStatus) -> bool| layouts.count(is_counted) as u64;
+    let writable = count(|s| s == VolumeStatus::Writable);
+    gauge("volumes_writable", "Volumes available for new assignments.", writable)?;
+    let read_only = count(|s| {
+        !matches!(s, VolumeStatus::Writable | VolumeStatus::Closed | VolumeStatus::Creating)
+    });
+    gauge("volumes_read_only", "Volumes that are read-only for any reason.", read_only)?;
+    let full = count(|s| s == VolumeStatus::OnServer(Condition::Full));
+    gauge("volumes_full", "Volumes at the size limit.", full)?;
+    let closed = count(|s| s == VolumeStatus::Closed);
+    gauge("volumes_closed", "Imported volumes, which accept no new needles.", closed)?;
+    gauge("volume_slots_free", "Free volume slots.", layouts.capacity.free_slots)?;
+    let help = "Remaining capacity of writable volumes, in bytes.";
+    gauge("volumes_writable_bytes", help, layouts.capacity.writable_bytes)
+}
+
+fn encode_redundancy(encoder: &mut DescriptorEncoder, assessment: &Assessment) -> fmt::Result {
+    let mut gauge = |name, help, value: usize| encode_gauge(encoder, name, help, value);
+    gauge("volumes_unavailable", "Volumes that cannot be read", assessment.unavailable_volumes)?;
+    let help = "Readable volumes with at least one missing replica";
+    gauge("volumes_under_replicated", help, assessment.under_replicated_volumes)?;
+    let help = "Further failure domain losses that every volume survives";
+    gauge("tolerated_failures", help, assessment.erasure_coding.tolerated_failures.unwrap_or(0))?;
+    let help = "Further master losses that leave a quorum";
+    gauge("tolerated_master_failures", help, assessment.tolerance.masters)
+}
+
+fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {
+    // Gateways may share an address.
+    let mut earliest = BTreeMap::<String, u64>::new();
+    for process in processes::list(cluster) {
+        if let Some(secs) = process.info.certificate_expires_at_secs {
+            let known = earliest.entry(process.address).or_insert(secs);
+            *known = secs.min(*known);
+        }
+    }
+    let help = "When the TLS certificate of each master, volume server and gateway expires";
+    encode_family(encoder, "certificate_expiry_timestamp_seconds", help, "server", earliest)
+}
+
+fn encode_mirrors(encoder: &mut DescriptorEncoder, mirrors: &[MirrorStatus]) -> fmt::Result {
+    let ages = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.age_secs));
+    let help = "Time since the last complete round of each mirror began";
+    encode_family(encoder, "mirror_age_seconds", help, "mirror", ages)?;
+    let limits = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.max_age_secs));
+    encode_family(
+        encoder,
+        "mirror_max_age_seconds",
+        "The --max-age of each mirror",
+        "mirror",
+        limits,
+    )
+}
+
+/// The count of each finding code. One that is no longer found stays, with a zero.
+type CodeCounts = Mutex<BTreeMap<String, u64>>;
+
+fn recount(counts: &CodeCounts, findings: &[Finding]) -> BTreeMap<String, u64> {
+    let mut counts = counts.lock();
+    counts.values_mut().for_each(|count| *count = 0);
+    for finding in findings {
+        *counts.entry(finding.code.to_string()).or_default() += 1;
+    }
+    counts.clone()
+}

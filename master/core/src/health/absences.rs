@@ -1,0 +1,68 @@
+//! The replicas and shards that no running server reports, by what the cluster state says of them.
+
+use std::collections::{BTreeSet, HashMap};
+
+use dulse_master_raft::cluster_state::ClusterState;
+use dulse_shared::{
+    id::ServerId,
+    wire::{Coding, VolumeConfig},
+};
+
+use crate::{
+    control::replication::is_being_created,
+    placement::{has_left, is_forgotten},
+    topology::Topology,
+};
+
+/// The servers whose replica or shard of a volume cannot be read.
+pub fn absent_servers(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> BTreeSet<ServerId> {
+    if is_being_created(state, topology, config) {
+        return BTreeSet::new();
+    }
+    let is_down = |id: &ServerId| topology.server(*id).is_none_or(|server| !server.is_alive);
+    let mut absent: BTreeSet<ServerId> = config.holders().map(|holder| holder.server).collect();
+    if config.members.len() < config.log_copies() {
+        // A failover has removed a member. Only its last report names it, and without one it may be any.
+        let former = topology.servers().filter(|server| {
+            let may_hold = server.volumes.contains_key(&config.id)
+                || server.has_unusable_files(config.id)
+                || !topology.has_reported(server.id);
+            may_hold && !has_left(state, topology, server)
+        });
+        absent.extend(former.map(|server| server.id));
+    }
+    absent.retain(|id| {
+        topology.live_report(*id, config.id).is_none_or(|(server, _)| server.is_stale(config))
+    });
+    absent.extend(shard_holders(config).filter(is_down));
+    absent.retain(|id| !is_forgotten(state, topology, *id));
+    absent
+}
+
+/// For each server that has not reported to this master, the number of volumes with a replica or shard on it.
+pub(crate) fn volumes_of_unreported(
+    state: &ClusterState,
+    topology: &Topology,
+) -> HashMap<ServerId, usize> {
+    let unreported = topology.servers().filter(|server| !topology.has_reported(server.id));
+    let mut counts: HashMap<ServerId, usize> = unreported.map(|server| (server.id, 0)).collect();
+    if counts.is_empty() {
+        return counts;
+    }
+    for config in state.configs() {
+        let holders = config.holders().map(|holder| holder.server).chain(shard_holders(config));
+        for server in holders.collect::<BTreeSet<_>>() {
+            counts.entry(server).and_modify(|count| *count += 1);
+        }
+    }
+    counts
+}
+
+fn shard_holders(config: &VolumeConfig) -> impl Iterator<Item = ServerId> {
+    let generation = config.coding.as_deref().and_then(Coding::active);
+    generation.into_iter().flat_map(|generation| generation.holders.iter().copied())
+}

@@ -1,0 +1,179 @@
+//! The single assessment of the cluster that every page, command and metric shows.
+
+use std::collections::HashSet;
+
+use dulse_master_raft::{cluster_state::marks::Marks, finding::Finding};
+use dulse_shared::wire::{
+    CodingStatus, EventTargetStatus, FindingCode, MasterReport, Member, S3Status,
+    mirror::MirrorStatus,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress, racks,
+    replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
+    tolerance::Tolerance, uploads, volumes,
+};
+use crate::{
+    cluster::{Cluster, upgrade},
+    coding,
+    coding::ClusterView,
+    convergence::served_layouts,
+    volume_layout::Layouts,
+};
+
+/// Followers receive it from the leader, so new fields need defaults.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Assessment {
+    pub health: Health,
+    /// What operators should know that does not affect the verdict.
+    pub notices: Vec<Finding>,
+    pub tolerance: Tolerance,
+    /// Without its volumes.
+    pub erasure_coding: CodingStatus,
+    pub s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<MirrorStatus>,
+    pub masters: Vec<MasterReport>,
+    /// Their addresses.
+    #[serde(default)]
+    pub unreachable_masters: Vec<String>,
+    /// `None` from a leader of an earlier release.
+    #[serde(default)]
+    pub(super) protection: Option<Protection>,
+    pub(crate) unavailable_volumes: usize,
+    pub(crate) under_replicated_volumes: usize,
+    /// The assignments that the assessing master has refused since its start.
+    pub(crate) refused_assigns: u64,
+    pub(crate) is_from_leader: bool,
+    /// The server that has the turn in a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_turn: Option<String>,
+}
+
+/// What the assessing master can know.
+pub(crate) enum Vantage<'a> {
+    /// It leads. `failing` are the servers that recently failed to create a volume.
+    Leader {
+        failing: &'a HashSet<Member>,
+    },
+    /// The leader gave no assessment. `reachable` says which masters responded.
+    Follower {
+        reachable: &'a [(String, bool)],
+    },
+    Leaderless {
+        why: &'a str,
+        reachable: &'a [(String, bool)],
+    },
+}
+
+pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
+    // A server that just died must not look healthy for a moment.
+    cluster.refresh();
+    cluster.rebuild_if_stale();
+    let (layouts, masters, desired) =
+        (cluster.layouts(), cluster.log.masters(), cluster.log.desired());
+    let (s3, served, survey) =
+        (s3_status::read(cluster), served_layouts(cluster), cluster.coding.survey());
+    let mut erasure_coding = coding::coding_status(cluster);
+    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+
+    let mut report = Report::default();
+    let with_full_disks = cluster.log.masters_with_full_disks();
+    let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
+    let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
+        let cluster_view = ClusterView { state, topology };
+        servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
+        let coding = &erasure_coding;
+        let counts =
+            examine_storage(&mut report, cluster_view, marks, &layouts, coding, has_leader);
+        if has_leader {
+            let takes_uploads =
+                uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
+            servers::examine_space(&mut report, topology, &layouts, takes_uploads);
+            progress::examine(&mut report, cluster, cluster_view, &desired);
+            machines::examine(&mut report, cluster_view, &desired, &survey);
+            racks::examine(&mut report, cluster_view, &served);
+        }
+        report.extend(upgrade::notice(state));
+        (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
+    });
+    processes::examine(&mut report, &processes::list(cluster), cluster.clock.wall_secs());
+    report.extend(cluster.log.findings());
+    report.extend(s3_status::findings(cluster, s3.as_ref()));
+    report.extend(coding::findings(&erasure_coding));
+    report.extend(coding::notices(cluster, &erasure_coding));
+    let event_targets = event_targets::examine(&mut report, cluster);
+    let mirrors = mirrors::read(cluster);
+    report.extend(mirrors.iter().flat_map(mirrors::notices));
+
+    erasure_coding.volumes.clear();
+    erasure_coding.tolerated_master_failures = tolerated_masters;
+    // This master may lack the latest changes to the volumes.
+    erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
+    if let Some(finding) = cluster.log.stray().cloned().or_else(|| cluster.log.removal()) {
+        // The others are about a cluster that should not exist, or that has moved on.
+        report = Report { findings: vec![finding], notices: Vec::new() };
+    }
+    let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
+    Assessment {
+        health: Health::of(report.findings, redundancy),
+        notices: report.notices,
+        tolerance: if has_leader { tolerance } else { tolerance.unknown() },
+        erasure_coding,
+        s3,
+        event_targets,
+        mirrors,
+        unreachable_masters: masters::unreachable(&masters, vantage),
+        masters,
+        protection: Some(Protection::of(cluster)),
+        unavailable_volumes: counts.unavailable,
+        under_replicated_volumes: counts.under_replicated,
+        stop_turn: restart::turn_holder(cluster),
+        refused_assigns: cluster.convergence.refused_assigns(),
+        is_from_leader: matches!(vantage, Vantage::Leader { .. }),
+    }
+}
+
+fn examine_storage(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    layouts: &Layouts,
+    erasure_coding: &CodingStatus,
+    has_leader: bool,
+) -> volumes::Counts {
+    let need = |id| match layouts.volumes.get(&id) {
+        Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
+        None if cluster_view.state.deleted.contains(id) => disks::Need::None,
+        _ => disks::Need::LastReplica,
+    };
+    let explained = replicas::examine(report, cluster_view, marks);
+    let counts =
+        volumes::examine(report, cluster_view, layouts, erasure_coding, &explained, has_leader);
+    report.extend(disks::findings(cluster_view.topology, need));
+    counts
+}
+
+impl Assessment {
+    /// Adds the findings whose codes it does not have yet.
+    pub(super) fn supplement(&mut self, findings: Vec<Finding>) {
+        let is_new =
+            |finding: &Finding| self.health.findings.iter().all(|known| known.code != finding.code);
+        let new: Vec<Finding> = findings.into_iter().filter(is_new).collect();
+        if !new.is_empty() {
+            let all = [std::mem::take(&mut self.health.findings), new].concat();
+            self.health = Health::of(all, Redundancy::None);
+        }
+    }
+
+    pub(super) fn note_unreachable_leader(&mut self, cause: &str) {
+        let sentence = format!(
+            "this master cannot get the cluster's status from the leader, and shows only what it sees itself \
+             ({cause}): check the network between the masters"
+        );
+        self.supplement(vec![Finding::new(FindingCode::LeaderUnreachable, sentence)]);
+    }
+}

@@ -1,0 +1,128 @@
+//! Gets the current assessment on any master: the leader computes it, and followers relay the leader's.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::{
+    clock::BootTime,
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::{Code, Problem},
+};
+use parking_lot::Mutex;
+
+use super::assessment::{Assessment, Vantage, assess};
+use crate::{cluster::Cluster, control::growth::Provisioner};
+
+/// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].
+pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
+/// With the probe of the other masters, it stays within the three seconds that commands wait.
+const LIMIT: Duration = Duration::from_millis(1_500);
+/// How often a follower refreshes what its metrics and graphs show.
+const RELAY_INTERVAL: Duration = Duration::from_secs(1);
+/// A relayed assessment that is older is not shown.
+const MAX_AGE: Duration = Duration::from_secs(5);
+/// An assessment looks at every volume, under the topology's lock. With more volumes than this, it is reused for
+/// [`REUSE_FACTOR`] times as long as it took.
+const MANY_VOLUMES: usize = 2_000;
+const REUSE_FACTOR: u32 = 10;
+
+pub struct Assessor {
+    cluster: Arc<Cluster>,
+    provisioner: Arc<Provisioner>,
+    peers: PeerClient,
+    /// The last one that this master computed as leader, and until when it is reused.
+    computed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
+    /// The last one that it obtained while it did not lead, and when.
+    relayed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
+}
+
+impl Assessor {
+    pub fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>, peers: PeerClient) -> Self {
+        Self { cluster, provisioner, peers, computed: Mutex::default(), relayed: Mutex::default() }
+    }
+
+    pub async fn current(&self) -> Arc<Assessment> {
+        if let Ok(assessment) = self.as_leader() {
+            return assessment;
+        }
+        let assessment = match self.cluster.log.leadership().leader {
+            Some(leader) if self.cluster.log.why_leaderless().is_none() => self.relay(leader).await,
+            _ => self.alone(&self.cluster.log.reachable_masters().await),
+        };
+        let assessment = Arc::new(assessment);
+        *self.relayed.lock() = Some((assessment.clone(), self.cluster.clock.boot()));
+        assessment
+    }
+
+    /// For callers that cannot wait for the network.
+    pub(crate) fn latest(&self) -> Arc<Assessment> {
+        self.as_leader()
+            .ok()
+            .or_else(|| self.last_relayed())
+            .unwrap_or_else(|| Arc::new(self.alone(&[])))
+    }
+
+    pub(crate) fn last_relayed(&self) -> Option<Arc<Assessment>> {
+        let (assessment, at) = self.relayed.lock().clone()?;
+        (self.cluster.clock.since(at) < MAX_AGE).then_some(assessment)
+    }
+
+    pub fn as_leader(&self) -> Result<Arc<Assessment>, Problem> {
+        self.cluster.log.require_leadership()?;
+        if let Some(why) = self.cluster.log.why_leaderless() {
+            return Err(Problem::new(Code::NoLeader, why));
+        }
+        let (mut computed, began) = (self.computed.lock(), self.cluster.clock.boot());
+        if let Some((assessment, _)) = computed.as_ref().filter(|(_, until)| began < *until) {
+            return Ok(assessment.clone());
+        }
+        let failing = self.provisioner.failing_servers();
+        let assessment = Arc::new(assess(&self.cluster, &Vantage::Leader { failing: &failing }));
+        let took = self.cluster.clock.since(began);
+        let is_large = self.cluster.layouts().volumes.len() > MANY_VOLUMES;
+        *computed = is_large.then(|| (assessment.clone(), began.plus(took * REUSE_FACTOR)));
+        Ok(assessment)
+    }
+
+    /// Keeps [`Assessor::latest`] fresh on a follower.
+    pub(crate) async fn keep_relaying(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(self.cluster.clock.until_tick(RELAY_INTERVAL)).await;
+            if !self.cluster.log.leads() {
+                self.current().await;
+            }
+        }
+    }
+
+    async fn relay(&self, leader: ServerAddress) -> Assessment {
+        let address = leader.cluster();
+        match self.peers.post::<_, Assessment>(&address, ASSESSMENT_ROUTE, &(), LIMIT).await {
+            Ok(mut assessment) => {
+                let own = self.cluster.log.masters().into_iter().find(|master| master.is_this_one);
+                for master in &mut assessment.masters {
+                    master.is_this_one = own.as_ref().is_some_and(|own| own.node == master.node);
+                }
+                assessment.supplement(self.cluster.log.findings());
+                assessment
+            }
+            Err(error) => {
+                let mut assessment = self.alone(&self.cluster.log.reachable_masters().await);
+                // A leader of an older version has no such route.
+                let is_older = matches!(error, PeerError::Refused { status: 404, .. });
+                if !is_older && self.cluster.log.why_leaderless().is_none() {
+                    assessment.note_unreachable_leader(&error.to_string());
+                }
+                assessment
+            }
+        }
+    }
+
+    fn alone(&self, reachable: &[(String, bool)]) -> Assessment {
+        match self.cluster.log.why_leaderless() {
+            Some(why) => assess(&self.cluster, &Vantage::Leaderless { why: &why, reachable }),
+            None => assess(&self.cluster, &Vantage::Follower { reachable }),
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Findings from what volume servers report about their disks: failed directories, failed volumes,
+//! and volumes whose files are not served. Pure.
+//!
+//! A volume's status shows that something is wrong. These messages give the cause.
+
+use dulse_master_raft::finding::{Finding, Verdict};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, bounded_sentence},
+};
+
+use crate::topology::{Topology, VolumeServer};
+
+/// Findings of one kind per server. The server's own page lists all.
+const MAX_NAMED: usize = 10;
+
+/// What depends on the files of a volume that a server does not serve.
+#[derive(Clone, Copy)]
+pub(crate) enum Need {
+    /// No other server has the volume.
+    LastReplica,
+    Replica,
+    /// The volume was deleted.
+    None,
+}
+
+/// The findings of all live servers.
+pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for server in topology.alive() {
+        findings.extend(of_dirs(server));
+        findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
+            let sentence = match FindingCode::parse(&warning.code) {
+                // A working disk reports this for another one, which the sentence names.
+                Some(FindingCode::DiskFailed) => bounded_sentence(&warning.sentence),
+                _ => format!("{}: {}", server.url, bounded_sentence(&warning.sentence)),
+            };
+            Finding::reported(&warning.code, sentence)
+        }));
+        findings.extend(of_troubled_volumes(server));
+        findings.extend(of_unserved_volumes(server, &need));
+    }
+    findings
+}
+
+/// The cause that a member reports for a volume's status.
+pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<String> {
+    let mut servers = config.members.iter().filter_map(|member| topology.server(member.server));
+    servers.find_map(|server| {
+        let reported = server.volumes.get(&config.id).and_then(|report| report.trouble.as_deref());
+        let reason = reported.or_else(|| server.unserved_reason(config.id))?;
+        Some(format!("{} reports: {reason}", server.url))
+    })
+}
+
+fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
+    let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
+    troubled.take(MAX_NAMED).map(|(dir, trouble)| {
+        let sentence = format!(
+            "data directory {} on {} failed: {trouble}; put it back or replace its disk, then \
+             restart the server",
+            dir.dir, server.url
+        );
+        Finding::new(FindingCode::DirectoryFailed, sentence)
+    })
+}
+
+fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
+    let troubled = server.volumes.values().filter_map(|report| {
+        // A disk that hangs has one finding for all its volumes.
+        let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
+        let is_damaged = report.condition == Condition::Damaged;
+        let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
+        let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);
+        Some(Finding::new(code, sentence))
+    });
+    troubled.take(MAX_NAMED)
+}
+
+fn of_unserved_volumes(
+    server: &VolumeServer,
+    need: impl Fn(VolumeId) -> Need,
+) -> impl Iterator<Item = Finding> {
+    server.unserved.iter().take(MAX_NAMED).map(move |volume| {
+        let (verdict, hint) = match need(volume.id) {
+            Need::None => {
+                (Verdict::AtRisk, "; it was deleted, so its remaining files can be moved away")
+            }
+            Need::Replica => (
+                Verdict::AtRisk,
+                "; other servers have replicas, so its remaining files can be moved away",
+            ),
+            Need::LastReplica => (Verdict::Unavailable, ""),
+        };
+        let UnservedVolume { id, reason, .. } = volume;
+        let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
+        Finding::new(FindingCode::VolumeNotServed, sentence).at_most(verdict)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::BootTime,
+        id::Collection,
+        wire::{DirReport, Heartbeat, VolumeReport, Warning},
+    };
+
+    use super::*;
+    use crate::testing::{dir, heartbeat, report, volume};
+
+    #[test]
+    fn a_server_s_own_reasons_reach_the_health_word_for_word() {
+        let failed = VolumeReport { trouble: Some("a sync failed".to_owned()), ..report(3) };
+        let unserved = UnservedVolume {
+            id: volume(4),
+            collection: Collection::default(),
+            reason: "4.dat is missing".to_owned(),
+        };
+        let gone = DirReport { trouble: Some("it was unmounted".to_owned()), ..dir(8, 0) };
+        let heartbeat = Heartbeat {
+            unserved: vec![unserved],
+            warnings: vec![Warning { code: "SLOW_SYNCS".into(), sentence: "they take 1 s".into() }],
+            dirs: vec![gone, dir(8, 1)],
+            ..heartbeat(1, vec![failed])
+        };
+        let mut topology = Topology::default();
+        topology.receive(heartbeat, BootTime::default()).unwrap();
+        let found = findings(&topology, |_| Need::LastReplica).into_iter();
+        let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
+        let expected = [
+            (
+                "DIRECTORY_FAILED",
+                "data directory /data on 127.0.0.1:8081 failed: it was unmounted; put it back or \
+                 replace its disk, then restart the server",
+            ),
+            ("SLOW_SYNCS", "127.0.0.1:8081: they take 1 s"),
+            ("VOLUME_FAILED", "volume 3 on 127.0.0.1:8081: a sync failed"),
+            ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
+        ];
+        assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
+        let of_deleted = findings(&topology, |_| Need::None).pop().unwrap().sentence;
+        assert!(of_deleted.ends_with("was deleted, so its remaining files can be moved away"));
+    }
+}

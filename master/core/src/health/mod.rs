@@ -1,0 +1,47 @@
+//! The cluster's health: one assessment, which pages, commands and metrics only render.
+//!
+//! "Healthy" means that uploads, reads and deletes work, and that the cluster is what its flags ask
+//! for. Each check calls the function that serves the request or plans the work, and each finding
+//! names a cause and a remedy.
+//!
+//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`, `tolerance`,
+//!   `processes`, `replicas`, `racks`, `backups`: the checks.
+//! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
+//!   result.
+//! - `safety`: the result in a few sentences.
+//! - `absences`: the replicas that no running server has.
+//! - `forecast`: when the cluster will be full. It does not affect the verdict.
+
+pub mod absences;
+mod assessment;
+mod assessor;
+pub mod backups;
+pub(crate) mod disks;
+mod event_targets;
+pub(crate) mod forecast;
+mod machines;
+mod masters;
+pub mod mirrors;
+pub(crate) mod processes;
+mod progress;
+mod racks;
+mod replicas;
+mod report;
+pub mod restart;
+mod s3_status;
+mod safety;
+mod servers;
+#[cfg(test)]
+mod tests;
+mod tolerance;
+mod uploads;
+mod volumes;
+
+pub(crate) use assessment::Assessment;
+#[cfg(test)]
+pub(crate) use assessment::{Vantage, assess};
+pub(crate) use assessor::ASSESSMENT_ROUTE;
+pub use assessor::Assessor;
+use report::Report;
+pub(crate) use report::{Health, finding_code};
+pub(crate) use tolerance::Tolerance;

@@ -1,0 +1,88 @@
+//! The version and the certificate of every master, volume server and gateway, and the warning before a
+//! certificate expires.
+
+use std::collections::BTreeMap;
+
+use dulse_shared::{net::pages::in_words, plural::listed, wire::FindingCode};
+use serde::Serialize;
+
+use super::Report;
+use crate::cluster::{Cluster, boards::ProcessInfo};
+
+/// Automatic renewal of a 90-day certificate is overdue by then, and there is still time to do it by hand.
+const WARNING_SECS: u64 = 14 * 24 * 3_600;
+/// Servers in one message.
+const MAX_NAMED: usize = 6;
+
+#[derive(Serialize)]
+pub struct Process {
+    pub role: &'static str,
+    pub address: String,
+    #[serde(flatten)]
+    pub info: ProcessInfo,
+}
+
+/// All masters, and the volume servers and gateways that run. Do not call it inside [`Cluster::read`].
+pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
+    let mut all = Vec::new();
+    for master in cluster.log.masters() {
+        all.push(Process {
+            role: "master",
+            info: cluster.masters.info(&master),
+            address: master.address,
+        });
+    }
+    cluster.read(|_, topology| {
+        for server in topology.by_place(|server| server.is_alive) {
+            let info = ProcessInfo {
+                version: Some(server.version.clone()),
+                certificate_expires_at_secs: server.details.certificate_expires_at_secs,
+            };
+            all.push(Process { role: "volume server", address: server.url.clone(), info });
+        }
+    });
+    let gateways = cluster.gateways.views(cluster.clock.boot());
+    for gateway in gateways.into_iter().filter(|gateway| gateway.is_alive) {
+        all.push(Process { role: "gateway", address: gateway.address, info: gateway.info });
+    }
+    all
+}
+
+/// Until a certificate has expired, it is only a notice, so that it holds up no rolling restart.
+pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64) {
+    let mut by_expiry = BTreeMap::<u64, Vec<String>>::new();
+    for Process { role, address, info } in processes {
+        if let Some(secs) = info.certificate_expires_at_secs {
+            by_expiry.entry(secs).or_default().push(format!("{role} {address}"));
+        }
+    }
+    let remedy = "replace the files of --tls-cert-file and --tls-key-file, and send SIGHUP";
+    for (secs, servers) in by_expiry.range(..now_secs + WARNING_SECS) {
+        let subject = format!("the TLS certificate of {}", listed(servers, MAX_NAMED, ", "));
+        if let Some(left_secs) = secs.checked_sub(now_secs) {
+            let sentence = format!("{subject} expires in {}: {remedy}", in_words(left_secs));
+            report.find(FindingCode::CertificateExpiring, sentence);
+        } else {
+            let sentence = format!("{subject} has expired, so clients cannot connect: {remedy}");
+            report.find(FindingCode::CertificateExpired, sentence);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_a_notice_for_two_weeks_and_then_a_finding() {
+        let expiry = 2 * WARNING_SECS;
+        let info = ProcessInfo { version: None, certificate_expires_at_secs: Some(expiry) };
+        let processes = [Process { role: "master", address: "a:9333".to_owned(), info }];
+        let counts = [WARNING_SECS, WARNING_SECS + 1, expiry, expiry + 1].map(|now_secs| {
+            let mut report = Report::default();
+            examine(&mut report, &processes, now_secs);
+            (report.notices.len(), report.findings.len())
+        });
+        assert_eq!(counts, [(0, 0), (1, 0), (1, 0), (0, 1)]);
+    }
+}

@@ -1,0 +1,155 @@
+//! Whether the cluster is what its flags and its operator ask for: raised replication, drains and codes.
+//!
+//! Work that is blocked or that protects data is a finding. Optional work is a notice.
+
+use std::collections::BTreeSet;
+
+use dulse_master_raft::{
+    cluster_state::desired::DesiredState,
+    finding::{Finding, named, shell_word},
+};
+use dulse_shared::{
+    id::{Collection, VolumeId},
+    plural::counted,
+    wire::{FindingCode, VolumeConfig, VolumeState},
+};
+
+use super::Report;
+use crate::{
+    cluster::Cluster,
+    coding::{ClusterView, drain_obstacle, is_complete, is_short_of},
+    convergence::{next_raise, pending_raises},
+    placement::TargetFinder,
+    plan::new_volumes::listed,
+};
+
+/// Collections whose command one notice prints.
+const MAX_COMMANDS: usize = 3;
+
+pub(super) fn examine(
+    report: &mut Report,
+    cluster: &Cluster,
+    cluster_view: ClusterView<'_>,
+    desired: &DesiredState,
+) {
+    examine_replication(report, cluster, cluster_view, desired);
+    examine_drains(report, cluster, cluster_view);
+    let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
+        cluster_view.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
+    });
+    let (ids, codes): (Vec<VolumeId>, BTreeSet<String>) =
+        narrowed.map(|(id, code)| (*id, code.to_string())).unzip();
+    if !ids.is_empty() {
+        let sentence = format!(
+            "too few failure domains have space for the erasure code of {} ({}); it is restored automatically \
+             when they do, unless `dulse volume encode` or `decode` accepts the present form",
+            named(ids),
+            Vec::from_iter(codes).join(", "),
+        );
+        report.find(FindingCode::CodeNarrowed, sentence);
+    }
+}
+
+fn examine_replication(
+    report: &mut Report,
+    cluster: &Cluster,
+    cluster_view: ClusterView<'_>,
+    desired: &DesiredState,
+) {
+    let default = desired.default_under(cluster.convergence.settings().default_replication);
+    let placement = default.placement;
+    let dissenters = cluster.convergence.dissenters.lock().clone();
+    let dissent = (!dissenters.is_empty()).then(|| {
+        format!(
+            "the flags of {} give another default replication than the leader's, and {} stays in force: give all \
+             masters the same --peers and --default-replication",
+            listed(dissenters),
+            cluster.convergence.default_replication()
+        )
+    });
+    let pending = pending_raises(cluster_view, desired, default);
+    if !pending.is_empty() {
+        let next = dissent.clone().or_else(|| next_raise(cluster_view, &pending, placement).err()).unwrap_or_else(|| {
+            match is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot()) {
+                true => "they are copied automatically, one at a time, while all masters are up",
+                false => "they are copied once every stopped or unreachable server is restarted or forgotten",
+            }
+            .to_owned()
+        });
+        let ids = pending.iter().map(|config| config.id).collect();
+        let sentence = format!(
+            "the default replication rose to {placement}, and is pending for {}; {next}",
+            named(ids)
+        );
+        report.find(FindingCode::ReplicationPending, sentence);
+    }
+    if let Some(sentence) = dissent {
+        report.find(FindingCode::DefaultsDiffer, sentence);
+    }
+
+    let pending: BTreeSet<VolumeId> = pending.iter().map(|config| config.id).collect();
+    let below = cluster_view.state.configs().filter(|config| {
+        config.placement.copies() < placement.copies()
+            && !cluster_view.state.placements.contains_key(&config.collection)
+            && !pending.contains(&config.id)
+    });
+    let (ids, collections): (Vec<VolumeId>, BTreeSet<&Collection>) =
+        below.map(|config| (config.id, &config.collection)).unzip();
+    if !ids.is_empty() {
+        let command = |collection: &Collection| {
+            format!("dulse collection replication '{collection}' {placement}")
+        };
+        let commands: Vec<String> =
+            collections.into_iter().take(MAX_COMMANDS).map(command).collect();
+        let sentence = format!(
+            "the replication of {} is below the default {placement}; unless that is intended, run `{}`",
+            named(ids),
+            commands.join("` and `"),
+        );
+        report.add(
+            Finding::new(FindingCode::ReplicationBelowDefault, sentence).with_commands(commands),
+        );
+    }
+}
+
+fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterView<'_>) {
+    let ClusterView { state, topology } = cluster_view;
+    let survey = cluster.coding.survey();
+    for server in topology.alive().filter(|server| state.leaving.contains(&server.id)) {
+        let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+        let held = state
+            .configs()
+            .filter(|config| config.has_member(server.id) || config.has_shard_on(server.id));
+        let held: Vec<&VolumeConfig> = held.collect();
+        let blocked = held
+            .iter()
+            .filter(|config| config.state == VolumeState::Writable)
+            .filter_map(|config| {
+                let obstacle = match config.has_shard_on(server.id) {
+                    true => drain_obstacle(cluster_view, &survey, config, server.id),
+                    false => (!finder.has_target(config))
+                        .then(|| "no other server can take a replica".to_owned()),
+                };
+                Some((config.id, obstacle?))
+            });
+        let (ids, obstacles): (Vec<VolumeId>, Vec<String>) = blocked.unzip();
+        let url = &server.url;
+        if let Some(obstacle) = obstacles.first() {
+            let sentence = format!(
+                "the drain of {url} is blocked for {} ({obstacle}): add a volume server or delete files, or cancel \
+                 it with `dulse cluster drain --cancel {url}`",
+                named(ids)
+            );
+            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
+            report.add(Finding::new(FindingCode::DrainBlocked, sentence).with_commands([cancel]));
+        } else if !held.is_empty() {
+            report.find(
+                FindingCode::Draining,
+                format!(
+                    "{url} is being drained, and still holds data of {}",
+                    counted(held.len(), "volume")
+                ),
+            );
+        }
+    }
+}

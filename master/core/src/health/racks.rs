@@ -1,0 +1,149 @@
+//! Whether the servers' racks and data centers suit the replication.
+//!
+//! Either can change at any restart, so the present state is compared, and not what placement once decided.
+
+use std::collections::{BTreeSet, HashSet};
+
+use dulse_master_raft::{
+    cluster_state::Move,
+    finding::{Finding, Verdict, named, shell_word},
+};
+use dulse_shared::{
+    id::{ReplicaPlacement, ServerId},
+    wire::{DiskType, FindingCode, VolumeConfig},
+};
+
+use super::Report;
+use crate::{
+    coding::ClusterView,
+    convergence::ServedLayout,
+    placement::{
+        ServerCapacity, allows, capacities, eligible_servers, is_staying, place_replica,
+        takes_volumes,
+    },
+    plan::new_volumes::listed,
+    topology::{Topology, VolumeServer},
+};
+
+/// The volumes of one finding for which a move is sought.
+const MAX_MOVES: usize = 10;
+
+pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served: &[ServedLayout]) {
+    report.extend(unused_servers(cluster_view, served));
+    let ClusterView { state, topology } = cluster_view;
+    let (mut too_close, mut too_far) = (Vec::new(), Vec::new());
+    // Shards have rules of their own, and a missing replica has its own finding.
+    let complete = state.configs().filter(|config| {
+        let copies = config.placement.copies();
+        config.coding.is_none() && copies > 1 && config.members.len() == copies
+    });
+    for config in complete {
+        let servers = members(topology, config);
+        if servers.len() == config.members.len() && !allows(config.placement, &servers) {
+            match is_too_close(config.placement, &servers) {
+                true => too_close.push(config),
+                false => too_far.push(config),
+            }
+        }
+    }
+    let fact = "share a rack or data center although their replication separates them";
+    report.extend(misplaced(cluster_view, &too_close, fact));
+    let fact =
+        "are further apart than their replication asks, which limits where they are repaired";
+    report.extend(misplaced(cluster_view, &too_far, fact).map(|it| it.at_most(Verdict::Healthy)));
+}
+
+/// Servers that are merely down count as partners, so an outage makes none unused.
+fn unused_servers(
+    ClusterView { state, topology }: ClusterView<'_>,
+    served: &[ServedLayout],
+) -> Option<Finding> {
+    let of_collections = state.placements.values().copied();
+    let placements: BTreeSet<ReplicaPlacement> =
+        served.iter().map(|layout| layout.key.placement).chain(of_collections).collect();
+    let disks: BTreeSet<&DiskType> =
+        topology.alive().flat_map(|server| &server.dirs).map(|dir| &dir.disk).collect();
+    let mut used = HashSet::<ServerId>::new();
+    for disk in disks {
+        for placement in &placements {
+            let suited = topology
+                .servers()
+                .filter(|it| is_staying(state, topology, it.id) && topology.has_disk(it, disk));
+            used.extend(eligible_servers(*placement, suited).iter().map(|server| server.id));
+        }
+    }
+    let unused = topology.alive().filter(|it| takes_volumes(state, it) && !used.contains(&it.id));
+    let urls: Vec<String> = unused.map(|server| server.url.clone()).collect();
+    // If no server is eligible, the check of uploads says so.
+    (!urls.is_empty() && !used.is_empty()).then(|| {
+        let placements: Vec<String> = placements.iter().map(ToString::to_string).collect();
+        let sentence = format!(
+            "no new volume is placed on {}, because too few servers of the same disk type share the rack or \
+             data center for replication {}: correct --rack or --data-center, add servers there, or change \
+             the replication",
+            listed(urls),
+            placements.join(" or ")
+        );
+        Finding::new(FindingCode::ServerUnused, sentence)
+    })
+}
+
+/// Those whose location is known.
+fn members<'a>(topology: &'a Topology, config: &VolumeConfig) -> Vec<&'a VolumeServer> {
+    let servers = config.members.iter().filter_map(|member| topology.server(member.server));
+    servers.filter(|server| !server.rack.is_empty()).collect()
+}
+
+fn is_too_close(placement: ReplicaPlacement, servers: &[&VolumeServer]) -> bool {
+    let centers: BTreeSet<_> = servers.iter().map(|server| &server.data_center).collect();
+    let racks: BTreeSet<_> = servers.iter().map(|it| (&it.data_center, &it.rack)).collect();
+    let other_centers = usize::from(placement.other_data_centers());
+    centers.len() <= other_centers
+        || racks.len() <= other_centers + usize::from(placement.other_racks())
+}
+
+fn misplaced(
+    cluster_view: ClusterView<'_>,
+    configs: &[&VolumeConfig],
+    fact: &str,
+) -> Option<Finding> {
+    if configs.is_empty() {
+        return None;
+    }
+    let command = |config: &&VolumeConfig| {
+        let Move { from, to } = correcting_move(cluster_view, config)?;
+        let [from, to] = [from, to].map(|server| cluster_view.topology.name_of(server));
+        let (id, from, to) = (config.id, shell_word(&from), shell_word(&to));
+        Some(format!("dulse volume move {id} --from {from} --to {to}"))
+    };
+    let commands: Vec<String> = configs.iter().take(MAX_MOVES).filter_map(command).collect();
+    let alternative = match commands.first() {
+        Some(first) => format!("run `{first}` and likewise for any others"),
+        None => "add a server where the replication needs one".to_owned(),
+    };
+    let sentence = format!(
+        "replicas of {} {fact}: correct the servers' --rack or --data-center, or {alternative}",
+        named(configs.iter().map(|config| config.id).collect())
+    );
+    Some(Finding::new(FindingCode::ReplicasMisplaced, sentence).with_commands(commands))
+}
+
+/// A single move after which the volume has its placement.
+fn correcting_move(
+    ClusterView { state, topology }: ClusterView<'_>,
+    config: &VolumeConfig,
+) -> Option<Move> {
+    let mut capacities = capacities(topology, state, &config.disk).ok()?;
+    let bytes = topology.largest_replica_bytes(config);
+    let can_take = |capacity: &ServerCapacity| {
+        topology.server(capacity.server).is_some_and(|server| {
+            !server.volumes.contains_key(&config.id) && !server.has_unusable_files(config.id)
+        })
+    };
+    config.members.iter().rev().find_map(|member| {
+        let mut others = members(topology, config);
+        others.retain(|server| server.id != member.server);
+        let to = place_replica(config.placement, &others, &mut capacities, bytes, can_take)?;
+        Some(Move { from: member.server, to })
+    })
+}

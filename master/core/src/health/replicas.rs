@@ -1,0 +1,204 @@
+//! Findings about replicas that are not in service: stale ones, unassigned ones, and those that are set aside.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_master_raft::{
+    cluster_state::marks::Marks,
+    finding::{Finding, Verdict, named, shell_word},
+};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{FeatureLevel, FindingCode, VolumeConfig},
+};
+
+use super::Report;
+use crate::{
+    coding::ClusterView,
+    topology::replicas::{
+        FoundReplica, Standing, absent_holders, find_replicas, find_set_aside, is_former_replica,
+        needed_from, needs_sidecar, out_of_service,
+    },
+};
+
+/// Findings that each describe one replica. Further ones appear as these are resolved.
+const MAX_CHOICES: usize = 20;
+
+/// Why a server's replica is not in service. One finding covers all its volumes with the same cause.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// It is stale, and a running server has a current one.
+    AwaitsRepair,
+    /// In these cases none has, and it is the best that is left.
+    Stale,
+    LacksSidecar,
+    Unassigned,
+    Lost,
+}
+
+/// Returns the volumes that have no replica in service, and whose remedy these findings or `SERVER_COPY` give.
+pub(super) fn examine(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+) -> BTreeSet<VolumeId> {
+    let ClusterView { state, topology } = cluster_view;
+    let (mut explained, mut choices) = (BTreeSet::new(), Vec::new());
+    if state.feature_level < FeatureLevel::MARKS {
+        return explained;
+    }
+    let mut groups = BTreeMap::<_, Vec<&VolumeConfig>>::new();
+    let ids: BTreeSet<_> = topology.alive().flat_map(|it| out_of_service(state, it)).collect();
+    for id in ids {
+        let Some(config) = marks.config(state, id) else {
+            choices.extend(find_set_aside(topology, id).iter().map(|it| without_volume(id, it)));
+            continue;
+        };
+        let found = find_replicas(state, topology, config);
+        let best = found.iter().find(|replica| replica.set_aside().is_none());
+        let current = best.filter(|best| best.is_current());
+        for replica in &found {
+            let is_best = best.is_some_and(|best| std::ptr::eq(best, replica));
+            let cause = match replica.standing {
+                Standing::Current => continue,
+                // It is about to be imported.
+                Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
+                Standing::Stale if current.is_some() => Cause::AwaitsRepair,
+                Standing::Stale if is_best && replica.has_sidecar => Cause::Stale,
+                Standing::Stale if is_best => Cause::LacksSidecar,
+                Standing::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
+                Standing::Unassigned if is_best => Cause::Unassigned,
+                Standing::Stale => continue,
+                Standing::Unassigned
+                    if current.is_none() || is_routine(cluster_view, marks, config, replica) =>
+                {
+                    continue;
+                }
+                Standing::Unassigned | Standing::SetAside(_) => {
+                    choices.push(choice(id, replica, current));
+                    continue;
+                }
+            };
+            explained.extend(is_best.then_some(id));
+            groups.entry((cause, &replica.server.url)).or_default().push(config);
+        }
+    }
+    explained
+        .extend(topology.copies.iter().flat_map(|copy| needed_from(state, topology, marks, copy)));
+    for ((cause, url), configs) in groups {
+        report.add(describe(cluster_view, cause, url, &configs));
+    }
+    report.extend(choices.into_iter().take(MAX_CHOICES));
+    explained
+}
+
+/// Whether an unassigned replica needs no operator: it is being filled or removed, or is the duplicate of an import.
+fn is_routine(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    config: &VolumeConfig,
+    replica: &FoundReplica<'_>,
+) -> bool {
+    let server = replica.server;
+    match server.volumes.get(&config.id) {
+        Some(report) => {
+            config.names(server.id)
+                || is_former_replica(cluster_view.state, marks, config, server, report)
+        }
+        None => config.closed,
+    }
+}
+
+fn describe(
+    cluster_view: ClusterView<'_>,
+    cause: Cause,
+    url: &str,
+    configs: &[&VolumeConfig],
+) -> Finding {
+    let volumes = named(configs.iter().map(|it| it.id).collect());
+    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let (code, fact) = match cause {
+        Cause::AwaitsRepair => {
+            let sentence = format!(
+                "{url} has older files of {volumes}: they are repaired from the current replicas"
+            );
+            return Finding::new(FindingCode::VolumeStale, sentence).at_most(Verdict::AtRisk);
+        }
+        Cause::Lost => {
+            let sentence = format!(
+                "{url} has files of {volumes}, given up as lost with a forgotten server: put them back in \
+                 service with `{accept}`, or delete each with `dulse volume delete ID`"
+            );
+            let finding = Finding::new(FindingCode::ReplicaUnassigned, sentence);
+            return finding.at_most(Verdict::AtRisk).with_commands([accept]);
+        }
+        Cause::Stale => (
+            FindingCode::VolumeStale,
+            "are older than the last acknowledged writes, or of another history",
+        ),
+        Cause::LacksSidecar => {
+            (FindingCode::VolumeStale, "have no .dulse file to show that they are current")
+        }
+        Cause::Unassigned => (
+            FindingCode::ReplicaUnassigned,
+            "are assigned to other servers, and may lack the last writes",
+        ),
+    };
+    let remedy = match absent_holders(cluster_view.topology, configs.iter().copied()) {
+        absent if absent.is_empty() => {
+            "put the current files back and restart their server".to_owned()
+        }
+        absent => format!("bring back {} with the current files", absent.join(" and ")),
+    };
+    let sentence = format!(
+        "{volumes} cannot be read, because the files on {url} {fact}: {remedy}, or continue with these by \
+         `{accept}`, unless you have a newer backup (see docs/old-copies.md)"
+    );
+    Finding::new(code, sentence).with_commands([accept])
+}
+
+/// Describes two histories of a volume. The finding's command keeps the newer.
+fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<'_>>) -> Finding {
+    let [keep, discard] = ["from", "discard"].map(|flag| repair_command(id, flag, other));
+    let (code, place) = match other.set_aside() {
+        Some(replica) => (FindingCode::ReplicaSetAside, format!("set aside in {}", replica.path)),
+        None => (FindingCode::ReplicaUnassigned, "not in service".to_owned()),
+    };
+    let (comparison, command) = match current {
+        None => ("no running server has the current one".to_owned(), None),
+        Some(current)
+            if [other, current]
+                .iter()
+                .any(|it| it.contents.modified_at_secs == 0 && it.contents.live_needles > 0) =>
+        {
+            (
+                format!("the one in service is {current}"),
+                (other.contents.live_needles <= current.contents.live_needles).then_some(&discard),
+            )
+        }
+        Some(current) if other.recency() > current.recency() => {
+            (format!("it is newer than the one in service, {current}"), Some(&keep))
+        }
+        Some(current) => {
+            (format!("it is not newer than the one in service, {current}"), Some(&discard))
+        }
+    };
+    let sentence = format!(
+        "volume {id} has a replica that is {place}, {other}, and {comparison}. Each may have files that the \
+         other lacks: continue with it by `{keep}`, or give it up with `{discard}`. `dulse export` reads \
+         its files"
+    );
+    Finding::new(code, sentence).at_most(Verdict::AtRisk).with_commands(command.cloned())
+}
+
+fn without_volume(id: VolumeId, replica: &FoundReplica<'_>) -> Finding {
+    let discard = repair_command(id, "discard", replica);
+    let sentence = format!(
+        "volume {id} no longer exists, but a replica is set aside, {replica}: read its files with `dulse \
+         export`, or give it up with `{discard}`"
+    );
+    Finding::new(FindingCode::ReplicaSetAside, sentence).with_commands([discard])
+}
+
+fn repair_command(id: VolumeId, flag: &str, replica: &FoundReplica<'_>) -> String {
+    format!("dulse volume repair {id} --{flag} {}", shell_word(&replica.name()))
+}

@@ -1,0 +1,135 @@
+//! When a rolling restart may go on: no replica, shard or vote is missing, and no other server is about to stop.
+//!
+//! Findings that a stop does not make worse, such as a full disk, do not hold it up.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Code, FindingCode, Member, Problem},
+};
+
+use super::{Assessment, uploads};
+use crate::{
+    cluster::{Cluster, boards::StopTurn},
+    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
+};
+
+/// A leader that stops hands over first. Its successor waits this long, until that stop shows in the findings.
+const NEW_LEADER_WAIT: Duration = Duration::from_secs(4);
+
+/// The findings that mean less redundancy than the cluster should have, or that its state is unknown.
+const REDUCED_REDUNDANCY: &[FindingCode] = &[
+    FindingCode::CatalogDamaged,
+    FindingCode::CatalogTransferFailed,
+    FindingCode::DiskStalled,
+    FindingCode::LeaderUnreachable,
+    FindingCode::MastersMissing,
+    FindingCode::MasterBehind,
+    FindingCode::MasterDiskFull,
+    FindingCode::MasterGone,
+    FindingCode::MasterJoining,
+    FindingCode::MasterLagging,
+    FindingCode::NoLeader,
+    FindingCode::ServerGone,
+    FindingCode::VolumeBehind,
+    FindingCode::VolumeDegraded,
+    FindingCode::VolumeMissing,
+    FindingCode::VolumeMoving,
+    FindingCode::VolumeShardsLost,
+    FindingCode::VolumeUnavailable,
+    FindingCode::VolumeUnderReplicated,
+];
+
+/// Why no server should stop now.
+pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
+    let mut findings = assessment.health.findings.iter();
+    let finding = findings.find(|finding| REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code)));
+    // The remedy after the colon is for a server that does not return.
+    let cause = finding.and_then(|finding| finding.sentence.split(": ").next());
+    cause.map(str::to_owned).or_else(|| {
+        cluster.read(|_, topology| {
+            let stopping = topology.alive().find(|server| server.stopping)?;
+            Some(format!("volume server {} is shutting down", stopping.url))
+        })
+    })
+}
+
+/// Gives the server at `address` the turn to stop, or returns why it must wait.
+pub fn take_turn(
+    cluster: &Cluster,
+    assessment: &Assessment,
+    address: &str,
+) -> Result<Option<String>, Problem> {
+    let term = cluster.log.confirmed_term().ok_or_else(|| cluster.log.not_leading(None))?;
+    let holder = cluster.read(|_, topology| run_at(topology, address))?;
+    let (mut turns, now) = (cluster.stop_turns.lock(), cluster.clock.boot());
+    turns.term.take_if(|(known, _)| *known != term);
+    let (_, first_request_at) = *turns.term.get_or_insert((term, now));
+    if let Some(turn) = turns.open(cluster).filter(|turn| turn.holder != holder) {
+        return Ok(Some(format!("{} has the turn to restart", turn.address)));
+    }
+    if let Some(reason) = obstacle(cluster, assessment) {
+        return Ok(Some(reason));
+    }
+    if assessment.masters.len() > 1 && now.since(first_request_at) < NEW_LEADER_WAIT {
+        return Ok(Some("the leader is confirming that no other master has stopped".to_owned()));
+    }
+    let servers =
+        cluster.read(|_, topology| servers_at(topology, address).map(|it| it.id).collect());
+    turns.current =
+        Some(StopTurn { address: address.to_owned(), holder, servers, granted_at: now });
+    Ok(None)
+}
+
+/// The server that has the turn. Only the leader knows.
+pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
+    cluster.stop_turns.lock().open(cluster).map(|turn| turn.address.clone())
+}
+
+/// Whether service outlasts the stop of any machine. One process can run several volume servers and masters.
+pub fn is_redundant(cluster: &Cluster, Assessment { tolerance, masters, .. }: &Assessment) -> bool {
+    let hosts = || masters.iter().map(|master| host_of(&master.address));
+    tolerance.machines != Some(0)
+        && hosts().all(|host| hosts().filter(|other| *other == host).count() <= tolerance.masters)
+        && uploads::outlast_any_machine(cluster)
+}
+
+/// A server with several disks has its address only as their public one.
+fn servers_at<'a>(topology: &'a Topology, address: &str) -> impl Iterator<Item = &'a VolumeServer> {
+    topology.servers().filter(move |it| it.url == address || it.public_url == address)
+}
+
+/// Any volume server at the address stands for its process.
+fn run_at(topology: &Topology, address: &str) -> Result<Member, Problem> {
+    let named = servers_at(topology, address);
+    let server =
+        named.max_by_key(|it| (it.is_alive, it.url == address, it.id)).ok_or_else(|| {
+            let known: Vec<&str> = topology.alive().map(|server| &*server.url).collect();
+            let message =
+                format!("unknown volume server {address}; connected servers: {}", known.join(", "));
+            Problem::new(Code::BadRequest, message)
+        })?;
+    Ok(Member { server: server.id, run: server.incarnation })
+}
+
+/// The volumes of a restarted server that are about to be in sync. Those that also lack another server's
+/// replica are left out: their repair may take hours, and this server must serve meanwhile.
+pub fn syncing_volumes(cluster: &Cluster, member: Member) -> Result<Vec<VolumeId>, Problem> {
+    cluster.log.require_leadership()?;
+    cluster.rebuild_if_stale();
+    let layouts = cluster.layouts();
+    cluster.read(|state, topology| {
+        let server = topology.server(member.server);
+        let server = server.filter(|server| server.is_alive && server.incarnation == member.run);
+        let server = server.ok_or_else(|| {
+            Problem::new(Code::NotReady, "the leader has no report from this server yet")
+        })?;
+        let is_syncing = |id: &VolumeId| {
+            let running = || topology.alive().filter(|it| has_healthy_replica(it, *id)).count();
+            layouts.volumes.get(id).is_some_and(|placed| !placed.is_in_sync)
+                && state.volume(*id).is_some_and(|config| running() >= config.log_copies())
+        };
+        Ok(server.volumes.keys().copied().filter(is_syncing).collect())
+    })
+}

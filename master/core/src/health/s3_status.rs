@@ -1,0 +1,107 @@
+//! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
+
+use std::time::Duration;
+
+use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
+use dulse_master_raft::finding::Finding;
+use dulse_shared::{
+    net::pages::in_words,
+    wire::{FindingCode, S3Status, bounded_sentence},
+};
+
+use crate::cluster::Cluster;
+
+/// Gateways publish one finding for each kind of trouble.
+const MAX_FINDINGS: usize = 32;
+/// A fault that was not renewed for this long is that of a gateway that has stopped.
+const FAULT_LIFETIME_MS: u64 = 30_000;
+
+/// A gateway measures the status every 15 seconds, which can take long in a large catalog.
+const STALE_AFTER: Duration = Duration::from_secs(120);
+/// Running gateways have reported to a new master by then.
+const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(10);
+
+/// Whether the published status can be shown as the present one. A gateway that stopped may have queued more
+/// work after its last measurement.
+pub(super) fn is_current(cluster: &Cluster) -> bool {
+    let now = cluster.clock.boot();
+    cluster.gateways.is_measuring(now)
+        && cluster.gateways.status_age(now).is_some_and(|age| age < STALE_AFTER)
+}
+
+/// The notice for a status that is not current.
+pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
+    let now = cluster.clock.boot();
+    let uptime = Some(now.since(cluster.started)).filter(|uptime| *uptime >= FIRST_REPORT_WITHIN);
+    let age = cluster.gateways.status_age(now).or(uptime)?;
+    cluster.log.catalog_row(S3Status::KEY).is_some().then(|| {
+        let sentence = format!(
+            "no S3 gateway has measured garbage collection, events and replication for at least {}, so \
+             their state is unknown: start a gateway of this version, or see its log",
+            in_words(age.as_secs())
+        );
+        Finding::new(FindingCode::S3StatusStale, sentence)
+    })
+}
+
+/// From this master's own copy of the catalog; `None` until a gateway has published one. Do not call it
+/// inside [`Cluster::read`].
+pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
+    let row = cluster.log.catalog_row(S3Status::KEY)?;
+    let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
+        let message = format!("the status that an S3 gateway published is invalid: {error}");
+        S3Status {
+            findings: vec![(FindingCode::S3StatusInvalid.as_str().to_owned(), message)],
+            ..S3Status::default()
+        }
+    });
+    status.findings.truncate(MAX_FINDINGS);
+    for (_, message) in &mut status.findings {
+        *message = bounded_sentence(message);
+    }
+    Some(status)
+}
+
+/// The findings of `status` and of the catalog's placement, which are all at risk. Do not call it inside
+/// [`Cluster::read`].
+pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
+    let published = status.iter().flat_map(|status| &status.findings);
+    let published = published.map(|(code, message)| Finding::reported(code, message));
+    published.chain(migration(cluster)).chain(fault(cluster)).chain(data_loss(cluster)).collect()
+}
+
+fn data_loss(cluster: &Cluster) -> Option<Finding> {
+    let message = "an S3 volume was given up, so objects may be unreadable: restore the volume from a \
+                   backup, or upload again or delete the objects that `dulse s3 check` names; then run it again";
+    let row = cluster.log.catalog_row(DATA_LOSS_KEY);
+    row.map(|_| Finding::new(FindingCode::S3DataLost, message))
+}
+
+fn migration(cluster: &Cluster) -> Option<Finding> {
+    let row = cluster.log.catalog_row(PLACEMENT_KEY)?;
+    let back_end: Placement = serde_json::from_str(&row.value).ok()?;
+    let message = "S3 writes are paused while the catalog is migrated: if `dulse s3 catalog migrate` is not \
+                   running, run it again, or cancel it with --abort";
+    matches!(back_end.state, State::Frozen | State::Receiving)
+        .then(|| Finding::new(FindingCode::S3CatalogMigrating, message))
+}
+
+fn fault(cluster: &Cluster) -> Option<Finding> {
+    let row = cluster.log.catalog_row(FAULT_KEY)?;
+    let Fault { gateway, refusal, at_ms } = serde_json::from_str(&row.value).ok()?;
+    let (code, message) = match refusal {
+        Some(reason) => (
+            FindingCode::S3CatalogRefused,
+            format!("the S3 gateway {gateway} is refused: {reason}"),
+        ),
+        None => (
+            FindingCode::S3CatalogUnavailable,
+            format!(
+                "the S3 gateway {gateway} cannot use the catalog's database: check the database, and the \
+                 gateway's log for the cause"
+            ),
+        ),
+    };
+    (cluster.wall_ms().abs_diff(at_ms) < FAULT_LIFETIME_MS)
+        .then(|| Finding::new(code, bounded_sentence(&message)))
+}

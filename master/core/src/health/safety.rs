@@ -1,0 +1,218 @@
+//! Whether the data is safe, in the words of the cluster page and of `dulse status`.
+//!
+//! Losing data and losing service are separate answers: replicas prevent the first, but the second also takes a
+//! quorum of masters and a place for uploads. What was not observed is called unknown.
+
+use dulse_master_raft::finding::Verdict;
+use dulse_protocol::status::{Level, Safety, Statement};
+use dulse_shared::{
+    net::pages::in_words,
+    plural::counted,
+    wire::{FindingCode, MasterRole},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Assessment, Health, Tolerance,
+    backups::{self, LastBackup, Round},
+    uploads,
+};
+use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
+
+const NEXT_STEP: &str = "Back up the only copy: run `dulse cluster backup DIR` onto another disk.";
+
+/// What the answers need besides the findings and the tolerance.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Protection {
+    /// Some volume's replication asks for a single replica, and it is not erasure-coded.
+    has_single_copies: bool,
+    uploads_outlast_any_machine: bool,
+    last_backup: LastBackup,
+}
+
+impl Protection {
+    /// Do not call it inside [`Cluster::read`].
+    pub(super) fn of(cluster: &Cluster) -> Self {
+        let has_single_copies = cluster.read(|state, topology| {
+            state.configs().any(|it| it.log_copies() == 1 && may_hold_data(state, topology, it))
+        });
+        Self {
+            has_single_copies,
+            uploads_outlast_any_machine: uploads::outlast_any_machine(cluster),
+            last_backup: backups::last(cluster),
+        }
+    }
+}
+
+impl Assessment {
+    pub(crate) fn safety(&self) -> Safety {
+        let last_backup = self.protection.map_or(LastBackup::Unknown, |it| it.last_backup);
+        let backup_age_secs = match last_backup {
+            LastBackup::Complete(round) => Some(round.age_secs),
+            _ => None,
+        };
+        let is_unprotected = self.has_single_copies() && backup_age_secs.is_none();
+        let verdict = self.health.verdict;
+        let (level, headline) = match verdict {
+            // "Unavailable" would suggest that stored data is.
+            _ if is_only_full(&self.health) => (Level::Warning, "readable, but full"),
+            Verdict::Healthy if is_unprotected => match last_backup {
+                LastBackup::None => (Level::Warning, "one copy, no backup"),
+                _ => (Level::Warning, "one copy, backup unknown"),
+            },
+            Verdict::Healthy => (Level::Good, verdict.words()),
+            Verdict::AtRisk => (Level::Warning, verdict.words()),
+            Verdict::Unavailable => (Level::Critical, verdict.words()),
+        };
+        Safety {
+            headline: Statement::new(level, headline),
+            next_step: is_unprotected.then(|| NEXT_STEP.to_owned()),
+            data: data(self),
+            service: present_outage(&self.health).unwrap_or_else(|| next_outage(self)),
+            backup: backup(last_backup),
+            backup_age_secs,
+        }
+    }
+
+    fn has_single_copies(&self) -> bool {
+        self.protection.is_some_and(|protection| protection.has_single_copies)
+    }
+}
+
+fn is_only_full(health: &Health) -> bool {
+    let full = health.count(FindingCode::Full);
+    full > 0 && full + health.count(FindingCode::LowSpace) == health.findings.len()
+}
+
+/// This master's state may lack volumes, or be that of the wrong cluster.
+fn lacks_state(health: &Health) -> bool {
+    use FindingCode::{Contradiction, MasterRemoved, MasterStray, MastersLost, NoLeader};
+    let codes = [Contradiction, MasterRemoved, MasterStray, MastersLost, NoLeader];
+    codes.into_iter().any(|code| health.count(code) > 0)
+}
+
+fn data(assessment: &Assessment) -> Statement {
+    let Tolerance { servers, disks, machines, of, .. } = assessment.tolerance;
+    let warning = |text| Statement::new(Level::Warning, text);
+    let (Some(servers), Some(disks), Some(machines)) = (servers, disks, machines) else {
+        return match lacks_state(&assessment.health) {
+            true => warning("It is unknown how many failures the data would survive."),
+            false => Statement::new(Level::Info, "Nothing is stored yet."),
+        };
+    };
+    if assessment.unavailable_volumes > 0 {
+        Statement::new(Level::Critical, "Some data has no usable replica.")
+    } else if servers > 0 {
+        let mut statement = survivable(servers, disks, machines);
+        if of.masters == 1 {
+            statement.text += " Losing the only master needs a recovery.";
+        }
+        statement
+    } else if assessment.health.count(FindingCode::VolumeCorrupt) > 0 {
+        warning("Some data is corrupt, and may have no intact replica.")
+    } else if assessment.under_replicated_volumes == 0 && assessment.has_single_copies() {
+        warning("Some data has a single replica, so one failed disk can lose it.")
+    } else {
+        warning("One more failure can lose data.")
+    }
+}
+
+/// Names the largest unit that may fail, and the next one if that may not.
+fn survivable(servers: usize, disks: usize, machines: usize) -> Statement {
+    let any = |count: usize, noun: &str| match count {
+        1 => format!("any one {noun}"),
+        _ => format!("any {}", counted(count, noun)),
+    };
+    let (loss, level) = match (machines, disks) {
+        (0, 0) => (format!("{}, but not a shared disk", any(servers, "server")), Level::Warning),
+        (0, _) => (format!("{}, but not a whole machine", any(disks, "disk")), Level::Info),
+        _ if disks > machines => {
+            (format!("{} or {}", any(machines, "machine"), any(disks, "disk")), Level::Info)
+        }
+        _ => (any(machines, "machine"), Level::Info),
+    };
+    Statement::new(level, format!("All data survives losing {loss}."))
+}
+
+fn present_outage(health: &Health) -> Option<Statement> {
+    let (level, text) = if is_only_full(health) {
+        (Level::Warning, "Reads and deletes work, but uploads lack space.")
+    } else if health.count(FindingCode::NoLeader) > 0 {
+        (Level::Critical, "The masters have no leader, which stops uploads and can stop reads.")
+    } else if health.verdict == Verdict::Unavailable {
+        (Level::Critical, &*health.summary)
+    } else if health.count(FindingCode::DiskStalled) > 0 {
+        (Level::Warning, "A disk hangs, so requests that need it fail or wait.")
+    } else {
+        return None;
+    };
+    Some(Statement::new(level, text))
+}
+
+/// The worst that one more failure would do to requests.
+fn next_outage(assessment: &Assessment) -> Statement {
+    let Assessment { tolerance, protection, .. } = assessment;
+    let without_quorum = |level, loss: &str| {
+        Statement::new(level, format!("Losing {loss} stops uploads, and can stop reads."))
+    };
+    // A single machine or master was chosen by the operator, and is no surprise.
+    let level = if tolerance.of.machines > 1 { Level::Warning } else { Level::Info };
+    if tolerance.of.masters == 1 {
+        return without_quorum(Level::Info, "the only master");
+    } else if tolerance.masters == 0 {
+        return without_quorum(Level::Warning, "one more master");
+    } else if let Some(machine) = machine_with_quorum(assessment) {
+        return without_quorum(level, &format!("the machine {machine}"));
+    }
+    let (level, text) = match protection.map(|it| it.uploads_outlast_any_machine) {
+        _ if tolerance.machines == Some(0) => (level, "Losing one machine can stop reads."),
+        Some(true) => (Level::Info, "Reads and uploads continue without any one machine."),
+        Some(false) => (level, "Losing one machine can stop uploads, but not reads."),
+        None => (Level::Warning, "It is unknown whether uploads would outlast a failure."),
+    };
+    Statement::new(level, text)
+}
+
+/// A machine with more running voters than the quorum can spare.
+fn machine_with_quorum(assessment: &Assessment) -> Option<&str> {
+    let Assessment { masters, unreachable_masters, tolerance, .. } = assessment;
+    let voters = masters.iter().filter(|master| {
+        master.role != MasterRole::Learner && !unreachable_masters.contains(&master.address)
+    });
+    let hosts: Vec<&str> = voters.map(|master| host_of(&master.address)).collect();
+    let voters_on = |host: &str| hosts.iter().filter(|other| **other == host).count();
+    hosts.iter().copied().find(|host| voters_on(host) > tolerance.masters)
+}
+
+fn backup(last: LastBackup) -> Statement {
+    match last {
+        LastBackup::Complete(Round { age_secs, is_mirror, is_late }) => {
+            let kind = if is_mirror { "mirror round" } else { "backup" };
+            let level = if is_late { Level::Warning } else { Level::Info };
+            Statement::new(level, format!("The last {kind} is {} old.", in_words(age_secs)))
+        }
+        LastBackup::None => Statement::new(Level::Info, "None is recorded."),
+        LastBackup::AwaitsUpgrade => {
+            Statement::new(Level::Warning, "Unknown until the upgrade is finalized.")
+        }
+        LastBackup::Unknown => Statement::new(Level::Warning, "Its age is unknown."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tolerance_names_the_largest_unit_that_may_fail() {
+        for (servers, disks, machines, loss) in [
+            (1, 0, 0, "any one server, but not a shared disk"),
+            (2, 2, 0, "any 2 disks, but not a whole machine"),
+            (2, 2, 1, "any one machine or any 2 disks"),
+            (2, 2, 2, "any 2 machines"),
+        ] {
+            let expected = format!("All data survives losing {loss}.");
+            assert_eq!(survivable(servers, disks, machines).text, expected);
+        }
+    }
+}

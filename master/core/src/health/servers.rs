@@ -1,0 +1,275 @@
+//! Findings about volume servers and the space on their disks.
+
+use std::collections::BTreeSet;
+
+use dulse_master_raft::{
+    cluster_state::marks::Marks,
+    finding::{Finding, Verdict, move_aside, named, shell_word},
+};
+use dulse_shared::{
+    capacity::Work,
+    id::VolumeId,
+    size::ByteSize,
+    wire::{DirReport, FeatureLevel, FindingCode, MasterReport, bounded_sentence},
+};
+
+use super::Report;
+use crate::{
+    coding::ClusterView,
+    control::enrollment::level_4::{diverged, older_files},
+    placement::has_left,
+    plan::new_volumes::listed,
+    topology::{
+        RefusedCopy, Topology, Unreachable, VolumeServer,
+        contradiction::{Contradiction, Disagreement},
+        full_address, host_of,
+        replicas::{find_replicas, needed_from},
+        usable_bytes,
+    },
+    volume_layout::Layouts,
+};
+
+/// Contradictions quoted in their finding; the status page lists the rest.
+const MAX_CONTRADICTIONS: usize = 3;
+
+pub(super) fn examine(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    layouts: &Layouts,
+    masters: &[MasterReport],
+) {
+    let ClusterView { state, topology } = cluster_view;
+    if topology.alive().next().is_none() {
+        let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
+                        --master HOST:PORT`, using this master's address";
+        report.find(FindingCode::NoVolumeServer, sentence);
+    }
+    let gone = topology.servers().filter(|server| {
+        !server.is_alive && !server.url.is_empty() && !has_left(state, topology, server)
+    });
+    report.extend(gone.map(|server| gone_finding(topology, server)));
+    report.extend(topology.alive().filter_map(unreachable_finding));
+    report.extend(
+        topology.copies.iter().map(|copy| copy_finding(cluster_view, marks, copy, masters)),
+    );
+    // With marks, the files on other servers have a finding of their own.
+    let is_unassigned = |found: &Contradiction| {
+        state.feature_level >= FeatureLevel::MARKS
+            && found.what == Disagreement::NotAMember
+            && state.volume(found.volume).is_some_and(|config| {
+                find_replicas(state, topology, config).iter().any(|it| it.server.id == found.server)
+            })
+    };
+    let contradictions: Vec<_> =
+        layouts.contradictions.iter().filter(|it| !is_unassigned(it)).cloned().collect();
+    if !contradictions.is_empty() {
+        report.add(contradiction_finding(cluster_view, &contradictions));
+    }
+}
+
+fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -> Finding {
+    let ClusterView { state, topology } = cluster_view;
+    let first = all.iter().take(MAX_CONTRADICTIONS);
+    let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let sentence = format!(
+        "{} volume reports conflict with the cluster state (full list at /ui): {first}",
+        all.len()
+    );
+    let recovery = all.iter().any(|found| found.what == Disagreement::UnknownVolume).then(|| {
+        // One that is down may have such volumes too. The recovery then names it, and can be repeated.
+        let servers =
+            topology.servers().filter(|it| !it.url.is_empty() && !has_left(state, topology, it));
+        let addresses: BTreeSet<_> =
+            servers.map(|it| full_address(&it.url, &it.cluster_url)).collect();
+        let list = Vec::from_iter(addresses).join(",");
+        format!("dulse cluster recover --from {}", shell_word(&list))
+    });
+    Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)
+}
+
+fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
+    let url = &server.url;
+    let forget = format!("dulse cluster forget {}", shell_word(url));
+    let state = if server.stopping { "stopped" } else { "unreachable" };
+    let sentence = if topology.copies.iter().any(|copy| copy.server == server.id) {
+        // Forgetting it would also give up what the copy has.
+        let sentence = format!(
+            "volume server {url} is {state}, and only a copy of its directory runs: restart it on \
+             its own files"
+        );
+        return Finding::new(FindingCode::ServerGone, sentence);
+    } else if topology.alive().any(|other| other.url == *url) {
+        format!(
+            "a new volume server has replaced the one at {url}: remove the old one with `{forget}`"
+        )
+    } else {
+        format!(
+            "volume server {url} is {state}: restart it, or run `{forget}` if it is permanently lost"
+        )
+    };
+    Finding::new(FindingCode::ServerGone, sentence).with_commands([forget])
+}
+
+fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
+    let Unreachable { reason, is_cluster_port } = server.unreachable.as_ref()?;
+    let sentence = format!(
+        "volume server {} sends heartbeats, but cannot be reached ({}): correct its --ip or \
+         --advertise, or open its ports to the masters{}",
+        server.url,
+        bounded_sentence(reason),
+        if *is_cluster_port { "" } else { "; if only S3 is used, give all servers --s3-only" }
+    );
+    Some(Finding::new(FindingCode::ServerUnreachable, sentence))
+}
+
+/// A refused directory whose original runs, and that must not simply be moved away.
+fn valuable_copy_finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    copy: &RefusedCopy,
+) -> Option<Finding> {
+    let ClusterView { state, topology } = cluster_view;
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact = format!(
+        "volume server {url} is refused, because its directory has the identity of {original}"
+    );
+    let commands: Vec<_> =
+        copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
+    let separation = format!(
+        "stop {url}, run `{}` there, and start it as a new server; the status then gives the command that \
+         serves its volumes",
+        commands.join("` and `")
+    );
+    let needed = needed_from(state, topology, marks, copy);
+    if !needed.is_empty() {
+        let sentence =
+            format!("{fact}, but no server in service has its {}: {separation}", named(needed));
+        return Some(
+            Finding::new(FindingCode::ServerCopy, sentence)
+                .with_commands(commands)
+                .on_host(host_of(url)),
+        );
+    }
+    let may_be_unique =
+        |id: &VolumeId| !copy.facts.redundant_volumes.contains(id) && !state.deleted.contains(*id);
+    let unique: Vec<_> = copy.volumes.iter().copied().filter(may_be_unique).collect();
+    (!unique.is_empty()).then(|| {
+let sentence = format!(
+            "{fact}, and it may have writes to {} that the cluster lacks. If they are from a rehearsal, stop \
+             {url}. If they are wanted, {separation}",
+            named(unique)
+        );
+        Finding::new(FindingCode::ServerCopy, sentence)
+    })
+}
+
+fn copy_finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    copy: &RefusedCopy,
+    masters: &[MasterReport],
+) -> Finding {
+    let ClusterView { state, topology } = cluster_view;
+    let has_marks = state.feature_level >= FeatureLevel::MARKS;
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact =
+        format!("volume server {url} is refused, because it runs on a copy of the directory");
+    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let known = topology.roster().entry(copy.server).filter(|_| !has_marks);
+    if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
+        let command = (fork.other.entry.url == *url).then_some(accept);
+        return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
+    }
+    if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+        if has_marks && let Some(finding) = valuable_copy_finding(cluster_view, marks, copy) {
+            return finding;
+        }
+        let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
+        // An earlier release does not say, and a master of another process may be in there too.
+        let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
+        if copy.facts.is_beside_master || has_master {
+            let sentence = format!(
+                "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
+                 directory named master; {reversed}",
+                copy.dirs.join(" and ")
+            );
+            return Finding::new(FindingCode::ServerCopy, sentence);
+        }
+        let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
+        let sentence = format!(
+            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there; {reversed}",
+            commands.join("` and `")
+        );
+        let finding = Finding::new(FindingCode::ServerCopy, sentence);
+        return finding.with_commands(commands).on_host(host_of(url));
+    }
+    if let Some(newer) = topology.copies.newer_than(copy) {
+        let sentence = format!(
+            "{fact} that last ran at {original}, and {} runs on a newer one: stop {url}, unless you \
+             can start it on the original",
+            newer.entry.url
+        );
+        return Finding::new(FindingCode::ServerCopy, sentence);
+    }
+    let sentence = older_files(copy).unwrap_or_else(|| {
+        format!(
+            "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
+             permanently lost"
+        )
+    });
+    Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
+}
+
+/// A full disk is ordinary while others take the uploads. It is a risk once its reserve is gone too.
+pub(super) fn examine_space(
+    report: &mut Report,
+    topology: &Topology,
+    layouts: &Layouts,
+    takes_uploads: bool,
+) {
+    let servers_with = |is_meant: &dyn Fn(&DirReport) -> bool| {
+        let has_one =
+            |dirs: &[DirReport]| dirs.iter().any(|dir| dir.trouble.is_none() && is_meant(dir));
+        let urls: Vec<String> = topology
+            .alive()
+            .filter(|server| has_one(&server.dirs))
+            .map(|server| server.url.clone())
+            .collect();
+        (!urls.is_empty()).then(|| listed(urls))
+    };
+    if let Some(urls) = servers_with(&|dir| dir.is_low && usable_bytes(dir, Work::Reclaim) == 0) {
+        let sentence = format!(
+            "the reserve is used up on {urls}, so deleted files cannot be vacuumed there: remove other \
+             programs' files from that disk, or drain the server"
+        );
+        report.find(FindingCode::LowSpace, sentence);
+    } else if let Some(urls) = servers_with(&|dir| dir.is_low) {
+        let fact = format!("free space is down to --min-free-space on {urls}");
+        report.add(match takes_uploads {
+            true => {
+                let sentence = format!("{fact}, so uploads go to the other servers");
+                Finding::new(FindingCode::LowSpace, sentence).at_most(Verdict::Healthy)
+            }
+            false => {
+                let sentence = format!("{fact}: delete files, or add a volume server");
+                Finding::new(FindingCode::LowSpace, sentence)
+            }
+        });
+    }
+
+    let limit_bytes = layouts.volume_size_limit_bytes;
+    let is_too_small = |dir: &DirReport| {
+        let when_full = Work::Repair.must_leave(dir.min_free_bytes);
+        Work::Reclaim.usable_bytes(when_full, dir.min_free_bytes) < limit_bytes
+    };
+    if let Some(urls) = servers_with(&is_too_small) {
+        let sentence = format!(
+            "once a disk of {urls} is full, its reserve may be too small to vacuum a volume of {}: raise \
+             --min-free-space there to {}, or lower --volume-size-limit",
+            ByteSize(limit_bytes),
+            ByteSize(limit_bytes.saturating_mul(2)),
+        );
+        report.find(FindingCode::ReserveTooSmall, sentence);
+    }
+}

@@ -1,0 +1,160 @@
+//! The assessment of hand-made clusters. The life-cycle simulation checks it against requests.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use dulse_master_raft::{
+    cluster_state::{Command, desired::DefaultReplication},
+    finding::{Verdict, named},
+};
+use dulse_shared::{
+    clock::Clock,
+    id::VolumeId,
+    wire::{Condition, DirReport, GatewayReport, Incarnation, Member, VolumeReport},
+};
+
+use super::*;
+use crate::{
+    cluster::{Cluster, boards::Settings},
+    testing::{LIMIT, LoneLog, dir, heartbeat, plain_layout, report, server, volume},
+};
+
+/// Volume 1 with this replication on the first servers, each of which has one directory and reports `of_volume`.
+fn cluster(
+    replication: &str,
+    members: u128,
+    dirs: &[DirReport],
+    of_volume: VolumeReport,
+) -> Cluster {
+    let (log, clock, key) = (Arc::new(LoneLog::founded(true)), Clock::manual(1), plain_layout());
+    let placement = replication.parse().unwrap();
+    let on = vec![(1..=members).map(|n| (server(n), Incarnation(1))).collect()];
+    log.apply(&Command::CreateVolumes {
+        collection: key.collection,
+        placement,
+        ttl: key.ttl,
+        disk: key.disk,
+        members: on,
+    });
+    log.apply(&Command::NoteMade { volumes: vec![volume(1)] });
+    let cluster = Cluster::new(log, Some(LIMIT), clock.clone());
+    cluster.convergence.configure(Settings {
+        default_replication: DefaultReplication { placement, is_implicit: false },
+        s3_only: false,
+    });
+    clock.advance(Duration::from_secs(10));
+    for (n, dir) in (1..).zip(dirs) {
+        let volumes = (n <= members).then(|| VolumeReport { placement, ..of_volume.clone() });
+        let last_seen = dulse_shared::wire::Heartbeat {
+            dirs: vec![dir.clone()],
+            ..heartbeat(n, volumes.into_iter().collect())
+        };
+        cluster.update_topology(|topology, now| {
+            ((), topology.receive(last_seen, now).unwrap().change)
+        });
+    }
+    cluster
+}
+
+fn assessed(cluster: &Cluster) -> Assessment {
+    assess(cluster, &Vantage::Leader { failing: &HashSet::new() })
+}
+
+fn codes(cluster: &Cluster) -> Vec<String> {
+    assessed(cluster).health.findings.into_iter().map(|finding| finding.code.into_owned()).collect()
+}
+
+fn full() -> VolumeReport {
+    VolumeReport { size_bytes: LIMIT, condition: Condition::Full, ..report(1) }
+}
+
+fn low(free_bytes: u64) -> DirReport {
+    DirReport { free_bytes, is_low: true, ..dir(8, 1) }
+}
+
+#[test]
+fn a_cluster_is_full_only_if_no_volume_is_writable_and_none_can_be_created() {
+    assert!(codes(&cluster("000", 1, &[dir(1, 1)], report(1))).is_empty());
+    assert!(codes(&cluster("000", 1, &[dir(2, 1)], full())).is_empty());
+    assert_eq!(codes(&cluster("000", 1, &[dir(1, 1)], full())), ["FULL"]);
+    // One server with free slots is not enough for two replicas.
+    assert_eq!(codes(&cluster("001", 2, &[dir(1, 1), dir(9, 1)], full())), ["FULL"]);
+}
+
+#[test]
+fn refused_uploads_name_their_cause() {
+    let sentence = |cluster: Cluster| assessed(&cluster).health.findings.remove(0).sentence;
+    assert!(sentence(cluster("000", 1, &[dir(1, 1)], full())).contains("raise --max-volumes"));
+    assert!(sentence(cluster("000", 1, &[low(900 << 20)], full())).contains("delete files"));
+    assert!(sentence(cluster("001", 1, &[dir(9, 1)], full())).contains("needs 2 volume servers"));
+
+    let failing = HashSet::from([Member { server: server(1), run: Incarnation(1) }]);
+    let health =
+        assess(&cluster("000", 1, &[dir(9, 1)], full()), &Vantage::Leader { failing: &failing })
+            .health;
+    assert_eq!(health.findings[0].code, "VOLUME_CREATION_FAILED");
+}
+
+#[test]
+fn a_full_disk_is_a_notice_while_others_take_uploads_and_its_reserve_is_left() {
+    let with_reserve = assessed(&cluster("000", 1, &[low(900 << 20), dir(8, 0)], full()));
+    assert_eq!(with_reserve.health.verdict, Verdict::Healthy);
+    assert!(with_reserve.notices.iter().any(|notice| notice.code == "LOW_SPACE"));
+    assert_eq!(codes(&cluster("000", 1, &[low(100 << 20), dir(8, 0)], full())), ["LOW_SPACE"]);
+}
+
+#[test]
+fn being_full_hides_neither_a_missing_replica_nor_corruption() {
+    let two = [dir(8, 1), dir(8, 0)];
+    assert_eq!(codes(&cluster("001", 1, &two, full())), ["VOLUME_UNDER_REPLICATED"]);
+    assert_eq!(
+        codes(&cluster("001", 2, &two, VolumeReport { has_bad_needles: true, ..full() })),
+        ["VOLUME_CORRUPT"]
+    );
+}
+
+#[test]
+fn a_volume_that_refuses_deletes_is_not_healthy() {
+    let starting = VolumeReport { condition: Condition::Starting, ..report(1) };
+    assert_eq!(codes(&cluster("000", 1, &[dir(8, 1)], starting)), ["VOLUME_BEHIND"]);
+}
+
+#[test]
+fn a_volume_with_a_running_replica_is_under_replicated_and_not_unavailable() {
+    let assessment = assessed(&cluster("001", 2, &[dir(8, 1)], report(1)));
+    assert_eq!((assessment.under_replicated_volumes, assessment.unavailable_volumes), (1, 0));
+    assert!(
+        assessment
+            .health
+            .findings
+            .iter()
+            .all(|finding| !finding.sentence.contains("volume restore"))
+    );
+}
+
+#[test]
+fn many_volumes_are_named_up_to_a_limit() {
+    let ids = |n: u32| (1..=n).filter_map(VolumeId::new).collect();
+    assert_eq!(named(ids(1)), "volume 1");
+    assert_eq!(named(ids(3)), "volumes 1, 2, 3");
+    assert_eq!(named(ids(12)), "volumes 1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 2 more");
+}
+
+#[test]
+fn the_status_of_s3_ages_until_a_gateway_measures_it_again() {
+    let cluster = cluster("000", 1, &[dir(8, 1)], report(1));
+    let age = || cluster.gateways.status_age(cluster.clock.boot()).map(|age| age.as_secs());
+    let hear = |status_age_secs| {
+        let mut report = GatewayReport::default();
+        report.status_age_secs = status_age_secs;
+        cluster.gateways.receive(report, cluster.clock.boot());
+    };
+    hear(None);
+    assert_eq!(age(), None);
+    hear(Some(5));
+    cluster.clock.advance(Duration::from_secs(200));
+    // This gateway runs, but has lost the lease long ago.
+    hear(Some(900));
+    assert_eq!(age(), Some(205));
+    hear(Some(1));
+    assert_eq!(age(), Some(1));
+}

@@ -1,0 +1,62 @@
+//! How many more servers, disks, machines and masters the cluster can lose.
+
+use dulse_shared::wire::{MasterReport, MasterRole};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    cluster::boards::Survey,
+    coding::{ClusterView, DomainMap, Holdings, Scope, may_hold_data},
+};
+
+/// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
+/// if it is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Tolerance {
+    pub servers: Option<usize>,
+    pub(crate) disks: Option<usize>,
+    pub(crate) machines: Option<usize>,
+    /// The further losses after which the masters still have a quorum.
+    pub masters: usize,
+    pub(crate) of: Totals,
+}
+
+/// The running servers that are not being drained, their disks and machines, and the voters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Totals {
+    pub(crate) servers: usize,
+    pub(crate) disks: usize,
+    pub(crate) machines: usize,
+    pub(crate) masters: usize,
+}
+
+impl Tolerance {
+    pub(super) fn of(
+        cluster_view: ClusterView<'_>,
+        survey: &Survey,
+        masters: &[MasterReport],
+        tolerated_masters: usize,
+    ) -> Self {
+        let ClusterView { state, topology } = cluster_view;
+        let scopes = [Scope::Server, Scope::Disk, Scope::Machine]
+            .map(|scope| DomainMap::new(topology, scope));
+        let mut least = [None; 3];
+        for config in state.configs().filter(|config| may_hold_data(state, topology, config)) {
+            let holdings = Holdings::of(config, topology, survey);
+            for (least, domains) in least.iter_mut().zip(&scopes) {
+                let tolerated = holdings.tolerates(domains).unwrap_or(0);
+                *least = Some(least.map_or(tolerated, |least: usize| least.min(tolerated)));
+            }
+        }
+        let staying =
+            || topology.alive().map(|server| server.id).filter(|id| !state.leaving.contains(id));
+        let [servers, disks, machines] = scopes.map(|domains| domains.count(staying()));
+        let voters = masters.iter().filter(|master| master.role != MasterRole::Learner).count();
+        let of = Totals { servers, disks, machines, masters: voters };
+        let [servers, disks, machines] = least;
+        Self { servers, disks, machines, masters: tolerated_masters, of }
+    }
+
+    pub(super) const fn unknown(self) -> Self {
+        Self { servers: None, disks: None, machines: None, ..self }
+    }
+}

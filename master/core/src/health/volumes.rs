@@ -1,0 +1,244 @@
+//! Whether each volume can be read and takes deletes, and whether it has all its replicas.
+//!
+//! A volume's status names only its most severe condition, so a full volume would hide a missing
+//! replica. Each property is therefore checked separately here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_master_raft::finding::{Finding, named};
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    size::ByteSize,
+    wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
+};
+
+use super::{Report, finding_code};
+use crate::{
+    coding::ClusterView,
+    control::replication::is_being_created,
+    placement::TargetFinder,
+    plan::new_volumes::listed,
+    topology::has_healthy_replica,
+    volume_layout::{Layouts, PlacedVolume, Repairs, VolumeStatus},
+};
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub(super) unavailable: usize,
+    pub(super) under_replicated: usize,
+    /// Volumes whose replication asks for a single replica.
+    pub(super) with_one_replica: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Trouble {
+    /// No running server has it.
+    Unreadable(VolumeStatus),
+    /// The same, but one has files that an operator can put in service.
+    OutOfService,
+    /// A replica cannot tell that it is current without the leader or all other replicas.
+    NeedsLeader,
+    UnderReplicated {
+        has_target: bool,
+    },
+    Moving,
+    /// All replicas are there, but take no deletes yet.
+    Resuming,
+    OldFormat,
+    /// A condition of its files.
+    Reported(VolumeStatus),
+}
+
+/// Other findings say what to do about the `explained` volumes, whose only files are not in service.
+pub(super) fn examine(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    layouts: &Layouts,
+    coding: &CodingStatus,
+    explained: &BTreeSet<VolumeId>,
+    has_leader: bool,
+) -> Counts {
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    let (mut groups, mut counts) = (BTreeMap::<Trouble, Vec<VolumeId>>::new(), Counts::default());
+    for config in state.configs() {
+        let Some(placed) = layouts.volumes.get(&config.id) else { continue };
+        let availability = availability(cluster_view, config, placed, &mut finder, has_leader);
+        for trouble in availability.into_iter().chain(condition(cluster_view, config, placed)) {
+            let is_on_running_server = matches!(
+                trouble,
+                Trouble::Unreadable(VolumeStatus::Stale | VolumeStatus::NotThere)
+            );
+            let is_explained = is_on_running_server && explained.contains(&config.id);
+            let trouble = if is_explained { Trouble::OutOfService } else { trouble };
+            groups.entry(trouble).or_default().push(config.id);
+        }
+        let lacks_shards = || {
+            let found = coding.volumes.binary_search_by_key(&config.id, |volume| volume.id);
+            found.is_ok_and(|at| coding.volumes[at].tolerated_failures.is_none())
+        };
+        match availability {
+            Some(Trouble::Unreadable(_) | Trouble::NeedsLeader) => counts.unavailable += 1,
+            _ if lacks_shards() => counts.unavailable += 1,
+            Some(Trouble::UnderReplicated { .. }) => counts.under_replicated += 1,
+            _ => {}
+        }
+        counts.with_one_replica += usize::from(config.placement.copies() == 1);
+    }
+    for (trouble, ids) in groups {
+        describe(report, cluster_view, trouble, ids, layouts.repairs);
+    }
+    counts
+}
+
+fn availability(
+    cluster_view: ClusterView<'_>,
+    config: &VolumeConfig,
+    placed: &PlacedVolume,
+    finder: &mut TargetFinder<'_>,
+    has_leader: bool,
+) -> Option<Trouble> {
+    let ClusterView { state, topology } = cluster_view;
+    let is_missing = matches!(placed.status, VolumeStatus::NotThere | VolumeStatus::OtherKind);
+    if is_being_created(state, topology, config) && !is_missing {
+        return None;
+    }
+    if placed.holders.is_empty() {
+        return Some(Trouble::Unreadable(placed.status));
+    }
+    let is_running = |server| {
+        topology
+            .live_report(server, config.id)
+            .is_some_and(|(_, report)| report.condition != Condition::Starting)
+    };
+    if !has_leader
+        && config.is_shared()
+        && !config.holders().all(|holder| is_running(holder.server))
+    {
+        return Some(Trouble::NeedsLeader);
+    }
+    let sound = placed.holders.iter().filter(|place| {
+        topology.server(place.server).is_some_and(|server| has_healthy_replica(server, config.id))
+    });
+    let is_copied = matches!(config.state, VolumeState::Repairing { .. });
+    if config.log_copies() > 1 && sound.count() < config.log_copies() {
+        let has_target = is_copied || finder.has_target(config);
+        return Some(Trouble::UnderReplicated { has_target });
+    }
+    if is_copied {
+        let is_moved =
+            config.members.iter().any(|member| state.is_leaving(config.id, member.server));
+        return Some(if is_moved {
+            Trouble::Moving
+        } else {
+            Trouble::UnderReplicated { has_target: true }
+        });
+    }
+    let is_waiting = topology.reports_of(config).any(|(_, report)| {
+        report.epoch != config.epoch
+            || matches!(
+                report.condition,
+                Condition::Starting | Condition::Stuck | Condition::Sealed
+            )
+    });
+    (is_waiting || config.state != VolumeState::Writable).then_some(Trouble::Resuming)
+}
+
+fn condition(
+    cluster_view: ClusterView<'_>,
+    config: &VolumeConfig,
+    placed: &PlacedVolume,
+) -> Option<Trouble> {
+    match placed.status {
+        VolumeStatus::Diverged | VolumeStatus::OnServer(Condition::Damaged | Condition::Failed) => {
+            Some(Trouble::Reported(placed.status))
+        }
+        VolumeStatus::OnServer(Condition::OldFormat) => Some(Trouble::OldFormat),
+        _ => {
+            let mut reports = cluster_view.topology.reports_of(config);
+            let is_corrupt = reports.any(|(_, report)| {
+                report.has_bad_needles || report.condition == Condition::Corrupt
+            });
+            is_corrupt.then_some(Trouble::Reported(VolumeStatus::OnServer(Condition::Corrupt)))
+        }
+    }
+}
+
+fn describe(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    trouble: Trouble,
+    ids: Vec<VolumeId>,
+    repairs: Repairs,
+) {
+    let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
+    let (code, predicate) = match trouble {
+        Trouble::Unreadable(status) | Trouble::Reported(status) => {
+            let Some(code) = finding_code(status) else { return };
+            let mut predicate = status.sentence().trim_start_matches("is ").to_owned();
+            if matches!(trouble, Trouble::Unreadable(_)) {
+                predicate += &format!("; last held by {}", last_holders(cluster_view, &ids));
+            }
+            (code, predicate)
+        }
+        Trouble::OutOfService => (
+            FindingCode::VolumeUnavailable,
+            "unavailable until the files that another finding names are put in service".to_owned(),
+        ),
+        Trouble::NeedsLeader => (
+            FindingCode::VolumeUnavailable,
+            "unavailable until the masters have a leader or all replicas are back; a running server has a \
+             replica of each, so nothing needs to be restored"
+                .to_owned(),
+        ),
+        Trouble::UnderReplicated { has_target } => {
+            let remedy = match has_target {
+                true => format!("the missing replicas are restored automatically{}", progress(repairs)),
+                false => "no other server can take a replica, so restart the missing server, delete files \
+                          of other volumes, or add a volume server"
+                    .to_owned(),
+            };
+            (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
+        }
+        Trouble::Moving => {
+            (FindingCode::VolumeMoving, format!("read-only while a replica is moved{}", progress(repairs)))
+        }
+        Trouble::Resuming => (
+            FindingCode::VolumeBehind,
+            "read-only until every replica has applied the latest configuration: check the volume servers' logs \
+             if this persists"
+                .to_owned(),
+        ),
+        Trouble::OldFormat => {
+            let sentence = format!("{subject} in an older file format, which is readable but takes no deletes");
+            return report.find(FindingCode::VolumeOldFormat, sentence);
+        }
+    };
+    let commands = code.commands().filter(|command| !command.contains("HOST"));
+    let commands = commands.flat_map(|command| {
+        let ids = if command.ends_with(" ID") { &ids[..] } else { &ids[..1] };
+        ids.iter().map(move |id| command.replace("ID", &id.to_string()))
+    });
+    report.add(Finding::new(code, format!("{subject} {predicate}")).with_commands(commands));
+}
+
+/// By address, or by id if the server has sent this master no heartbeat since its start.
+fn last_holders(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> String {
+    let members = ids
+        .iter()
+        .filter_map(|id| cluster_view.state.volume(*id))
+        .flat_map(|config| &config.members);
+    let servers: BTreeSet<ServerId> = members.map(|member| member.server).collect();
+    listed(servers.into_iter().map(|server| cluster_view.topology.name_of(server)).collect())
+}
+
+fn progress(Repairs { copies: replicas, done_bytes, total_bytes }: Repairs) -> String {
+    match replicas {
+        0 => String::new(),
+        _ => format!(
+            "; {replicas} being copied, {} of {} done",
+            ByteSize(done_bytes),
+            ByteSize(total_bytes)
+        ),
+    }
+}

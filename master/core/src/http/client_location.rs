@@ -1,0 +1,36 @@
+//! A volume server's addresses as one client can use them.
+
+use axum::http::HeaderMap;
+use dulse_shared::{
+    net::{
+        address::is_loopback,
+        public_url::{host_of, request_host, with_host},
+    },
+    wire::Location,
+};
+
+use super::view::ServerView;
+use crate::volume_layout::ServerLocation;
+
+/// The location for the client that sent `headers`.
+pub fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Location {
+    let (mut url, mut public_url) = (place.url.clone(), place.public_url.clone());
+    if place.follows_request_host
+        && let Some(host) = request_host(headers)
+    {
+        public_url = with_host(&public_url, host);
+        // Many clients upload to `url`, and a loopback address would be their own.
+        if is_loopback(host_of(&url)) && !is_loopback(host) {
+            url = with_host(&url, host);
+        }
+    }
+    Location { url, public_url }
+}
+
+/// The same for the public addresses in a list of servers.
+pub fn adapt_to_client(servers: &mut [ServerView], headers: &HeaderMap) {
+    let Some(host) = request_host(headers) else { return };
+    for server in servers.iter_mut().filter(|server| server.follows_request_host) {
+        server.public_url = with_host(&server.public_url, host);
+    }
+}

@@ -1,0 +1,139 @@
+//! The routes of the cluster port: heartbeats, watches and forwarded requests.
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::{
+        DefaultBodyLimit, Query, State,
+        rejection::{JsonRejection, QueryRejection},
+    },
+    routing::{any, get, post},
+};
+use dulse_master_raft::cluster_state::desired::DefaultReplication;
+use dulse_shared::{
+    net::{address::ServerAddress, gateway::gateway_routes},
+    wire::{
+        Code, FeatureLevel, GatewayOrders, GatewayReport, Masters, Problem, ServerLevels, Watch,
+        WatchAnswer, route,
+    },
+};
+
+use super::{
+    heartbeat::{heartbeat, legacy_heartbeat},
+    lookup,
+    render::JsonReply,
+    state::HttpState,
+};
+use crate::{
+    assign::{
+        Assignment, forward,
+        forward::{ASSIGN, AssignCall, GROW, GrowCall, Grown},
+    },
+    cluster::boards::ProcessInfo,
+    control::master_probes::PROCESS_ROUTE,
+    convergence::DEFAULT_REPLICATION_ROUTE,
+    health::{ASSESSMENT_ROUTE, Assessment},
+};
+
+/// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
+const MAX_HEARTBEAT_BYTES: usize = 64 << 20;
+
+pub const MAX_SMALL_BYTES: usize = 64 << 10;
+
+/// The routes of the cluster port that are not Raft's.
+pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Router {
+    let for_gateways = Router::new().route("/dir/assign", any(super::assign::assign));
+    let heartbeats = Router::new()
+        .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
+        .route(dulse_protocol::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
+        .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
+    Router::new()
+        .route(ASSIGN, post(assign))
+        .route(GROW, post(grow))
+        .route(ASSESSMENT_ROUTE, post(assessment))
+        .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
+        .route(route::MASTERS, get(masters))
+        .route(ServerLevels::ROUTE, get(levels))
+        .route(PROCESS_ROUTE, get(process))
+        .route(GatewayReport::ROUTE, post(gateway_report))
+        .route("/watch", get(watch))
+        .route("/lookup", get(lookup::lookup_for_peer))
+        .route(route::VOLUME_SERVERS, get(lookup::volume_servers))
+        .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
+        .merge(administration)
+        .merge(heartbeats)
+        .with_state(state.clone())
+        .merge(gateway_routes(for_gateways.with_state::<()>(state)))
+}
+
+/// Forwarded by a follower.
+async fn assign(
+    State(state): State<HttpState>,
+    body: JsonBody<AssignCall>,
+) -> JsonReply<Assignment> {
+    let AssignCall { request, avoid } = parsed(body, "assign")?;
+    // Never forwarded again: the follower finds the leader itself.
+    state.assigner.assign(&request, &avoid).await.map(Json)
+}
+
+/// Forwarded by a follower.
+async fn grow(State(state): State<HttpState>, body: JsonBody<GrowCall>) -> JsonReply<Grown> {
+    let call = parsed(body, "growth")?;
+    state.cluster.log.require_leadership()?;
+    forward::grow(&state.assigner, &call).await.map(Json)
+}
+
+/// Relayed by a follower.
+async fn assessment(State(state): State<HttpState>) -> JsonReply<Arc<Assessment>> {
+    state.assessor.as_leader().map(Json)
+}
+
+async fn default_replication(State(state): State<HttpState>) -> Json<DefaultReplication> {
+    Json(state.cluster.convergence.settings().default_replication)
+}
+
+async fn process(State(state): State<HttpState>) -> Json<ProcessInfo> {
+    Json(state.cluster.masters.own())
+}
+
+async fn gateway_report(
+    State(state): State<HttpState>,
+    body: JsonBody<GatewayReport>,
+) -> JsonReply<GatewayOrders> {
+    let (cluster, report) = (&state.cluster, parsed(body, "gateway report")?);
+    let others =
+        cluster.log.other_masters().filter_map(|it| it.address.parse::<ServerAddress>().ok());
+    let mut orders = GatewayOrders::default();
+    orders.other_masters = others.map(|address| address.cluster()).collect();
+    orders.checks = cluster.gateways.receive(report, cluster.clock.boot());
+    Ok(Json(orders))
+}
+
+async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
+    let active = state.cluster.feature_level();
+    Json(ServerLevels { active, supported: FeatureLevel::HIGHEST })
+}
+
+pub async fn masters(State(state): State<HttpState>) -> Json<Masters> {
+    Json(Masters { masters: state.cluster.log.masters() })
+}
+
+async fn watch(
+    State(state): State<HttpState>,
+    watch: Result<Query<Watch>, QueryRejection>,
+) -> JsonReply<WatchAnswer> {
+    let Query(watch) = watch.map_err(|error| Problem::new(Code::BadRequest, error.body_text()))?;
+    state.watches.hold(watch).await.map(Json)
+}
+
+/// The body of a request, for [`parsed`].
+pub type JsonBody<T> = Result<Json<T>, JsonRejection>;
+
+/// The parsed body. `what` names the request in the error.
+pub fn parsed<T>(body: JsonBody<T>, what: &str) -> Result<T, Problem> {
+    body.map(|Json(request)| request).map_err(|error| {
+        let message = format!("invalid {what} request: {error}");
+        Problem::new(Code::BadRequest, message)
+    })
+}

@@ -1,0 +1,111 @@
+//! What the disks of the running volume servers hold: live data, garbage, trash and free space.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::{
+    cluster::Cluster,
+    topology::{VolumeServer, host_of},
+};
+
+/// Bytes on disk, so every replica counts.
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct Usage {
+    /// Shards and stubs count in full.
+    pub live_bytes: u64,
+    pub garbage_bytes: u64,
+    pub trash_bytes: u64,
+    pub(super) free_bytes: u64,
+}
+
+#[derive(Serialize)]
+pub struct ServerUsage {
+    pub address: String,
+    #[serde(flatten)]
+    pub usage: Usage,
+}
+
+#[derive(Serialize)]
+pub struct DiskUsage {
+    pub total: Usage,
+    pub servers: Vec<ServerUsage>,
+}
+
+/// A segment of the bar, which is 1,000 units wide.
+pub struct Segment {
+    pub name: &'static str,
+    pub bytes: u64,
+    pub start: u128,
+    pub width: u128,
+}
+
+impl DiskUsage {
+    pub fn of(cluster: &Cluster) -> Self {
+        let survey = cluster.coding.survey();
+        cluster.read(|_, topology| {
+            let alive = topology.by_place(|server| server.is_alive);
+            let mut total = Usage { free_bytes: free_bytes(&alive), ..Usage::default() };
+            let mut servers = Vec::new();
+            for server in alive {
+                let usage =
+                    Usage::of(server, survey.shard_bytes.get(&server.id).copied().unwrap_or(0));
+                total.live_bytes = total.live_bytes.saturating_add(usage.live_bytes);
+                total.garbage_bytes = total.garbage_bytes.saturating_add(usage.garbage_bytes);
+                total.trash_bytes = total.trash_bytes.saturating_add(usage.trash_bytes);
+                servers.push(ServerUsage { address: server.url.clone(), usage });
+            }
+            Self { total, servers }
+        })
+    }
+}
+
+impl Usage {
+    fn of(server: &VolumeServer, shard_bytes: u64) -> Self {
+        let (mut live_bytes, mut garbage_bytes) = (shard_bytes, 0_u64);
+        for report in server.volumes.values() {
+            // A stub reports the needles in the shards.
+            if report.logical_bytes() > report.size_bytes {
+                live_bytes = live_bytes.saturating_add(report.size_bytes);
+            } else {
+                live_bytes = live_bytes.saturating_add(report.live_bytes);
+                garbage_bytes = garbage_bytes.saturating_add(report.garbage_bytes);
+            }
+        }
+        let trash_bytes = server.details.trash_bytes;
+        Self { live_bytes, garbage_bytes, trash_bytes, free_bytes: free_bytes(&[server]) }
+    }
+
+    pub fn segments(&self) -> [Segment; 4] {
+        let parts = [
+            ("Live", self.live_bytes),
+            ("Garbage", self.garbage_bytes),
+            ("Trash", self.trash_bytes),
+            ("Free", self.free_bytes),
+        ];
+        let total: u128 = parts.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
+        let mut end = 0;
+        parts.map(|(name, bytes)| {
+            let (start, width) = (end, (u128::from(bytes) * 1_000).div_ceil(total.max(1)));
+            end += width;
+            Segment { name, bytes, start, width }
+        })
+    }
+}
+
+/// Directories on one file system count once.
+fn free_bytes(servers: &[&VolumeServer]) -> u64 {
+    let mut by_file_system = BTreeMap::new();
+    for server in servers {
+        for (index, dir) in server.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none())
+        {
+            let file_system = match server.file_systems.get(index) {
+                Some(device) => (host_of(&server.url), *device),
+                None => (&*server.url, index as u64),
+            };
+            let free = server.details.free_bytes.get(index).copied().unwrap_or(dir.free_bytes);
+            by_file_system.insert(file_system, free);
+        }
+    }
+    by_file_system.into_values().fold(0, u64::saturating_add)
+}

@@ -1,0 +1,296 @@
+//! Locates a volume: `/dir/lookup` as JSON, and `/{fid}` as a redirect.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Json,
+    body::Body,
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
+    response::Response,
+};
+use dulse_shared::{
+    id::{Fid, VolumeId},
+    net::{
+        gateway::Caller,
+        public_url::{HOST_PLACEHOLDER, with_host},
+        token::{TokenKeys, bearer},
+    },
+    wire::{
+        Code, Epoch, FeatureLevel, FindingCode, Location, LookupResponse, Neighbour, PeerLocation,
+        PeerLookup, Problem,
+    },
+};
+use rand::seq::{IndexedRandom, SliceRandom};
+use serde::Serialize;
+
+use super::{
+    client_location::for_client,
+    params::Params,
+    render::{JsonReply, Reply},
+    state::HttpState,
+};
+use crate::{
+    cluster::Cluster,
+    topology::addresses::no_such_volume,
+    volume_layout::{Layouts, PlacedVolume, ServerLocation},
+};
+
+/// How long a lookup waits for a volume's server to report. Servers report twice a second, and
+/// retry every 100 ms while a master is down.
+const HOLDER_WAIT: Duration = Duration::from_secs(1);
+
+/// The response with `verbose=true`. Strict clients would reject further fields in the plain one.
+#[derive(Serialize)]
+struct VerboseLookup {
+    #[serde(rename = "volumeId")]
+    volume_id: String,
+    epoch: Epoch,
+    /// The token for the volume server, if it needs one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    auth: String,
+    locations: Vec<VerboseLocation>,
+}
+
+#[derive(Serialize)]
+struct VerboseLocation {
+    #[serde(flatten)]
+    location: Location,
+    #[serde(rename = "dataCenter")]
+    data_center: String,
+    rack: String,
+}
+
+/// Returns the live members of `volumeId` (a number or a whole fid) or `fileId`, shuffled.
+pub(super) async fn lookup(State(state): State<HttpState>, request: Request) -> Reply {
+    let (head, body) = request.into_parts();
+    let params = Params::read(head.uri.query(), &head.headers, body).await?;
+    let asked = subject(&params)?;
+    let id = volume_of(asked)?;
+    let layouts = layouts_with(&state.cluster, id).await;
+    let volume = available(&state.cluster, &layouts, id)?;
+    let mut holders: Vec<&ServerLocation> = volume.holders.iter().map(AsRef::as_ref).collect();
+    holders.shuffle(&mut rand::rng());
+    let TokenKeys { write, read } = &state.tokens;
+    let key = if params.flag("read")? { read } else { write };
+    // A volume id alone gets no token.
+    let signed = key.as_ref().zip(asked.parse::<Fid>().ok());
+    let now_secs = state.cluster.clock.wall_secs();
+    let auth = signed.map(|(key, fid)| key.sign(fid, now_secs)).unwrap_or_default();
+    if params.flag("verbose")? {
+        return params.reply(&verbose(id, volume, &holders, &head.headers, auth));
+    }
+    let payload = LookupResponse {
+        volume_id: id.to_string(),
+        locations: holders.into_iter().map(|place| for_client(place, &head.headers)).collect(),
+    };
+    let mut response = params.reply(&payload)?;
+    response.headers_mut().extend(bearer(&auth));
+    Ok(response)
+}
+
+/// Locates `volumeId` for a volume server that forwards a request. With `write`, the primary comes first.
+pub(super) async fn lookup_for_peer(
+    State(state): State<HttpState>,
+    uri: Uri,
+) -> JsonReply<PeerLookup> {
+    let params = Params::from_query(uri.query());
+    let id = volume_of(subject(&params)?)?;
+    let layouts = layouts_with(&state.cluster, id).await;
+    let holders = &available(&state.cluster, &layouts, id)?.holders;
+    let mut locations: Vec<PeerLocation> = state.cluster.read(|state, topology| {
+        let peer = |place: &Arc<ServerLocation>| PeerLocation {
+            public: for_peer(place, state.feature_level),
+            cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
+        };
+        holders.iter().map(peer).collect()
+    });
+    if !params.flag("write")? {
+        locations.shuffle(&mut rand::rng());
+    }
+    Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+}
+
+/// All volume servers, including dead ones. They search each other for a volume while no master
+/// responds.
+pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
+    Json(state.cluster.read(|_, topology| topology.servers().map(|it| it.as_neighbour()).collect()))
+}
+
+/// Redirects any method to a live member's address for clients, path and query kept.
+pub(super) async fn redirect(
+    State(state): State<HttpState>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Reply {
+    let path = uri.path();
+    let fid = fid_in(path)?;
+    state.check_fid_api(Caller::Public)?;
+    let layouts = layouts_with(&state.cluster, fid.volume).await;
+    let volume = available(&state.cluster, &layouts, fid.volume)?;
+    let place = volume.holders.choose(&mut rand::rng());
+    let place = place.ok_or_else(|| unavailable(&state.cluster, fid.volume))?;
+    let asked = uri.path_and_query().map_or(path, PathAndQuery::as_str);
+    let target = state.relay.http.url(&for_client(place, &headers).public_url, asked);
+    let target = HeaderValue::from_str(&target).map_err(|_| {
+        let message = format!(
+            "cannot redirect to the volume server: its public address {:?} is not valid in a \
+             Location header",
+            place.public_url
+        );
+        Problem::new(Code::Internal, message)
+    })?;
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+    response.headers_mut().insert(header::LOCATION, target);
+    Ok(response)
+}
+
+/// The live members of a volume. There is at least one.
+pub async fn holders(cluster: &Cluster, id: VolumeId) -> Result<Vec<Arc<ServerLocation>>, Problem> {
+    let layouts = layouts_with(cluster, id).await;
+    Ok(available(cluster, &layouts, id)?.holders.to_vec())
+}
+
+/// A single path segment without a comma is an unknown route, not an invalid fid.
+fn fid_in(path: &str) -> Result<Fid, Problem> {
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    let name = decoded.trim_start_matches('/');
+    if !name.contains(',') {
+        return Err(super::routes::no_route(path));
+    }
+    let text = name.rsplit_once('.').map_or(name, |(fid, _extension)| fid);
+    text.parse()
+        .map_err(|error| Problem::new(Code::BadFid, format!("invalid fid {name:?}: {error}")))
+}
+
+fn subject(params: &Params) -> Result<&str, Problem> {
+    let asked = params.value("fileId").or_else(|| params.value("volumeId"));
+    asked.ok_or_else(|| {
+        let message =
+            "missing required parameter volumeId or fileId, for example /dir/lookup?volumeId=3";
+        Problem::new(Code::BadRequest, message)
+    })
+}
+
+fn volume_of(text: &str) -> Result<VolumeId, Problem> {
+    let (volume, _) = text.split_once(',').unwrap_or((text, ""));
+    volume.parse().map_err(|error| {
+        Problem::new(Code::VolumeNotFound, format!("volume lookup failed: {error}"))
+    })
+}
+
+/// The layouts, after a short wait if they may be about to list a replica of the volume.
+async fn layouts_with(cluster: &Cluster, id: VolumeId) -> Arc<Layouts> {
+    let is_held =
+        |layouts: &Layouts| layouts.volumes.get(&id).is_some_and(|v| !v.holders.is_empty());
+    let present = cluster.layouts();
+    if is_held(&present) || !cluster.awaits_holder(id) {
+        return present;
+    }
+    let mut layouts = cluster.watch_layouts();
+    // After the timeout, the volume counts as absent.
+    let _ = tokio::time::timeout(HOLDER_WAIT, layouts.wait_for(|layouts| is_held(layouts))).await;
+    cluster.layouts()
+}
+
+fn available<'a>(
+    cluster: &Cluster,
+    layouts: &'a Layouts,
+    id: VolumeId,
+) -> Result<&'a PlacedVolume, Problem> {
+    let Some(volume) = layouts.volumes.get(&id) else {
+        // A master that has not joined yet knows no volume, and must not report it as absent.
+        cluster.cluster_id()?;
+        if may_be_behind(cluster, id) {
+            let message = format!(
+                "this master has not learned of volume {id} from the leader yet: try again"
+            );
+            return Err(Problem::new(Code::NotReady, message));
+        }
+        if let Some(doubt) = may_be_lost(cluster, id) {
+            let message = format!("the masters have no record of volume {id}, but {doubt}");
+            return Err(Problem::new(Code::VolumeUnavailable, message));
+        }
+        return Err(no_such_volume(id));
+    };
+    if volume.holders.is_empty() {
+        return Err(unavailable(cluster, id));
+    }
+    Ok(volume)
+}
+
+/// Whether a follower lacks a volume that a server has, or that was created after it last heard from a leader. A
+/// client would take a 404 for a completed delete.
+fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
+    let may_be_newer = || {
+        cluster.log.leadership().leader.is_none()
+            && cluster.log.read(|state| id.as_u32() >= state.next_volume_id)
+    };
+    !cluster.log.leads() && (is_reported(cluster, id) || may_be_newer())
+}
+
+/// Why a volume may exist although the masters do not know it: they were restored or emptied.
+fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
+    if is_reported(cluster, id) {
+        return Some("a volume server reports it: see `dulse status`".to_owned());
+    }
+    let lost = || cluster.log.finding(FindingCode::MastersLost);
+    cluster.log.stray().cloned().or_else(lost).map(|finding| finding.sentence)
+}
+
+/// Whether a running server has files of the volume, whatever their state and its own.
+fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
+    cluster.read(|state, topology| {
+        let has_files =
+            topology.alive().any(|it| it.volumes.contains_key(&id) || it.has_unusable_files(id))
+                || topology.copies.iter().any(|copy| copy.volumes.contains(&id));
+        has_files && !state.deleted.contains(id)
+    })
+}
+
+fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
+    let cause = cluster.read(|_, topology| {
+        topology.alive().find_map(|server| {
+            let reason = server.unserved_reason(id)?;
+            Some(format!("server {} has a replica but cannot serve it: {reason}", server.url))
+        })
+    });
+    let message = match cause {
+        Some(cause) => format!("volume {id} is unavailable: {cause}"),
+        None => format!(
+            "volume {id} is unavailable: no server with a current replica is connected; `dulse status` \
+             names the cause and the remedy"
+        ),
+    };
+    Problem::new(Code::VolumeUnavailable, message)
+}
+
+/// The volume server fills in the placeholder for its own client. Below feature level 3 it may not know how.
+fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
+    let public_url = match place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
+        true => with_host(&place.public_url, HOST_PLACEHOLDER),
+        false => place.public_url.clone(),
+    };
+    Location { url: place.url.clone(), public_url }
+}
+
+fn verbose(
+    id: VolumeId,
+    volume: &PlacedVolume,
+    holders: &[&ServerLocation],
+    headers: &HeaderMap,
+    auth: String,
+) -> VerboseLookup {
+    let verbose_location = |place: &&ServerLocation| VerboseLocation {
+        location: for_client(place, headers),
+        data_center: place.data_center.clone(),
+        rack: place.rack.clone(),
+    };
+    VerboseLookup {
+        volume_id: id.to_string(),
+        epoch: volume.epoch,
+        auth,
+        locations: holders.iter().map(verbose_location).collect(),
+    }
+}

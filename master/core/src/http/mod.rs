@@ -1,0 +1,34 @@
+//! The master's routes: the client API and status pages on the public port, and the cluster port.
+//!
+//! Handlers parse, call the layers below and render. They decide nothing. Errors are `Problem`s,
+//! which the listener turns into responses.
+
+mod assign;
+mod body_copy;
+mod client_body;
+pub mod client_location;
+pub mod cluster;
+pub mod deprecated;
+pub mod disk_usage;
+mod events;
+mod health;
+mod heartbeat;
+mod local_server;
+pub mod location_filter;
+pub mod lookup;
+pub mod overview;
+pub mod params;
+mod relay;
+pub mod render;
+pub mod routes;
+mod spool;
+pub mod state;
+pub mod status;
+mod submit;
+pub mod view;
+
+pub use cluster::cluster_routes;
+pub use local_server::LocalServer;
+pub use relay::Relay;
+pub use routes::public_router;
+pub use state::{HttpState, Serving};

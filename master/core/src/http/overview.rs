@@ -1,0 +1,221 @@
+//! How much is stored and when the cluster will be full, for the cluster page and `dulse status`. What was
+//! not observed is called unknown.
+
+use dulse_protocol::status::Space;
+use dulse_shared::{
+    net::pages::{Frame, in_words},
+    wire::{FindingCode, S3Totals},
+};
+
+use super::state::HttpState;
+use crate::{
+    health::{
+        Assessment,
+        forecast::{Contents, Forecast, MIN_OBSERVED_SECS},
+    },
+    volume_layout::Usable,
+};
+
+const DAY_SECS: u64 = 86_400;
+const MONTH_SECS: u64 = 30 * DAY_SECS;
+const YEAR_SECS: u64 = 365 * DAY_SECS;
+/// About the time that it takes to get new disks.
+const WARNING_SECS: u64 = 14 * DAY_SECS;
+
+pub struct Overview {
+    /// `None` while this master belongs to no cluster.
+    pub contents: Option<Contents>,
+    pub has_s3: bool,
+    /// `None` unless a gateway has counted recently.
+    pub s3: Option<S3Totals>,
+    pub is_s3_stale: bool,
+    /// New data that fits at the default replication.
+    pub left_bytes: u64,
+    /// The same without the limit of `--max-volumes`.
+    pub usable_bytes: u64,
+    pub full: Answer,
+    pub masters_up: usize,
+    pub gateways_up: usize,
+}
+
+/// A few words, and a sentence that explains them.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Answer {
+    pub headline: String,
+    /// The CSS class of its colour.
+    pub shade: &'static str,
+    pub detail: String,
+}
+
+/// A part of a finding's message.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Span {
+    pub text: String,
+    pub is_code: bool,
+}
+
+impl Overview {
+    pub(super) fn of(state: &HttpState, assessment: &Assessment) -> Self {
+        let (cluster, placement) = (&state.cluster, state.default_replication());
+        let contents = cluster.cluster_id().ok().map(|_| Contents::of(cluster));
+        let layouts = cluster.layouts();
+        let usable = cluster.read(|replicated, topology| {
+            Usable::of(replicated, topology, placement, &layouts.default_disk)
+        });
+        let in_slots = usable
+            .volumes
+            .saturating_mul(layouts.volume_size_limit_bytes)
+            .saturating_add(layouts.capacity.writable_bytes);
+        let left_bytes = usable.bytes.min(in_slots);
+        let gateways = cluster.gateways.views(cluster.clock.boot());
+        let gateways_up = gateways.iter().filter(|gateway| gateway.is_alive).count();
+        let is_s3_stale = assessment.notices.iter().any(|it| it.is(FindingCode::S3StatusStale));
+        let masters_gone = assessment.health.count(FindingCode::MasterGone);
+        Self {
+            contents,
+            has_s3: gateways_up > 0
+                || assessment.s3.is_some()
+                || contents.is_some_and(|contents| contents.s3_needles > 0),
+            s3: cluster.gateways.totals().filter(|_| !is_s3_stale),
+            is_s3_stale,
+            left_bytes,
+            usable_bytes: usable.bytes,
+            full: without_space(state, assessment, left_bytes)
+                .unwrap_or_else(|| when_full(state.forecaster.forecast(left_bytes))),
+            masters_up: assessment.masters.len().saturating_sub(masters_gone),
+            gateways_up,
+        }
+    }
+
+    /// The live data of one replica, in words.
+    pub fn stored(&self) -> String {
+        let Some(Contents { live_bytes, unreported, .. }) = self.contents else {
+            return "unknown".to_owned();
+        };
+        let size = Frame::default().bytes(&live_bytes);
+        if unreported > 0 { format!("at least {size}") } else { size }
+    }
+
+    pub(super) fn space(&self) -> Space {
+        let (stored, left) = (self.stored(), Frame::default().bytes(&self.left_bytes));
+        let full = &self.full.headline;
+        let summary = format!("Stored: {stored}. Left for new data: {left}. Full: {full}.");
+        Space { left_bytes: self.left_bytes, summary }
+    }
+
+    /// The stored data's share of all that fits.
+    pub fn used_percent(&self) -> u128 {
+        let stored = u128::from(self.contents.map_or(0, |contents| contents.live_bytes));
+        (stored * 100).checked_div(stored + u128::from(self.left_bytes)).unwrap_or(100)
+    }
+}
+
+impl Answer {
+    fn new(headline: impl Into<String>, shade: &'static str, detail: impl Into<String>) -> Self {
+        Self { headline: headline.into(), shade, detail: detail.into() }
+    }
+}
+
+/// The answer if there is nothing to forecast.
+fn without_space(state: &HttpState, assessment: &Assessment, left_bytes: u64) -> Option<Answer> {
+    if state.cluster.read(|_, topology| topology.alive().next().is_none()) {
+        Some(Answer::new("unknown", "", "No volume server is up."))
+    } else if assessment.health.count(FindingCode::Full) > 0 {
+        let which = if left_bytes == 0 { "Uploads" } else { "Some uploads" };
+        Some(Answer::new("now", "bad", format!("{which} are refused. Delete files or add space.")))
+    } else if left_bytes == 0 {
+        let detail =
+            format!("Too few servers have space for replication {}.", state.default_replication());
+        Some(Answer::new("now", "bad", detail))
+    } else {
+        None
+    }
+}
+
+fn when_full(forecast: Forecast) -> Answer {
+    match forecast {
+        Forecast::Unknown => {
+            let needed = period(MIN_OBSERVED_SECS);
+            Answer::new("unknown", "", format!("An estimate needs {needed} of history."))
+        }
+        Forecast::NoGrowth { observed_secs } => {
+            let detail = format!("No growth in the last {}.", period(observed_secs));
+            Answer::new("not filling up", "", detail)
+        }
+        Forecast::Full { in_secs, grown_bytes, observed_secs } => {
+            let (grown, observed) = (Frame::default().bytes(&grown_bytes), period(observed_secs));
+            let shade = match in_secs {
+                ..DAY_SECS => "bad",
+                DAY_SECS..WARNING_SECS => "warn",
+                _ => "",
+            };
+            Answer::new(
+                time_until(in_secs),
+                shade,
+                format!("Grew by {grown} in the last {observed}."),
+            )
+        }
+    }
+}
+
+/// With a no-break space, because the tile is narrow.
+fn period(secs: u64) -> String {
+    in_words(secs).replace(' ', "\u{a0}")
+}
+
+fn time_until(secs: u64) -> String {
+    if secs < 120 {
+        "within 2 min".to_owned()
+    } else if secs < 3 * MONTH_SECS {
+        format!("in about {}", in_words(secs))
+    } else if secs < 2 * YEAR_SECS {
+        format!("in about {} months", secs / MONTH_SECS)
+    } else if secs < 10 * YEAR_SECS {
+        format!("in about {} years", secs / YEAR_SECS)
+    } else {
+        "in over 10 years".to_owned()
+    }
+}
+
+/// A message of the command line, for a page: commands are set apart, and sizes get a space.
+pub fn spans(message: &str) -> Vec<Span> {
+    let span = |(index, text): (usize, &str)| match index % 2 {
+        0 => Span { text: text.split_inclusive(' ').map(with_space).collect(), is_code: false },
+        _ => Span { text: text.to_owned(), is_code: true },
+    };
+    message.split('`').enumerate().map(span).collect()
+}
+
+fn with_space(word: &str) -> String {
+    let size = word.trim_matches([' ', '(', ')', ',', ';', ':', '.']);
+    let unit = size.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    match unit != size && ["B", "KB", "MB", "GB", "TB", "PB"].contains(&unit) {
+        true => word.replacen(unit, &format!(" {unit}"), 1),
+        false => word.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forecast_says_what_it_rests_on() {
+        let answer = |in_secs| {
+            when_full(Forecast::Full { in_secs, grown_bytes: 3 << 29, observed_secs: 600 })
+        };
+        let detail = "Grew by 1.5 GB in the last 10\u{a0}min.";
+        assert_eq!(answer(1_800), Answer::new("in about 30 min", "bad", detail));
+        assert_eq!(answer(3 * DAY_SECS), Answer::new("in about 3 days", "warn", detail));
+        assert_eq!(answer(YEAR_SECS), Answer::new("in about 12 months", "", detail));
+        assert_eq!(answer(u64::MAX).headline, "in over 10 years");
+    }
+
+    #[test]
+    fn sizes_in_a_message_get_a_space_but_names_and_commands_do_not() {
+        let found = spans("1.5GB of 'a-2GB' (0B): run `dulse x 3MB`");
+        let texts: Vec<_> = found.iter().map(|span| (span.text.as_str(), span.is_code)).collect();
+        let prose = "1.5 GB of 'a-2GB' (0 B): run ";
+        assert_eq!(texts, [(prose, false), ("dulse x 3MB", true), ("", false)]);
+    }
+}

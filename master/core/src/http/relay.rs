@@ -1,0 +1,326 @@
+//! Relays an upload to a volume server, unchanged and in bounded memory.
+//!
+//! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore be sent to
+//! another volume if the first one fails.
+
+use std::{
+    io,
+    path::PathBuf,
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use axum::{
+    body::Body,
+    http::{HeaderMap, HeaderName, HeaderValue, Request, header},
+};
+use bytes::Bytes;
+use dulse_protocol::disk_progress::DiskProgress;
+use dulse_shared::{
+    id::Fid,
+    memory::Pool,
+    net::{
+        peer::{PeerClient, PeerError},
+        public_tls::Authorities,
+    },
+    wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
+};
+use futures_util::{StreamExt, stream};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit, mpsc},
+    time::{sleep, timeout},
+};
+
+use super::{
+    client_body::ClientBody,
+    local_server::{LocalServer, unknown_outcome},
+    spool::SpoolDir,
+};
+use crate::volume_layout::ServerLocation;
+
+/// Bodies up to this size are buffered, which covers most files.
+const MAX_BUFFERED_BYTES: u32 = 1 << 20;
+/// A volume server that neither reads nor responds for this long has failed. It exceeds the server's own wait
+/// for capacity. A whole upload has no deadline, because it may be large and its link slow.
+const STALL_LIMIT: Duration = Duration::from_secs(120);
+
+/// Sends uploads to volume servers.
+pub struct Relay {
+    pub http: PeerClient,
+    /// Buffered bodies prefer it.
+    local: OnceLock<LocalServer>,
+    /// One permit for each byte that buffered bodies, and copies without a spool, may take. Further bodies are streamed.
+    memory: Arc<Semaphore>,
+    pub(super) spools: Arc<SpoolDir>,
+    stall_limit: Duration,
+}
+
+/// The body of an upload.
+pub enum Upload<'a> {
+    Buffered {
+        bytes: Bytes,
+        /// Its share of the buffer memory.
+        _permit: SemaphorePermit<'a>,
+    },
+    /// Still arriving from the client.
+    Streamed {
+        body: &'a mut ClientBody,
+        /// From `Content-Length`.
+        length: Option<u64>,
+    },
+}
+
+impl Upload<'_> {
+    pub(super) fn length(&self) -> Option<u64> {
+        match self {
+            Self::Buffered { bytes, .. } => Some(bytes.len() as u64),
+            Self::Streamed { length, .. } => *length,
+        }
+    }
+
+    /// Prepares to send it again, and returns whether that is possible.
+    pub(super) async fn rewind(&mut self) -> bool {
+        match self {
+            Self::Buffered { .. } => true,
+            Self::Streamed { body, .. } => body.rewind().await,
+        }
+    }
+}
+
+impl Relay {
+    /// `authorities` are the CAs of the volume servers' certificates.
+    pub fn new(
+        authorities: Option<&Authorities>,
+        spool_dir: PathBuf,
+        progress: DiskProgress,
+    ) -> Self {
+        let memory_bytes = usize::try_from(Pool::Relay.bytes()).unwrap_or(Semaphore::MAX_PERMITS);
+        Self {
+            http: PeerClient::for_public_ports(authorities),
+            local: OnceLock::new(),
+            memory: Arc::new(Semaphore::new(memory_bytes)),
+            spools: SpoolDir::new(spool_dir, progress),
+            stall_limit: STALL_LIMIT,
+        }
+    }
+
+    /// Only the first server is kept.
+    pub fn attach(&self, server: LocalServer) {
+        drop(self.local.set(server));
+    }
+
+    /// The volume server that could take `upload` without a connection.
+    pub(super) fn local_url(&self, upload: &Upload<'_>) -> Option<String> {
+        let local = self.local.get().filter(|_| matches!(upload, Upload::Buffered { .. }))?;
+        Some(local.url.clone())
+    }
+
+    /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.
+    pub async fn receive<'a>(&'a self, body: &'a mut ClientBody) -> Result<Upload<'a>, Problem> {
+        let length = body.length()?;
+        if let Some(length) = length.and_then(|length| u32::try_from(length).ok())
+            && length <= MAX_BUFFERED_BYTES
+            && let Ok(permit) = self.memory.try_acquire_many(length)
+        {
+            let bytes = body.read_whole(permit.num_permits()).await?;
+            return Ok(Upload::Buffered { bytes, _permit: permit });
+        }
+        body.begin_copy(&self.spools, self.memory.clone()).await;
+        Ok(Upload::Streamed { body, length })
+    }
+
+    /// Sends an upload from its first byte. Dropping the future cancels the request.
+    pub async fn send(
+        &self,
+        target: &Target<'_>,
+        upload: &mut Upload<'_>,
+    ) -> Result<UploadResponse, Problem> {
+        let url = &target.place.url;
+        let call = async |body, length, limit| {
+            let response = self.http.call(url, target.request(body, length), limit).await;
+            response.map_err(|error| failure(url, error))
+        };
+        match upload {
+            Upload::Buffered { bytes, .. } => {
+                let Some(local) = self.local.get().filter(|local| local.url == *url) else {
+                    return call(bytes.clone().into(), None, self.stall_limit).await;
+                };
+                let request = target.request(bytes.clone().into(), Some(bytes.len() as u64));
+                let stored =
+                    timeout(self.stall_limit, local.upload(request.map_err(unknown_outcome)?));
+                stored.await.unwrap_or_else(|_| Err(stalled(url, self.stall_limit)))
+            }
+            Upload::Streamed { body, length } => {
+                let (sender, receiver) = mpsc::channel(1);
+                tokio::select! {
+                    response = call(piped(receiver), *length, Duration::MAX) => response,
+                    problem = self.feed(body, sender, url) => Err(problem),
+                }
+            }
+        }
+    }
+
+    /// Passes the body to [`piped`]. Returns only if the client fails, or the volume server stalls.
+    async fn feed(
+        &self,
+        body: &mut ClientBody,
+        sender: mpsc::Sender<Option<Bytes>>,
+        url: &str,
+    ) -> Problem {
+        let mut chunks = pin!(body.chunks());
+        loop {
+            let chunk = match chunks.next().await.transpose() {
+                Ok(chunk) => chunk,
+                Err(problem) => return problem,
+            };
+            let has_ended = chunk.is_none();
+            match timeout(self.stall_limit, sender.send(chunk)).await {
+                Ok(Ok(())) if !has_ended => continue,
+                // The request needs no more, so its response is due.
+                Ok(_) => sleep(self.stall_limit).await,
+                Err(_) => {}
+            }
+            return stalled(url, self.stall_limit);
+        }
+    }
+}
+
+/// A body that ends with `None`. It fails if the sender is dropped before, so no part passes for the whole.
+fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
+    Body::from_stream(stream::poll_fn(move |context| {
+        receiver.poll_recv(context).map(|message| match message {
+            Some(chunk) => chunk.map(Ok),
+            None => Some(Err(io::Error::other("the upload was cancelled"))),
+        })
+    }))
+}
+
+/// The destination and metadata of an upload.
+pub struct Target<'a> {
+    pub place: &'a ServerLocation,
+    pub fid: Fid,
+    /// Its modification time, in seconds since 1970, as the client wrote it.
+    pub stamp: Option<&'a str>,
+    /// All parameters of the client's request.
+    pub query: &'a str,
+    pub headers: &'a HeaderMap,
+    /// The token for the volume server, if it needs one.
+    pub token: Option<(HeaderName, HeaderValue)>,
+}
+
+impl Target<'_> {
+    /// `length` is that of a streamed body, if the client gave it.
+    fn request(&self, body: Body, length: Option<u64>) -> axum::http::Result<Request<Body>> {
+        let Self { fid, stamp, query: client_query, headers, token, .. } = self;
+        let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
+        let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
+        let mut request =
+            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, *client_query);
+        let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
+        for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
+            request = request.header(name, value);
+        }
+        if let Some(length) = length {
+            request = request.header(header::CONTENT_LENGTH, length);
+        }
+        request.body(body)
+    }
+}
+
+/// Headers that describe the file; the others concern the connection or this server.
+fn is_relayed(name: &HeaderName) -> bool {
+    let is_about_body = name.as_str().starts_with("content-") && *name != header::CONTENT_LENGTH;
+    is_about_body || name.as_str().starts_with("seaweed-")
+}
+
+/// Without a connection nothing can have been stored; after that only the volume server knows.
+fn failure(url: &str, error: PeerError) -> Problem {
+    match error {
+        PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
+        PeerError::Unreachable { source, .. } if source.is_connect() => {
+            let message = format!(
+                "volume server {url} is unreachable ({source}); nothing was stored: retry the \
+                 upload"
+            );
+            Problem::new(Code::VolumeUnavailable, message)
+        }
+        error => unknown_outcome(error),
+    }
+}
+
+/// The server may have stored the whole upload.
+fn stalled(url: &str, limit: Duration) -> Problem {
+    let message = format!(
+        "the upload to volume server {url} made no progress for {} seconds: upload the file again \
+         to get a new fid",
+        limit.as_secs()
+    );
+    Problem::new(Code::WriteUnknown, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use axum::{Json, Router, http::StatusCode, routing::post};
+    use dulse_shared::net::{incoming::Incoming, tasks::Tasks};
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_millis(400);
+
+    fn slow_body() -> ClientBody {
+        let pieces = stream::iter(0..10).then(|_| async {
+            tokio::time::sleep(LIMIT / 4).await;
+            Ok::<_, std::io::Error>("0123456789")
+        });
+        let headers = HeaderMap::new();
+        ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(pieces)), 1 << 20)
+    }
+
+    #[tokio::test]
+    async fn an_upload_may_take_long_but_a_volume_server_may_not_be_silent() {
+        static IS_DEAF: AtomicBool = AtomicBool::new(false);
+        let take = |body: Body| async {
+            if IS_DEAF.load(Ordering::SeqCst) {
+                tokio::time::sleep(10 * LIMIT).await;
+            }
+            let size = body.collect().await.unwrap().to_bytes().len() as u64;
+            (StatusCode::CREATED, Json(UploadResponse { size, ..UploadResponse::default() }))
+        };
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = listener.local_addr().unwrap().to_string();
+        let routes = Router::new().route("/{fid}", post(take));
+        Tasks::new().spawn_contained(async move { axum::serve(listener, routes).await.unwrap() });
+        let relay = Relay {
+            stall_limit: LIMIT,
+            ..Relay::new(None, std::env::temp_dir(), DiskProgress::default())
+        };
+        let place = ServerLocation {
+            server: dulse_shared::id::ServerId::from(1),
+            public_url: url.clone(),
+            follows_request_host: false,
+            url,
+            data_center: String::new(),
+            rack: String::new(),
+        };
+        let fid = "3,01637037d6".parse().unwrap();
+        let headers = HeaderMap::new();
+        let target =
+            Target { place: &place, fid, stamp: None, query: "", headers: &headers, token: None };
+        let mut slow = slow_body();
+        let mut upload = relay.receive(&mut slow).await.unwrap();
+        let stored = relay.send(&target, &mut upload).await.unwrap();
+        assert_eq!(stored.size, 100);
+        IS_DEAF.store(true, Ordering::SeqCst);
+        assert!(upload.rewind().await);
+        let Err(problem) = relay.send(&target, &mut upload).await else {
+            panic!("it never answered");
+        };
+        assert_eq!(problem.code, Code::WriteUnknown);
+        assert!(problem.message.contains("made no progress"), "{problem}");
+    }
+}

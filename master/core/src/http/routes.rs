@@ -1,0 +1,97 @@
+//! The routes of the public port. `master/openapi/master.json` describes all but the pages.
+
+use axum::{
+    Extension, Router,
+    extract::DefaultBodyLimit,
+    http::{Method, Uri},
+    middleware::from_fn,
+    response::Redirect,
+    routing::{any, get, post},
+};
+use dulse_shared::{
+    net::origin::{refuse_other_pages, refuse_pages},
+    wire::{Code, Problem},
+};
+
+use super::{
+    assign,
+    deprecated::{
+        event_cursor::EventCursors,
+        long_poll::LongPoll,
+        volume_map::{self, MapCache},
+    },
+    events, health, lookup,
+    state::HttpState,
+    status, submit,
+};
+
+pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Router {
+    Router::new()
+        .route("/dir/assign", any(assign::assign))
+        .route_layer(from_fn(refuse_pages))
+        .merge(for_friends(&state))
+        .merge(administration)
+        .route("/dir/status", any(status::dir_status))
+        .route("/vol/status", any(status::volume_status))
+        .route("/cluster/status", get(status::cluster_status))
+        .route("/cluster/health", get(health::cluster_health))
+        .route("/cluster/erasure-coding", get(health::erasure_coding))
+        .merge(long_polling(&state))
+        .route("/healthz", get(health::healthz))
+        .route("/readyz", get(health::readyz))
+        .route("/cluster/healthz", get(health::readyz))
+        .route("/metrics", get(health::metrics))
+        .route("/{fid}", any(lookup::redirect))
+        .fallback(unknown_route)
+        .method_not_allowed_fallback(wrong_method)
+        // Handlers that read a body limit it themselves.
+        .layer(DefaultBodyLimit::disable())
+        .with_state(state)
+}
+
+/// The routes that can hold a request until something changes.
+fn long_polling(state: &HttpState) -> Router<HttpState> {
+    let long_poll = LongPoll::new(state.tasks.clone());
+    let for_events = Extension((long_poll.clone(), EventCursors::random()));
+    let for_map = Extension((long_poll, MapCache::default()));
+    Router::new()
+        .route("/cluster/events", get(events::events).route_layer(for_events))
+        .route("/cluster/map", get(volume_map::map).route_layer(for_map))
+}
+
+/// The routes that issue tokens or bypass them. If clients need tokens, these refuse requests from
+/// web pages, which could otherwise use a trusted user's browser.
+fn for_friends(state: &HttpState) -> Router<HttpState> {
+    let routes = Router::new()
+        .route("/dir/lookup", any(lookup::lookup))
+        .route("/submit", post(submit::submit).route_layer(from_fn(refuse_other_pages)));
+    if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
+}
+
+/// The error for an unknown path.
+pub fn no_route(path: &str) -> Problem {
+    let message = format!("unknown path {path} on this master; the status page is at /ui");
+    Problem::new(Code::NoRoute, message)
+}
+
+/// Some clients join addresses and paths with a slash too many.
+async fn unknown_route(uri: Uri) -> Result<Redirect, Problem> {
+    let segments = uri.path().split('/').filter(|segment| !matches!(*segment, "" | "."));
+    let clean = format!("/{}", segments.collect::<Vec<_>>().join("/"));
+    if clean == uri.path().trim_end_matches('/') {
+        return Err(no_route(uri.path()));
+    }
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    Ok(Redirect::temporary(&format!("{clean}{query}")))
+}
+
+async fn wrong_method(method: Method, uri: Uri) -> Problem {
+    let message = match uri.path() {
+        "/submit" => {
+            format!("/submit requires POST, not {method}: upload with `curl -F file=@FILE`")
+        }
+        "/ui/actions" => format!("/ui/actions requires POST, not {method}"),
+        path => format!("{path} requires GET, not {method}"),
+    };
+    Problem::new(Code::MethodNotAllowed, message)
+}

@@ -1,0 +1,127 @@
+//! What the handlers of both ports share: the cluster, the assigner, the upload relay and the
+//! settings.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
+
+use dulse_shared::{
+    history::History,
+    id::{NeedleKey, ReplicaPlacement, VolumeId},
+    net::{
+        admin_key::AdminKey,
+        gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
+        metrics::Metrics,
+        peer::PeerClient,
+        tasks::Tasks,
+        token::TokenKeys,
+    },
+    wire::{Code, CodingStatus, DiskType, FeatureLevel, Problem},
+};
+
+use super::relay::Relay;
+use crate::{
+    assign::{AssignRequest, Assigner, Assignment, Combiner, forward::assign_anywhere},
+    cluster::Cluster,
+    coding::coding_status,
+    control::liveness::Watches,
+    health::{Assessor, forecast::Forecaster},
+};
+
+/// Each request clones it several times, so a clone costs only one reference count.
+pub type HttpState = Arc<Serving>;
+
+pub struct Serving {
+    pub cluster: Arc<Cluster>,
+    pub assigner: Arc<Assigner>,
+    pub combiner: Combiner,
+    pub assessor: Arc<Assessor>,
+    pub relay: Relay,
+    pub peers: PeerClient,
+    /// The largest needle, in bytes.
+    pub max_needle_bytes: u64,
+    /// The keys that sign clients' tokens.
+    pub tokens: TokenKeys,
+    /// Whether the public fid API is closed.
+    pub s3_only: bool,
+    /// A digest of these access settings, to compare with the one in heartbeats.
+    pub access: String,
+    /// Where the master keeps its data, for the page.
+    pub dir: PathBuf,
+    pub metrics: Metrics,
+    /// The S3 port of this process, if it has one.
+    pub s3_port: OnceLock<u16>,
+    /// What the graphs show.
+    pub history: History,
+    pub s3_history: History,
+    pub forecaster: Forecaster,
+    /// Derived from the admin token.
+    pub admin_key: Option<AdminKey>,
+    pub tasks: Tasks,
+    pub watches: Watches,
+}
+
+impl Serving {
+    /// Whether any client needs a token. The status pages have none.
+    pub(super) fn needs_tokens(&self) -> bool {
+        self.tokens.write.is_some() || self.tokens.read.is_some()
+    }
+
+    /// Whether anybody can store a file without a token or a key.
+    pub fn is_open(&self) -> bool {
+        !self.needs_tokens() && !self.s3_only
+    }
+
+    /// Refuses public callers of the fid API under `--s3-only`.
+    pub(super) fn check_fid_api(&self, caller: Caller) -> Result<(), Problem> {
+        if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
+    }
+
+    /// The disk type of an assign that names none.
+    pub fn default_disk(&self) -> DiskType {
+        self.cluster.layouts().default_disk.clone()
+    }
+
+    /// The replica placement of an assign that names none.
+    pub fn default_replication(&self) -> ReplicaPlacement {
+        self.cluster.convergence.default_replication()
+    }
+
+    /// The coded volumes as this master sees them, with the totals of the assessment.
+    pub async fn coding_status(&self) -> CodingStatus {
+        let mut status = self.assessor.current().await.erasure_coding.clone();
+        let own = coding_status(&self.cluster);
+        (status.coded_volumes, status.volumes, status.failures) =
+            (own.coded_volumes, own.volumes, own.failures);
+        status
+    }
+
+    /// Assigns fids in a volume other than those in `avoid`, through whichever master leads.
+    pub async fn assign(
+        &self,
+        caller: Caller,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<Assignment, Problem> {
+        let assigned = if avoid.is_empty() && self.combiner.accepts(request) {
+            self.combiner.assign(request).await
+        } else {
+            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await
+        };
+        // The leader counts the refusals that it decides.
+        if assigned.as_ref().is_err_and(|problem| problem.code == Code::NoLeader) {
+            self.cluster.convergence.note_refusal();
+        }
+        let mut assignment = assigned?;
+        // Below that level a public caller may be an older gateway.
+        if caller == Caller::Public
+            && request.key.collection.is_s3()
+            && self.cluster.feature_level() >= FeatureLevel::PROTECTED_S3
+            && let Some(key) = NeedleKey::new(assignment.fid.key.as_u64() | PLAIN_KEY_BIT)
+        {
+            assignment.fid.key = key;
+        }
+        Ok(assignment)
+    }
+}

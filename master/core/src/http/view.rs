@@ -1,0 +1,489 @@
+//! The data of the status page, rendered as HTML at `/ui` and as JSON at `/ui/status.json`.
+
+use std::collections::BTreeMap;
+
+use dulse_master_raft::{
+    cluster_state::ClusterState,
+    finding::{Finding, Verdict},
+    raft::Leadership,
+};
+use dulse_protocol::status::{Safety, Space};
+use dulse_shared::{
+    clock::Clock,
+    id::{ClusterId, ServerId},
+    net::pages::in_words,
+    wire::{
+        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
+        S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
+    },
+};
+use serde::Serialize;
+
+use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status};
+use crate::{
+    cluster::boards::{GatewayView, NumberedEvent, Scope},
+    health::{
+        Assessment, Health, Tolerance, absences, disks, finding_code, processes, processes::Process,
+    },
+    placement::{has_left, is_forgotten},
+    plan::admission::{Admission, plan_admission},
+    topology::{Topology, VolumeServer},
+    volume_layout::{Capacity, Layouts, Repairs, VolumeStatus},
+};
+
+/// Events on the cluster page. The events page has all.
+const EVENTS_SHOWN: usize = 8;
+
+/// Everything on the page.
+#[derive(Serialize)]
+pub struct StatusView {
+    pub version: &'static str,
+    pub health: Health,
+    #[serde(flatten)]
+    pub information: Information,
+    pub dir: String,
+    pub volume_size_limit_bytes: u64,
+    pub default_replication: String,
+    pub capacity: Sums,
+    pub volumes: Vec<VolumeView>,
+    /// Why each refused foreign volume is not admitted.
+    pub refused: Vec<String>,
+    /// Where heartbeats contradict the cluster state.
+    pub contradictions: Vec<String>,
+    /// The latest events, newest first.
+    pub events: Vec<EventView>,
+}
+
+/// The cluster's health, without the list of volumes.
+#[derive(Serialize)]
+pub struct HealthView {
+    #[serde(flatten)]
+    health: Health,
+    #[serde(flatten)]
+    pub information: Information,
+    /// The number of volumes with each status.
+    volumes: BTreeMap<&'static str, usize>,
+}
+
+/// What both views show beside the verdict.
+#[derive(Serialize)]
+pub struct Information {
+    /// None before it is founded.
+    pub cluster: Option<ClusterId>,
+    /// Empty without a leader.
+    leader: String,
+    is_leader: bool,
+    term: u64,
+    pub masters: Vec<MasterReport>,
+    pub unreachable_masters: Vec<String>,
+    pub servers: Vec<ServerView>,
+    /// The addresses of those that have not reported to this master.
+    unreported_servers: Vec<String>,
+    pub safety: Safety,
+    space: Space,
+    #[serde(skip)]
+    pub overview: Overview,
+    pub feature_level: FeatureLevel,
+    pub notices: Vec<Finding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mirrors: Vec<MirrorStatus>,
+    pub erasure_coding: CodingStatus,
+    pub tolerance: Tolerance,
+    pub disk_usage: DiskUsage,
+    pub gateways: Vec<GatewayView>,
+    pub versions: Vec<Process>,
+}
+
+/// The cluster's totals.
+#[derive(Serialize)]
+pub struct Sums {
+    pub servers: usize,
+    pub volumes: usize,
+    #[serde(flatten)]
+    pub(super) left: Capacity,
+    /// New data that fits at the default replication.
+    pub usable_bytes: u64,
+    pub live_needles: u64,
+    pub live_bytes: u64,
+    pub garbage_bytes: u64,
+    /// Volumes that lack a replica.
+    pub under_replicated: usize,
+    /// Volumes that cannot be read.
+    pub unavailable: usize,
+    pub repairs: Repairs,
+}
+
+#[derive(Serialize)]
+pub struct ServerView {
+    pub id: String,
+    pub url: String,
+    pub public_url: String,
+    #[serde(skip)]
+    pub follows_request_host: bool,
+    pub cluster_url: String,
+    pub data_center: String,
+    pub rack: String,
+    /// Both, without default names.
+    #[serde(skip)]
+    pub location: String,
+    pub version: String,
+    pub is_alive: bool,
+    /// Deprecated in favour of `state`.
+    is_stopping: bool,
+    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
+    pub state: &'static str,
+    /// Its drain or maintenance, in words.
+    pub plan: String,
+    /// It is dead, and another server has or had its address.
+    #[serde(skip)]
+    pub shares_address: bool,
+    /// Otherwise this master knows only its address, and what the cluster state places on it.
+    #[serde(skip)]
+    pub has_reported: bool,
+    pub heard_secs_ago: f64,
+    pub volumes: usize,
+    pub max_volumes: u64,
+    pub free_slots: u64,
+    /// The volumes that it reports at an older epoch than the committed one.
+    pub volumes_behind: usize,
+    pub dirs: Vec<DirReport>,
+}
+
+#[derive(Serialize)]
+pub struct EventView {
+    #[serde(flatten)]
+    pub event: NumberedEvent,
+    pub(super) secs_ago: u64,
+}
+
+#[derive(Serialize)]
+pub struct VolumeView {
+    #[doc(hidden)]
+    pub id: u32,
+    #[doc(hidden)]
+    pub collection: String,
+    #[doc(hidden)]
+    pub replication: String,
+    /// The code and the stage of an erasure-coded volume, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub erasure_coding: Option<String>,
+    #[doc(hidden)]
+    pub ttl: String,
+    #[doc(hidden)]
+    pub disk: String,
+    #[doc(hidden)]
+    pub state: &'static str,
+    #[doc(hidden)]
+    pub reason: String,
+    /// The colour of its state.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub shade: &'static str,
+    /// The replicas on live servers.
+    #[doc(hidden)]
+    pub copies: usize,
+    /// The replicas that it should have. After a failover it has fewer members.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub wanted_copies: usize,
+    /// Whether any server has reported it to this master. The figures below are from the last
+    /// report.
+    #[doc(hidden)]
+    pub is_known: bool,
+    #[doc(hidden)]
+    pub epoch: u64,
+    #[doc(hidden)]
+    pub size_bytes: u64,
+    #[doc(hidden)]
+    pub live_needles: u64,
+    #[doc(hidden)]
+    pub live_bytes: u64,
+    #[doc(hidden)]
+    pub garbage_bytes: u64,
+    #[doc(hidden)]
+    pub servers: Vec<String>,
+}
+
+/// The current status, without the list of volumes.
+pub async fn status_view(state: &HttpState, events: Scope) -> StatusView {
+    let assessment = state.assessor.current().await;
+    let layouts = state.cluster.layouts();
+    let information = Information::of(state, &assessment);
+    state.cluster.read(|replicated, topology| StatusView {
+        version: status::VERSION,
+        health: assessment.health.clone(),
+        capacity: sums(&information.overview, replicated, topology, &layouts, &assessment),
+        information,
+        dir: state.dir.display().to_string(),
+        volume_size_limit_bytes: layouts.volume_size_limit_bytes,
+        default_replication: state.default_replication().to_string(),
+        volumes: Vec::new(),
+        refused: refused(replicated, topology),
+        contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
+        events: event_views(state, EVENTS_SHOWN, events),
+    })
+}
+
+/// The last events, newest first.
+pub fn event_views(state: &HttpState, most: usize, scope: Scope) -> Vec<EventView> {
+    let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
+    let view = |event: NumberedEvent| EventView {
+        secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
+        event,
+    };
+    state.cluster.events.newest(most, scope).into_iter().map(view).collect()
+}
+
+/// The same without volumes, for frequent polling.
+pub async fn health_view(state: &HttpState) -> HealthView {
+    let assessment = state.assessor.current().await;
+    state.cluster.rebuild_if_stale();
+    let mut volumes = BTreeMap::new();
+    for volume in state.cluster.layouts().volumes.values() {
+        *volumes.entry(volume.status.word()).or_default() += 1;
+    }
+    let information = Information::of(state, &assessment);
+    HealthView { health: assessment.health.clone(), information, volumes }
+}
+
+impl Information {
+    fn of(state: &HttpState, assessment: &Assessment) -> Self {
+        let Leadership { leader, is_leader, term } = state.cluster.log.leadership();
+        let (cluster, servers) = state.cluster.read(|replicated, topology| {
+            (replicated.cluster, server_views(replicated, topology, &state.cluster.clock))
+        });
+        let overview = Overview::of(state, assessment);
+        let unreported = servers.iter().filter(|server| !server.has_reported);
+        Self {
+            cluster,
+            leader: leader.map(|leader| leader.public()).unwrap_or_default(),
+            is_leader,
+            term,
+            masters: assessment.masters.clone(),
+            unreachable_masters: assessment.unreachable_masters.clone(),
+            unreported_servers: unreported.map(|server| server.url.clone()).collect(),
+            servers,
+            safety: assessment.safety(),
+            space: overview.space(),
+            overview,
+            feature_level: state.cluster.feature_level(),
+            notices: assessment.notices.clone(),
+            s3: assessment.s3.clone(),
+            event_targets: assessment.event_targets.clone(),
+            mirrors: assessment.mirrors.clone(),
+            erasure_coding: assessment.erasure_coding.clone(),
+            tolerance: assessment.tolerance,
+            disk_usage: DiskUsage::of(&state.cluster),
+            gateways: state.cluster.gateways.views(state.cluster.clock.boot()),
+            versions: processes::list(&state.cluster),
+        }
+    }
+}
+
+fn sums(
+    overview: &Overview,
+    replicated: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+    assessment: &Assessment,
+) -> Sums {
+    let reports: Vec<&VolumeReport> =
+        replicated.configs().filter_map(|config| topology.last_report_of(config)).collect();
+    let sum = |of: fn(&VolumeReport) -> u64| reports.iter().copied().map(of).sum();
+    Sums {
+        servers: topology.alive().count(),
+        volumes: layouts.volumes.len(),
+        left: layouts.capacity,
+        usable_bytes: overview.usable_bytes,
+        live_needles: sum(|report| report.live_needles),
+        live_bytes: sum(|report| report.live_bytes),
+        garbage_bytes: sum(|report| report.garbage_bytes),
+        under_replicated: assessment.under_replicated_volumes,
+        unavailable: assessment.unavailable_volumes,
+        repairs: layouts.repairs,
+    }
+}
+
+/// Usually 0, because a server catches up within a heartbeat.
+fn volumes_behind(server: &VolumeServer, replicated: &ClusterState) -> usize {
+    let is_behind = |report: &&VolumeReport| {
+        replicated.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
+    };
+    server.volumes.values().filter(is_behind).count()
+}
+
+fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> String {
+    let until_secs = replicated.awaited.get(&server).copied().unwrap_or(0);
+    match until_secs.saturating_sub(now_secs) {
+        _ if replicated.leaving.contains(&server) => "draining".to_owned(),
+        0 => String::new(),
+        secs => format!("in maintenance for another {secs} s"),
+    }
+}
+
+fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
+    let (now, now_secs) = (clock.boot(), clock.wall_secs());
+    let unreported = absences::volumes_of_unreported(replicated, topology);
+    let view = |server: &VolumeServer| ServerView {
+        id: server.id.to_string(),
+        url: server.url.clone(),
+        public_url: server.public_url.clone(),
+        follows_request_host: server.follows_request_host,
+        cluster_url: server.cluster_url.clone(),
+        data_center: server.data_center.clone(),
+        rack: server.rack.clone(),
+        location: server.named_location(),
+        version: server.version.clone(),
+        is_alive: server.is_alive,
+        is_stopping: server.stopping,
+        state: match (server.is_alive, server.stopping) {
+            (true, false) if server.is_avoided => "unreachable",
+            (true, false) => "alive",
+            (true, true) => "stopping",
+            (false, true) => "stopped",
+            (false, false) => "gone",
+        },
+        shares_address: !server.is_alive
+            && topology.servers().any(|other| other.id != server.id && other.url == server.url),
+        plan: plan_for(replicated, server.id, now_secs),
+        has_reported: topology.has_reported(server.id),
+        heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
+        volumes: unreported.get(&server.id).copied().unwrap_or(server.volumes.len()),
+        max_volumes: server.max_volumes(),
+        free_slots: server.empty_slots(None),
+        volumes_behind: volumes_behind(server, replicated),
+        dirs: server.dirs.clone(),
+    };
+    let servers = topology.by_place(|server| {
+        // A drained server is listed until a master that never knew it takes over, or it is forgotten.
+        let is_over = is_forgotten(replicated, topology, server.id)
+            || (server.seq == 0 && has_left(replicated, topology, server));
+        !server.url.is_empty() && !is_over
+    });
+    servers.into_iter().map(view).collect()
+}
+
+/// All volumes as of now.
+pub fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
+    let layouts = state.cluster.layouts();
+    state.cluster.read(|replicated, topology| {
+        replicated.configs().map(|config| volume_view(config, topology, &layouts)).collect()
+    })
+}
+
+pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) -> VolumeView {
+    // A volume that was committed after the layouts were built counts as not reported yet.
+    let status =
+        layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
+    // A missing member makes a volume unavailable only if it is the last one.
+    let is_missed = matches!(status, VolumeStatus::ServerGone | VolumeStatus::NotThere);
+    let effect = if is_missed && topology.has_replica(config) {
+        VolumeStatus::MissingCopies
+    } else {
+        status
+    };
+    let report = topology.last_report_of(config);
+    VolumeView {
+        id: config.id.as_u32(),
+        collection: config.collection.to_string(),
+        replication: config.placement.to_string(),
+        erasure_coding: config.coding.as_deref().and_then(|coding| {
+            Some(format!("{}, {}", coding.generations.last()?.code, coding.stage.words()))
+        }),
+        ttl: config.ttl.to_string(),
+        disk: config.disk.0.clone(),
+        state: status.word(),
+        reason: reason_in_words(effect, config, topology),
+        shade: match finding_code(effect) {
+            Some(code) => Verdict::from(code.severity()).shade(),
+            None if status == VolumeStatus::Writable => "good",
+            None => "",
+        },
+        copies: topology.reports_of(config).count(),
+        wanted_copies: match config.coding {
+            Some(_) => config.members.len(),
+            None => config.members.len().max(config.placement.copies()),
+        },
+        is_known: report.is_some(),
+        epoch: config.epoch.0,
+        size_bytes: report.map_or(0, VolumeReport::logical_bytes),
+        live_needles: report.map_or(0, |report| report.live_needles),
+        live_bytes: report.map_or(0, |report| report.live_bytes),
+        garbage_bytes: report.map_or(0, |report| report.garbage_bytes),
+        servers: config.members.iter().map(|member| topology.name_of(member.server)).collect(),
+    }
+}
+
+/// The message for a status, with the cause that a member reports.
+fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
+    let sentence = match status {
+        VolumeStatus::OnServer(Condition::Full) => {
+            "serves reads and deletes, and takes no new needles"
+        }
+        // That advice is for a client whose upload was refused.
+        _ => status.sentence().trim_end_matches("request a new fid from the master"),
+    };
+    let sentence = sentence.trim_end_matches(", or ").trim_end_matches(": ");
+    match disks::reason_of(config, topology) {
+        Some(reason) => format!("{sentence}; {reason}"),
+        None => sentence.to_owned(),
+    }
+}
+
+fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
+    let foreign = topology
+        .alive()
+        .flat_map(|server| server.foreign.iter().map(move |foreign| (server, foreign)));
+    let refused = foreign.filter_map(|(server, foreign)| {
+        match plan_admission(replicated, topology, server, foreign) {
+            Admission::Refused(refused) => Some(refused.reason),
+            Admission::Admit(_) | Admission::Admitted(_) => None,
+        }
+    });
+    refused.collect()
+}
+
+/// A collection's name on a page.
+pub fn collection_label(name: &str) -> &str {
+    if name.is_empty() { "(default)" } else { name }
+}
+
+impl EventView {
+    /// When it happened, for people.
+    pub fn ago(&self) -> String {
+        format!("{} ago", in_words(self.secs_ago))
+    }
+}
+
+impl ServerView {
+    /// The age of its last heartbeat, in words.
+    pub fn heard(&self) -> String {
+        format!("{} ago", in_words(self.heard_secs_ago as u64))
+    }
+}
+
+impl VolumeView {
+    #[doc(hidden)]
+    pub fn collection_label(&self) -> &str {
+        collection_label(&self.collection)
+    }
+
+    /// Its state, for people.
+    #[doc(hidden)]
+    pub fn state_words(&self) -> String {
+        self.state.replace('_', " ")
+    }
+
+    /// The percentage of the file that is garbage.
+    #[doc(hidden)]
+    pub fn garbage_percent(&self) -> u64 {
+        let scaled = u128::from(self.garbage_bytes) * 100;
+        let percent = scaled.checked_div(u128::from(self.size_bytes)).unwrap_or(0);
+        u64::try_from(percent).unwrap_or(100)
+    }
+}

@@ -1,0 +1,207 @@
+//! The capacity of each volume server for new replicas.
+//!
+//! A slot is free if its directory is not low on space, and it is not promised to a volume that is
+//! still to be created.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use dulse_master_raft::cluster_state::ClusterState;
+use dulse_shared::{
+    capacity::Work,
+    id::{ReplicaPlacement, ServerId, VolumeId},
+    wire::{DirReport, DiskType, Incarnation},
+};
+
+use super::{LocationFilter, PlacementError, pending::reserves_slot};
+use crate::topology::{Topology, VolumeServer, host_of};
+
+/// Without `--max-volumes`, a server with this much space for a new volume has a free slot.
+pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
+
+/// The capacity of a server that accepts new volumes, on its disks of one type.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerCapacity {
+    pub server: ServerId,
+    pub incarnation: Incarnation,
+    /// `host:port` of its public listener.
+    pub url: String,
+    pub(crate) data_center: String,
+    pub(crate) rack: String,
+    /// The machines in its rack with disks of this type, including those that are down or full.
+    pub(crate) rack_machines: usize,
+    pub free_slots: u64,
+    /// The free bytes in its directories that are not low on space.
+    pub(crate) free_bytes: u64,
+    /// The largest new or moved replica that fits.
+    pub new_replica_bytes: u64,
+    /// The same for a lost replica or shard. Uploads have filled its old disk that far, so a new disk of the same
+    /// size could otherwise not replace it.
+    pub(crate) repair_bytes: u64,
+    /// The slots for those, which include the slots of directories that are low on space.
+    pub(crate) repair_slots: u64,
+    /// The bytes for stubs, and for shards that replace larger files. It includes most of the reserve.
+    pub(crate) reclaim_bytes: u64,
+}
+
+impl ServerCapacity {
+    /// The machine it runs on: the host part of its address.
+    pub(crate) fn host(&self) -> &str {
+        host_of(&self.url)
+    }
+
+    /// Whether replicas in its rack must be on separate machines: they must where enough exist. Otherwise an
+    /// outage or a full machine would leave volumes that depend on one machine for good.
+    pub(crate) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
+        self.rack_machines > usize::from(placement.same_rack())
+    }
+
+    /// Whether it may be the primary under `location`.
+    pub(crate) fn matches(&self, location: &LocationFilter) -> bool {
+        location.matches(&self.data_center, &self.rack, &self.url)
+    }
+
+    /// Reserves one slot and `bytes`.
+    pub(crate) fn take_slot(&mut self, bytes: u64) {
+        self.free_bytes = self.free_bytes.saturating_sub(bytes);
+        self.new_replica_bytes = self.new_replica_bytes.saturating_sub(bytes);
+        self.repair_bytes = self.repair_bytes.saturating_sub(bytes);
+        self.repair_slots = self.repair_slots.saturating_sub(1);
+        self.reclaim_bytes = self.reclaim_bytes.saturating_sub(bytes);
+        self.free_slots = self.free_slots.saturating_sub(1);
+    }
+}
+
+/// Whether a server may get new volumes, capacity aside.
+pub fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
+    server.takes_writes() && !state.leaving.contains(&server.id)
+}
+
+/// Whether an operator has given up a server that is not running.
+pub fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
+    match topology.server(server) {
+        // It has returned since.
+        _ if topology.roster().entry(server).is_some() => false,
+        Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
+        None => state.forgotten.contains_key(&server),
+    }
+}
+
+/// Whether the cluster does not wait for a server: it was forgotten, or has stopped after a complete drain.
+pub fn has_left(state: &ClusterState, topology: &Topology, server: &VolumeServer) -> bool {
+    let is_drained = || {
+        state.leaving.contains(&server.id)
+            && !state.configs().any(|it| it.has_member(server.id) || it.has_shard_on(server.id))
+    };
+    !server.is_alive && (is_forgotten(state, topology, server.id) || is_drained())
+}
+
+/// Whether a server is part of the cluster's shape, running or not: it was neither drained nor forgotten.
+pub(crate) fn is_staying(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
+    !state.leaving.contains(&server) && !is_forgotten(state, topology, server)
+}
+
+/// The disk type for requests that name none: `hdd`, unless the cluster has no such disk. Then it is the type
+/// that most servers have. A server that is merely down counts, so an outage moves no uploads to another type.
+/// Nor do the first `hdd` servers, while they are too few for the replicas that the volumes have.
+pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
+    let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
+    for server in topology.servers().filter(|server| is_staying(state, topology, server.id)) {
+        for disk in server.dirs.iter().map(|dir| &dir.disk).collect::<BTreeSet<_>>() {
+            *servers.entry(disk).or_default() += 1;
+        }
+    }
+    let hdd = DiskType::default();
+    // After a master's restart, only its volumes tell of a server that has not reported yet.
+    let is_awaited = |id| !topology.has_reported(id) && is_staying(state, topology, id);
+    let on_hdd = || state.configs().filter(|it| it.disk == hdd);
+    let needed = match on_hdd().next() {
+        Some(_) => 1,
+        None => state.configs().map(|it| it.placement.copies()).min().unwrap_or(1),
+    };
+    if servers.remove(&hdd).is_some_and(|count| count >= needed)
+        || on_hdd().flat_map(|it| &it.members).any(|member| is_awaited(member.server))
+    {
+        return hdd.clone();
+    }
+    let commonest = servers.into_iter().max_by_key(|(_, count)| *count);
+    commonest.map_or(&hdd, |(disk, _)| disk).clone()
+}
+
+/// The capacities of all servers that accept volumes and have disks of this type. Never empty.
+pub fn capacities(
+    topology: &Topology,
+    state: &ClusterState,
+    disk: &DiskType,
+) -> Result<Vec<ServerCapacity>, PlacementError> {
+    let servers: Vec<_> = topology.alive().filter(|s| takes_volumes(state, s)).collect();
+    if servers.is_empty() {
+        return Err(PlacementError::NoServer);
+    }
+    let has_disk = |dirs: &[DirReport]| dirs.iter().any(|d| d.disk == *disk);
+    let suited = servers.into_iter().filter(|server| has_disk(&server.dirs));
+    let reserved = reserved_slots(topology, state, disk);
+    let machines = machines_by_rack(topology, state, disk);
+    let capacity = |server: &VolumeServer| {
+        let rack = (&*server.data_center, &*server.rack);
+        let reserved = reserved.get(&server.id).copied().unwrap_or(0);
+        ServerCapacity {
+            server: server.id,
+            incarnation: server.incarnation,
+            url: server.url.clone(),
+            data_center: server.data_center.clone(),
+            rack: server.rack.clone(),
+            rack_machines: machines.get(&rack).map_or(0, BTreeSet::len),
+            free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
+            free_bytes: server.free_bytes(disk),
+            new_replica_bytes: server.usable_bytes(disk, Work::Placement),
+            repair_bytes: server.usable_bytes(disk, Work::Repair),
+            repair_slots: server.repair_slots(disk).saturating_sub(reserved),
+            reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
+        }
+    };
+    let capacities: Vec<ServerCapacity> = suited.map(capacity).collect();
+    if capacities.is_empty() {
+        return Err(PlacementError::NoSuchDisk(disk.0.clone()));
+    }
+    Ok(capacities)
+}
+
+/// The hosts of the servers with disks of this type that were neither drained nor forgotten.
+fn machines_by_rack<'a>(
+    topology: &'a Topology,
+    state: &ClusterState,
+    disk: &DiskType,
+) -> HashMap<(&'a str, &'a str), BTreeSet<&'a str>> {
+    let mut machines: HashMap<_, BTreeSet<_>> = HashMap::new();
+    for server in topology.servers() {
+        if is_staying(state, topology, server.id) && topology.has_disk(server, disk) {
+            let rack = (&*server.data_center, &*server.rack);
+            machines.entry(rack).or_default().insert(host_of(&server.url));
+        }
+    }
+    machines
+}
+
+/// The slots on each server that are promised to volumes which its directories do not count yet.
+fn reserved_slots(
+    topology: &Topology,
+    state: &ClusterState,
+    disk: &DiskType,
+) -> HashMap<ServerId, u64> {
+    // Only these can reserve a slot, and they are few.
+    let unserved = topology.alive().flat_map(|server| &server.unserved).map(|volume| volume.id);
+    let uncounted = topology.alive().flat_map(|server| server.uncounted_volumes());
+    let ids: BTreeSet<VolumeId> =
+        state.unmade.iter().copied().chain(unserved).chain(uncounted).collect();
+    let configs = ids.into_iter().filter_map(|id| state.volume(id));
+    let mut reserved = HashMap::new();
+    for config in configs.filter(|config| config.disk == *disk) {
+        for member in &config.members {
+            let server = topology.server(member.server);
+            if server.is_some_and(|server| reserves_slot(state, config, server)) {
+                *reserved.entry(member.server).or_insert(0) += 1;
+            }
+        }
+    }
+    reserved
+}

@@ -1,0 +1,172 @@
+//! Chooses the target server for a replica that is missing or is being moved.
+
+use std::collections::{BTreeSet, HashMap};
+
+use dulse_master_raft::cluster_state::{ClusterState, Move};
+use dulse_shared::{
+    id::{ReplicaPlacement, ServerId},
+    wire::{DiskType, VolumeConfig, VolumeState},
+};
+
+use super::{ServerCapacity, capacities, choose_server, place_replica};
+use crate::topology::{Topology, VolumeServer};
+
+/// The concurrent transfers to one server. A few at a time finish soon, while the others wait.
+const TRANSFERS_AT_ONCE: usize = 2;
+/// Allows five replicas in one rack, or in as many racks of one data center.
+const ANY_RACKS: ReplicaPlacement = ReplicaPlacement::from_byte(44);
+
+/// Where a missing replica can be created. The public API calls it `Room`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum ReplicaTarget {
+    /// Not yet: the missing member may still return.
+    Later,
+    /// Not now: the servers with capacity are receiving other replicas, or the missing member is in
+    /// maintenance. The volume is readable meanwhile.
+    Busy,
+    /// No server has capacity.
+    Nowhere,
+    /// On this server, which has no replica yet.
+    On(ServerId),
+}
+
+/// Tracks the remaining capacity during one plan. Each target that it finds is charged for the
+/// replica.
+pub struct TargetFinder<'a> {
+    state: &'a ClusterState,
+    topology: &'a Topology,
+    by_disk: HashMap<DiskType, Vec<ServerCapacity>>,
+    /// The running transfers to each server.
+    transfers: HashMap<ServerId, usize>,
+}
+
+impl<'a> TargetFinder<'a> {
+    /// Starts with the transfers that are already running for the `degraded` volumes.
+    pub fn new(
+        state: &'a ClusterState,
+        topology: &'a Topology,
+        degraded: impl Iterator<Item = &'a VolumeConfig>,
+    ) -> Self {
+        let mut transfers = HashMap::new();
+        for config in degraded {
+            if let VolumeState::Repairing { target } = config.state
+                && topology.has_replica(config)
+                && !config.has_stubs()
+            {
+                *transfers.entry(target).or_default() += 1;
+            }
+        }
+        Self { state, topology, by_disk: HashMap::new(), transfers }
+    }
+
+    /// Takes the space for all the replicas that a volume would lack under `placement`. Whether they fit.
+    pub(crate) fn reserve_for(
+        &mut self,
+        config: &VolumeConfig,
+        placement: ReplicaPlacement,
+        bytes: u64,
+    ) -> bool {
+        let Self { state, topology, by_disk, .. } = self;
+        let find = || capacities(topology, state, &config.disk).unwrap_or_default();
+        let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
+        let members = config.members.iter().filter_map(|member| topology.server(member.server));
+        let mut servers: Vec<&VolumeServer> = members.collect();
+        while servers.len() < placement.copies() {
+            let is_other = |capacity: &ServerCapacity| {
+                servers.iter().all(|server| server.id != capacity.server)
+            };
+            let placed = place_replica(placement, &servers, capacities, bytes, is_other);
+            let Some(server) = placed.and_then(|id| topology.server(id)) else { return false };
+            servers.push(server);
+        }
+        true
+    }
+
+    /// Whether any server could take another replica of a volume, now or after its running
+    /// transfers.
+    pub fn has_target(&mut self, config: &VolumeConfig) -> bool {
+        self.find(config, None, |_| false) != ReplicaTarget::Nowhere
+    }
+
+    /// Finds a server for one more replica, among those that have not recently refused it. For a
+    /// move, only its destination qualifies.
+    pub fn find(
+        &mut self,
+        config: &VolumeConfig,
+        moved: Option<&Move>,
+        has_refused: impl Fn(ServerId) -> bool,
+    ) -> ReplicaTarget {
+        let Self { state, topology, by_disk, transfers } = self;
+        let find = || capacities(topology, state, &config.disk).unwrap_or_default();
+        let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
+        let holders: Vec<ServerId> = config.holders().map(|member| member.server).collect();
+        let can_take = |capacity: &ServerCapacity| {
+            // Files that are already there may be the last remains of some data.
+            let has_files = || {
+                topology.server(capacity.server).is_none_or(|server| {
+                    server.volumes.contains_key(&config.id) || server.has_unusable_files(config.id)
+                })
+            };
+            // The source of a move that has not ended yet could never join.
+            let is_meant = moved.is_none_or(|moved| moved.to == capacity.server)
+                && !state.is_leaving(config.id, capacity.server);
+            is_meant
+                && !holders.contains(&capacity.server)
+                && !has_refused(capacity.server)
+                && !has_files()
+        };
+        let mut servers: Vec<&VolumeServer> =
+            topology.reports_of(config).map(|(server, _)| server).collect();
+        servers.retain(|server| {
+            let is_moved = moved.is_some_and(|moved| moved.from == server.id);
+            !is_moved && !state.leaving.contains(&server.id)
+        });
+        let bytes = topology.largest_replica_bytes(config);
+        if config.has_stubs() {
+            let stub = place_stub(config, &servers, capacities, bytes, &can_take);
+            return stub.map_or(ReplicaTarget::Nowhere, ReplicaTarget::On);
+        }
+        let is_free = |capacity: &ServerCapacity| {
+            transfers.get(&capacity.server).is_none_or(|n| *n < TRANSFERS_AT_ONCE)
+        };
+        let is_lost = topology.reports_of(config).count() < config.log_copies();
+        let mut place = |may_take: &dyn Fn(&ServerCapacity) -> bool| {
+            if !is_lost {
+                return place_replica(config.placement, &servers, capacities, bytes, may_take);
+            }
+            let fits = |capacity: &ServerCapacity| {
+                capacity.repair_slots > 0 && capacity.repair_bytes > bytes && may_take(capacity)
+            };
+            let capacity = choose_server(config.placement, &servers, capacities, fits)?;
+            capacity.take_slot(bytes);
+            Some(capacity.server)
+        };
+        if let Some(server) = place(&|capacity| can_take(capacity) && is_free(capacity)) {
+            *transfers.entry(server).or_default() += 1;
+            return ReplicaTarget::On(server);
+        }
+        if place(&can_take).is_some() { ReplicaTarget::Busy } else { ReplicaTarget::Nowhere }
+    }
+}
+
+/// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the
+/// data center, once they span as many racks as that setting asks for. Deletes depend on them, so they need no
+/// free slot and may use the reserve.
+fn place_stub(
+    config: &VolumeConfig,
+    others: &[&VolumeServer],
+    capacities: &mut [ServerCapacity],
+    bytes: u64,
+    can_take: &dyn Fn(&ServerCapacity) -> bool,
+) -> Option<ServerId> {
+    let racks: BTreeSet<&str> = others.iter().map(|server| &*server.rack).collect();
+    let needs_rack = racks.len() <= config.placement.other_racks().into();
+    let fits = |capacity: &ServerCapacity| {
+        can_take(capacity) && !(needs_rack && racks.contains(&*capacity.rack))
+    };
+    let capacity = choose_server(ANY_RACKS, others, capacities, |capacity| {
+        capacity.reclaim_bytes > bytes && fits(capacity)
+    })?;
+    capacity.take_slot(bytes);
+    Some(capacity.server)
+}

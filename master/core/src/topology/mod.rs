@@ -1,0 +1,26 @@
+//! What the volume servers report: which are alive, their replicas and their free space.
+//!
+//! This is soft state. Each master rebuilds it from heartbeats within a second of starting, and
+//! never persists it. Only the replicated state says which servers belong to the cluster, and who is a
+//! member of a volume.
+//!
+//! A *run*, or incarnation, is one lifetime of a server's process. A restart begins a new one.
+//!
+//! Pure: time is passed in, and nothing here performs I/O.
+
+pub mod addresses;
+pub(crate) mod contradiction;
+mod copies;
+pub mod replicas;
+mod server;
+mod servers;
+mod stalls;
+
+pub(crate) use copies::{DirectoryFacts, Fork, RefusedCopy};
+pub use dulse_shared::net::public_url::host_of;
+pub use server::{Change, VolumeServer, has_healthy_replica};
+pub(crate) use server::{
+    Loss, ServerDetails, Unreachable, full_address, replica_bytes, usable_bytes, with_index,
+};
+pub use servers::Topology;
+pub(crate) use servers::{Received, Rejection, SILENCE_LIMIT};

@@ -1,0 +1,288 @@
+//! Every replica of a volume that running servers have, in service or not. Findings and commands all go by this. Pure.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
+use dulse_protocol::replicas::{Contents, SetAsideReplica};
+use dulse_shared::{
+    id::VolumeId,
+    plural::counted,
+    wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeReport},
+};
+
+use super::{
+    RefusedCopy, Topology, VolumeServer,
+    contradiction::{is_same_kind, may_be_former_replica},
+    has_healthy_replica,
+};
+
+/// The last second that an HTTP date can express.
+const END_OF_DATES_SECS: u64 = 253_402_300_799;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Standing<'a> {
+    /// A member of this epoch or of the last open one, with all acknowledged writes.
+    Current,
+    /// A member of the last open epoch without them, or without the sidecar that would show them.
+    Stale,
+    /// On another server, or of a lost volume. Even if it contains the mark, it may lack later writes.
+    Unassigned,
+    SetAside(&'a SetAsideReplica),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct FoundReplica<'a> {
+    pub server: &'a VolumeServer,
+    pub(crate) standing: Standing<'a>,
+    pub contents: Contents,
+    pub has_sidecar: bool,
+    /// It has tested itself against the mark, and failed.
+    lacks_mark: bool,
+}
+
+impl<'a> FoundReplica<'a> {
+    fn of_set_aside(server: &'a VolumeServer, replica: &'a SetAsideReplica) -> Self {
+        let (standing, contents) = (Standing::SetAside(replica), replica.contents);
+        Self { server, standing, contents, has_sidecar: true, lacks_mark: false }
+    }
+
+    pub fn is_current(&self) -> bool {
+        self.standing == Standing::Current
+    }
+
+    pub fn set_aside(&self) -> Option<&'a SetAsideReplica> {
+        if let Standing::SetAside(replica) = self.standing { Some(replica) } else { None }
+    }
+
+    /// What commands call it.
+    pub fn name(&self) -> String {
+        match self.set_aside() {
+            Some(replica) => format!("{}/{}", self.server.url, replica.name),
+            None => self.server.url.clone(),
+        }
+    }
+
+    /// Orders replicas by their last write. Epochs cannot, because two histories may reuse them.
+    pub(crate) fn recency(&self) -> (u64, u64, u64) {
+        let Contents { modified_at_secs, records, live_needles, .. } = self.contents;
+        (modified_at_secs, records, live_needles)
+    }
+
+    /// Whether it has any record, or stands for the volume without one.
+    fn counts(&self) -> bool {
+        self.standing != Standing::Unassigned || self.recency() != (0, 0, 0)
+    }
+
+    /// The higher, the more of the acknowledged writes it is likely to have.
+    pub fn rank(&self) -> impl Ord + use<> {
+        let contains_mark = self.has_sidecar && !self.lacks_mark && self.set_aside().is_none();
+        (self.is_current(), contains_mark, self.recency())
+    }
+}
+
+impl fmt::Display for FoundReplica<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Contents { live_needles, modified_at_secs, .. } = self.contents;
+        write!(f, "{} ({}", self.name(), counted(live_needles as usize, "file"))?;
+        if (1..=END_OF_DATES_SECS).contains(&modified_at_secs) {
+            let at = UNIX_EPOCH + Duration::from_secs(modified_at_secs);
+            write!(f, ", last written {}", httpdate::fmt_http_date(at))?;
+        }
+        if !self.has_sidecar {
+            f.write_str(", without its .dulse file")?;
+        } else if self.lacks_mark {
+            f.write_str(", lacks acknowledged writes")?;
+        }
+        f.write_str(")")
+    }
+}
+
+/// The usable replicas of a volume that exists or is lost, the best first.
+pub fn find_replicas<'a>(
+    state: &ClusterState,
+    topology: &'a Topology,
+    config: &VolumeConfig,
+) -> Vec<FoundReplica<'a>> {
+    let in_place = topology.alive().filter_map(|server| in_place(state, server, config));
+    let mut found: Vec<_> = in_place.filter(FoundReplica::counts).collect();
+    found.extend(find_set_aside(topology, config.id));
+    found.sort_by_key(|replica| std::cmp::Reverse(replica.rank()));
+    found
+}
+
+/// Those that are set aside. They outlast their volume.
+pub fn find_set_aside(topology: &Topology, id: VolumeId) -> Vec<FoundReplica<'_>> {
+    let of_each = topology.alive().flat_map(|server| {
+        let replicas = server.set_aside.iter().filter(move |replica| replica.volume == id);
+        replicas.map(|replica| FoundReplica::of_set_aside(server, replica))
+    });
+    of_each.collect()
+}
+
+/// The addresses of the servers that may have current replicas of these volumes, but are unreachable or cannot use them.
+pub fn absent_holders<'a>(
+    topology: &Topology,
+    configs: impl IntoIterator<Item = &'a VolumeConfig>,
+) -> Vec<String> {
+    let is_absent = |id: VolumeId, server: &VolumeServer| {
+        let has_failed =
+            server.volumes.get(&id).is_some_and(|it| it.condition == Condition::Failed);
+        !server.is_alive || has_failed || server.unserved_reason(id).is_some()
+    };
+    let absent = configs.into_iter().flat_map(|config| {
+        let holders = config.holders().map(|holder| holder.server);
+        holders.filter(move |id| topology.server(*id).is_none_or(|it| is_absent(config.id, it)))
+    });
+    absent.collect::<BTreeSet<_>>().into_iter().map(|id| topology.name_of(id)).collect()
+}
+
+fn in_place<'a>(
+    state: &ClusterState,
+    server: &'a VolumeServer,
+    config: &VolumeConfig,
+) -> Option<FoundReplica<'a>> {
+    let (contents, has_sidecar) = match server.volumes.get(&config.id) {
+        Some(report) if is_same_kind(config, report) && has_healthy_replica(server, config.id) => {
+            let mut contents = Contents::from(report);
+            if config.closed && contents.records <= 1 {
+                // Imported and restored files count as one record, with the time of their arrival.
+                contents.modified_at_secs = 0;
+            }
+            (contents, true)
+        }
+        Some(_) => return None,
+        None => {
+            let file = server.foreign.iter().find(|file| may_be_replica(config, file))?;
+            (Contents { live_needles: file.live_needles, ..Contents::default() }, false)
+        }
+    };
+    let lacks_mark = server.is_stale(config);
+    let standing = match is_holder(state, config, server) {
+        true if has_sidecar && !lacks_mark => Standing::Current,
+        true if has_sidecar && is_joining(config, server) => Standing::Unassigned,
+        true => Standing::Stale,
+        false => Standing::Unassigned,
+    };
+    Some(FoundReplica { server, standing, contents, has_sidecar, lacks_mark })
+}
+
+/// Whether a holder was not in the last open epoch. It calls itself stale until it learns that its repair has ended.
+fn is_joining(config: &VolumeConfig, server: &VolumeServer) -> bool {
+    let last = config.last_writable.as_ref();
+    last.is_some_and(|last| last.members.iter().all(|member| member.server != server.id))
+}
+
+fn is_holder(state: &ClusterState, config: &VolumeConfig, server: &VolumeServer) -> bool {
+    state.volume(config.id).is_some() && config.holders().any(|holder| holder.server == server.id)
+}
+
+/// Whether files without a sidecar can be of this volume: dulse wrote them, or the volume was imported.
+pub(crate) fn may_be_replica(config: &VolumeConfig, file: &ForeignVolume) -> bool {
+    (config.id, &config.collection, config.ttl) == (file.id, &file.collection, file.ttl)
+        && (config.closed || file.is_own)
+}
+
+/// Whether a volume's mark is in its log, where only a sidecar can show that files contain it.
+pub fn needs_sidecar(marks: &Marks, id: VolumeId) -> bool {
+    marks.of(id).position.tip.epoch > Epoch::default()
+}
+
+/// Whether a non-member's replica is removed without an operator, once the volume has all its members. Otherwise the
+/// masters cannot explain it: it was copied by hand, or they were rolled back.
+pub(crate) fn is_former_replica(
+    state: &ClusterState,
+    marks: &Marks,
+    config: &VolumeConfig,
+    server: &VolumeServer,
+    report: &VolumeReport,
+) -> bool {
+    let was_reset = marks.of(config.id).reset > Epoch(1);
+    report.epoch <= config.epoch
+        && (was_reset || may_be_former_replica(state, config, server.id, report))
+}
+
+/// The volumes of which a server has a replica that is not current.
+pub fn out_of_service(state: &ClusterState, server: &VolumeServer) -> BTreeSet<VolumeId> {
+    let is_current = |id: &VolumeId| {
+        state
+            .volume(*id)
+            .is_some_and(|config| config.has_member(server.id) && !server.is_stale(config))
+    };
+    let reported = server.volumes.keys().copied().filter(|id| !is_current(id));
+    let foreign = server.foreign.iter().map(|file| file.id);
+    reported.chain(foreign).chain(server.set_aside.iter().map(|replica| replica.volume)).collect()
+}
+
+/// Whether the volume has files besides those of its members: on a running server, or set aside on any.
+pub(crate) fn has_other_replicas(topology: &Topology, config: &VolumeConfig) -> bool {
+    topology.servers().any(|server| {
+        (server.is_alive
+            && server.volumes.contains_key(&config.id)
+            && !config.has_member(server.id))
+            || server.set_aside.iter().any(|replica| replica.volume == config.id)
+    })
+}
+
+/// The volumes of a refused directory of which no running server has a current replica.
+pub fn needed_from(
+    state: &ClusterState,
+    topology: &Topology,
+    marks: &Marks,
+    copy: &RefusedCopy,
+) -> Vec<VolumeId> {
+    let configs = copy.volumes.iter().filter_map(|id| marks.config(state, *id));
+    let needed = configs.filter(|config| !has_current_replica(state, topology, config));
+    needed.map(|config| config.id).collect()
+}
+
+pub fn has_current_replica(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> bool {
+    let holders = config.holders().filter_map(|holder| topology.server(holder.server));
+    let mut found = holders.filter(|it| it.is_alive).filter_map(|it| in_place(state, it, config));
+    found.any(|replica| replica.is_current())
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_master_raft::cluster_state::Command;
+    use dulse_shared::{
+        clock::Clock,
+        wire::{Incarnation, Member},
+    };
+
+    use super::*;
+    use crate::testing::{cluster, heartbeat, plain_layout, report, server, volume};
+
+    #[test]
+    fn only_a_member_of_the_last_open_epoch_is_called_stale() {
+        let (mut state, key, run) = (
+            ClusterState { cluster: Some(cluster()), ..ClusterState::default() },
+            plain_layout(),
+            Incarnation(1),
+        );
+        state.apply(&Command::CreateVolumes {
+            collection: key.collection,
+            placement: "001".parse().unwrap(),
+            ttl: key.ttl,
+            disk: key.disk,
+            members: vec![vec![(server(1), run), (server(2), run)]],
+        });
+        let mut config = state.volume(volume(1)).unwrap().clone();
+        config.members.push(Member { server: server(3), run });
+        let is_stale = |n| {
+            let now = Clock::manual(1).boot();
+            let mut known = VolumeServer::new(server(n), run, now);
+            known.apply(heartbeat(n, vec![report(1)]), now);
+            known.stale.insert(config.id, config.epoch);
+            in_place(&state, &known, &config).unwrap().standing == Standing::Stale
+        };
+        assert_eq!([2, 3].map(is_stale), [true, false]);
+    }
+}

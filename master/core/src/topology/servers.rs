@@ -1,0 +1,350 @@
+//! All volume servers that have reported or are in the roster, and which of them are alive.
+//!
+//! A heartbeat is a full report, or a delta on the previous one. A replayed heartbeat changes
+//! nothing, and a delta on any other base makes the master ask for a full report. A server is dead
+//! after [`SILENCE_LIMIT`] without a heartbeat. One that is not in the roster stays for a day, so that
+//! status pages can name it.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use dulse_master_raft::cluster_state::roster::Roster;
+use dulse_protocol::heartbeat::{DiskState, ServerFacts};
+use dulse_shared::{
+    clock::BootTime,
+    id::{ServerId, VolumeId},
+    wire::{DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
+};
+
+use super::{
+    copies::RefusedCopies,
+    server::{Change, Loss, ServerDetails, Unreachable, VolumeServer, replica_bytes},
+};
+
+/// The heartbeat timeout: four heartbeat intervals.
+pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
+/// Long enough that an operator still sees a dead server the next morning.
+const REMEMBER_DEAD: Duration = Duration::from_secs(24 * 3600);
+/// Including dead ones. It bounds the memory that a stranger on the cluster port can take.
+const MAX_SERVERS: usize = 10_000;
+
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Topology {
+    servers: BTreeMap<ServerId, VolumeServer>,
+    /// As last applied.
+    roster: Arc<Roster>,
+    pub copies: RefusedCopies,
+}
+
+/// The result of recording a heartbeat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Received {
+    /// The sequence number of the last applied report. 0 asks for a full one.
+    pub acknowledged: u64,
+    pub change: Change,
+}
+
+/// Why a heartbeat was rejected.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Rejection {
+    /// Another run of the same server is alive.
+    #[error(
+        "server {server} is already running at {url}: two servers must not share a data \
+         directory or a copy of one; stop the copy, and move its directory aside"
+    )]
+    Twin {
+        server: ServerId,
+        /// The address of the other run.
+        url: String,
+    },
+    #[error("cannot register the volume server: the limit of {MAX_SERVERS} servers is reached")]
+    TooMany,
+}
+
+impl Topology {
+    /// Records a heartbeat.
+    pub fn receive(&mut self, heartbeat: Heartbeat, now: BootTime) -> Result<Received, Rejection> {
+        let is_full = heartbeat.since == 0;
+        let Some(server) = self.servers.get_mut(&heartbeat.server) else {
+            if !is_full {
+                return Ok(Received::asking_for_all(Change::None));
+            }
+            if self.servers.len() >= MAX_SERVERS {
+                return Err(Rejection::TooMany);
+            }
+            let server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);
+            self.copies.clear(&heartbeat.url);
+            let server = self.servers.entry(heartbeat.server).or_insert(server);
+            return Ok(take_report(server, heartbeat, now));
+        };
+        let restarted = begin_incarnation(server, &heartbeat, now)?;
+        self.copies.clear(&heartbeat.url);
+        if server.seq != 0 && heartbeat.seq <= server.seq {
+            let acknowledged = server.seq;
+            let change = restarted;
+            return Ok(Received { acknowledged, change });
+        }
+        if !is_full && heartbeat.since != server.seq {
+            let change = restarted.max(mark_seen(server, now));
+            return Ok(Received::asking_for_all(change));
+        }
+        let mut received = take_report(server, heartbeat, now);
+        received.change = received.change.max(restarted);
+        Ok(received)
+    }
+
+    /// Takes over the applied roster. Its servers are listed from now on, whether or not they report.
+    pub(crate) fn follow_roster(&mut self, roster: &Arc<Roster>, now: BootTime) {
+        if Arc::ptr_eq(&self.roster, roster) {
+            return;
+        }
+        for (id, entry) in &roster.servers {
+            if !self.has_reported(*id) {
+                self.servers.insert(*id, VolumeServer::absent(*id, entry, now));
+            }
+        }
+        self.roster = roster.clone();
+    }
+
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// Whether a server has disks of this type, or had them when it last ran.
+    pub(crate) fn has_disk(&self, server: &VolumeServer, disk: &DiskType) -> bool {
+        match self.roster.entry(server.id).filter(|_| server.seq == 0) {
+            Some(entry) => entry.disks.contains(disk),
+            None => server.dirs.iter().any(|dir| dir.disk == *disk),
+        }
+    }
+
+    /// Records the outcomes of calls to these runs.
+    pub(crate) fn note_reachability(
+        &mut self,
+        outcomes: impl IntoIterator<Item = (Member, Option<Unreachable>)>,
+    ) -> Change {
+        for (member, unreachable) in outcomes {
+            let server = self.servers.get_mut(&member.server);
+            if let Some(server) = server.filter(|server| server.incarnation == member.run) {
+                server.unreachable = unreachable;
+            }
+        }
+        // S3 and replication need only the cluster port, and a firewall may close the other on purpose.
+        let is_cut_off = |server: &VolumeServer| {
+            server.unreachable.as_ref().is_some_and(|it| it.is_cluster_port)
+        };
+        // If all are, the fault is probably this master's, and avoiding them would help nobody.
+        let reaches_one = !self.alive().all(is_cut_off);
+        let mut change = Change::None;
+        for server in self.servers.values_mut() {
+            let is_avoided = reaches_one && is_cut_off(server);
+            if std::mem::replace(&mut server.is_avoided, is_avoided) != is_avoided {
+                change = Change::Layout;
+            }
+        }
+        change
+    }
+
+    /// Records the response to a creation, unless the server has restarted since.
+    pub(crate) fn record_creation(
+        &mut self,
+        member: Member,
+        report: VolumeReport,
+        now: BootTime,
+    ) -> Change {
+        match self.servers.get_mut(&member.server) {
+            Some(known) if known.incarnation == member.run => known.record_creation(report, now),
+            _ => Change::None,
+        }
+    }
+
+    /// Declares silent servers dead, and returns them. Drops those that have been dead for a day,
+    /// unless they are in the roster.
+    pub(crate) fn expire(&mut self, now: BootTime) -> Vec<ServerId> {
+        self.copies.expire(now);
+        self.servers.retain(|id, server| {
+            server.is_alive
+                || now.since(server.last_seen) < REMEMBER_DEAD
+                || self.roster.entry(*id).is_some()
+        });
+        let silent = self
+            .servers
+            .values_mut()
+            .filter(|server| server.is_alive && now.since(server.last_seen) >= SILENCE_LIMIT);
+        silent
+            .map(|server| {
+                lose(server, Loss::Silent);
+                server.id
+            })
+            .collect()
+    }
+
+    /// Declares one run of a server dead, because a probe found its process gone.
+    pub(crate) fn declare_dead(&mut self, server: ServerId, incarnation: Incarnation) -> Change {
+        match self.servers.get_mut(&server) {
+            Some(known) if known.incarnation == incarnation && known.is_alive => {
+                lose(known, Loss::Died);
+                Change::Layout
+            }
+            _ => Change::None,
+        }
+    }
+
+    /// Records the device numbers that came with a heartbeat, if there is one for each directory.
+    pub(crate) fn note_file_systems(&mut self, server: ServerId, devices: Vec<u64>) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        let devices = if devices.len() == server.dirs.len() { devices } else { Vec::new() };
+        let change = if server.file_systems == devices { Change::None } else { Change::Sizes };
+        server.file_systems = devices;
+        change
+    }
+
+    /// Records which of a server's replicas are stale or set aside.
+    pub(crate) fn note_replicas(&mut self, server: ServerId, facts: &ServerFacts) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        server.set_aside.clone_from(&facts.set_aside);
+        let before = std::mem::replace(&mut server.stale, facts.stale.iter().copied().collect());
+        if before == server.stale { Change::None } else { Change::Layout }
+    }
+
+    pub(crate) fn note_disks(&mut self, server: ServerId, mut disks: Vec<DiskState>) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        let was_stalled = server.is_stalled();
+        disks.truncate(server.dirs.len());
+        server.disks = disks;
+        if was_stalled == server.is_stalled() { Change::None } else { Change::Layout }
+    }
+
+    pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {
+        if let Some(server) = self.servers.get_mut(&server) {
+            server.details = details;
+        }
+    }
+
+    /// A server, dead or alive.
+    pub fn server(&self, id: ServerId) -> Option<&VolumeServer> {
+        self.servers.get(&id)
+    }
+
+    /// A server's address, or its id if the address is unknown.
+    pub fn name_of(&self, id: ServerId) -> String {
+        let known = self.server(id).filter(|server| !server.url.is_empty());
+        known.map_or_else(|| id.to_string(), |server| server.url.clone())
+    }
+
+    /// Whether a server has reported, though it may be dead by now.
+    pub(crate) fn has_reported(&self, id: ServerId) -> bool {
+        self.server(id).is_some_and(|server| server.seq > 0)
+    }
+
+    /// All servers, dead ones included.
+    pub fn servers(&self) -> impl Iterator<Item = &VolumeServer> {
+        self.servers.values()
+    }
+
+    /// The selected servers, sorted by data center, rack and address.
+    pub fn by_place(&self, is_shown: impl Fn(&VolumeServer) -> bool) -> Vec<&VolumeServer> {
+        let mut servers: Vec<_> = self.servers().filter(|server| is_shown(server)).collect();
+        servers.sort_by(|a, b| {
+            (&a.data_center, &a.rack, &a.url).cmp(&(&b.data_center, &b.rack, &b.url))
+        });
+        servers
+    }
+
+    pub fn alive(&self) -> impl Iterator<Item = &VolumeServer> {
+        self.servers().filter(|server| server.is_alive)
+    }
+
+    /// A live server's report of a volume.
+    pub fn live_report(
+        &self,
+        server: ServerId,
+        volume: VolumeId,
+    ) -> Option<(&VolumeServer, &VolumeReport)> {
+        let server = self.server(server).filter(|server| server.is_alive)?;
+        Some((server, server.volumes.get(&volume)?))
+    }
+
+    /// The reports of the live members that have a replica.
+    pub fn reports_of(
+        &self,
+        config: &VolumeConfig,
+    ) -> impl Iterator<Item = (&VolumeServer, &VolumeReport)> {
+        config.members.iter().filter_map(|member| self.live_report(member.server, config.id))
+    }
+
+    /// The best known report of a volume: from a live member if possible, and with the most
+    /// needles.
+    pub(crate) fn last_report_of(&self, config: &VolumeConfig) -> Option<&VolumeReport> {
+        let servers = config.members.iter().filter_map(|member| self.server(member.server));
+        let reports = servers.filter_map(|server| {
+            let report = server.volumes.get(&config.id)?;
+            Some((server.is_alive, report.live_needles, report))
+        });
+        reports
+            .max_by_key(|(is_alive, needles, _)| (*is_alive, *needles))
+            .map(|(.., report)| report)
+    }
+
+    /// The space that a server needs to receive the volume. Members vacuum separately, so their replicas differ in
+    /// size, and any of them may be the source.
+    pub fn largest_replica_bytes(&self, config: &VolumeConfig) -> u64 {
+        self.reports_of(config).map(|(_, report)| replica_bytes(report)).max().unwrap_or(0)
+    }
+
+    /// Whether any live member has a replica.
+    pub fn has_replica(&self, config: &VolumeConfig) -> bool {
+        self.reports_of(config).next().is_some()
+    }
+}
+
+impl Received {
+    fn asking_for_all(change: Change) -> Self {
+        Self { acknowledged: 0, change }
+    }
+}
+
+/// Resets a server's entry when a new run reports, because its deltas do not build on the old
+/// run's.
+///
+/// An older run, or one at another address, is accepted only once the current one is silent. Either
+/// a clock went back, or a second process runs on a copy of the directory.
+fn begin_incarnation(
+    server: &mut VolumeServer,
+    heartbeat: &Heartbeat,
+    now: BootTime,
+) -> Result<Change, Rejection> {
+    if heartbeat.incarnation == server.incarnation {
+        return Ok(Change::None);
+    }
+    let is_present_alive = server.is_alive && now.since(server.last_seen) < SILENCE_LIMIT;
+    let is_doubtful = heartbeat.incarnation < server.incarnation || heartbeat.url != server.url;
+    if is_doubtful && is_present_alive {
+        return Err(Rejection::Twin { server: server.id, url: server.url.clone() });
+    }
+    *server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);
+    Ok(Change::Layout)
+}
+
+fn mark_seen(server: &mut VolumeServer, now: BootTime) -> Change {
+    server.last_seen = now;
+    // A server is not used until its first full report has been applied.
+    if server.is_alive || server.seq == 0 {
+        return Change::None;
+    }
+    server.is_alive = true;
+    server.loss = None;
+    Change::Layout
+}
+
+fn lose(server: &mut VolumeServer, loss: Loss) {
+    server.is_alive = false;
+    server.loss = Some(loss);
+}
+
+fn take_report(server: &mut VolumeServer, heartbeat: Heartbeat, now: BootTime) -> Received {
+    let change = server.apply(heartbeat, now).max(mark_seen(server, now));
+    Received { acknowledged: server.seq, change }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,204 @@
+//! The layouts, and the status and location of each volume.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId},
+    wire::{Condition, DiskType, Epoch, VolumeConfig},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Capacity, Writable};
+use crate::topology::contradiction::Contradiction;
+
+/// The identity of a layout.
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct LayoutKey {
+    pub collection: Collection,
+    /// The number of replicas, and how far apart they are.
+    pub placement: ReplicaPlacement,
+    pub ttl: Ttl,
+    pub disk: DiskType,
+}
+
+/// Whether assignments may pick a volume, and if not, why. Later variants are more severe.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
+pub enum VolumeStatus {
+    Writable,
+    /// Imported: it gets no new fids, but reads, deletes and overwrites work.
+    Closed,
+    /// Committed, but not yet created on every member.
+    Creating,
+    /// A member is shutting down, or its disk has stalled.
+    Stopping,
+    /// A member reports another epoch than the current one.
+    Behind,
+    /// It has too few replicas, or is sealed or under repair.
+    MissingCopies,
+    /// The condition that a member reports.
+    OnServer(Condition),
+    /// Two replicas at the same log position have different contents.
+    Diverged,
+    /// A member lacks acknowledged writes.
+    Stale,
+    /// A member has a file with this id but another collection or TTL.
+    OtherKind,
+    /// A live member lacks its replica.
+    NotThere,
+    /// A member is unreachable.
+    ServerGone,
+}
+
+impl VolumeStatus {
+    /// The name in JSON responses.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Writable => "writable",
+            Self::Closed => "closed",
+            Self::Creating => "creating",
+            Self::Stopping => "stopping",
+            Self::Behind => "behind",
+            Self::MissingCopies => "missing_copies",
+            Self::OnServer(condition) => condition.word(),
+            Self::Diverged => "diverged",
+            Self::Stale => "stale",
+            Self::OtherKind => "other_kind",
+            Self::NotThere => "not_there",
+            Self::ServerGone => "server_gone",
+        }
+    }
+
+    /// A message for operators: what it means, and what to do.
+    pub(crate) const fn sentence(self) -> &'static str {
+        match self {
+            Self::Writable => "accepts new needles",
+            Self::Closed => "is imported: readable, but excluded from new assignments",
+            Self::Creating => "is being created",
+            Self::Stopping => "is on a server that is shutting down, or whose disk has stalled",
+            Self::Behind => {
+                "is waiting for a server to apply the latest configuration: check the volume \
+                 server's log if this persists"
+            }
+            Self::MissingCopies => {
+                "is under-replicated: add a volume server if re-replication does not start"
+            }
+            Self::OnServer(condition) => condition.sentence(),
+            Self::Diverged => {
+                "is inconsistent across replicas and excluded from new assignments: run `dulse \
+                 volume repair ID` to compare the replicas and choose one to keep"
+            }
+            Self::Stale => {
+                "is unavailable because its replica lacks acknowledged writes: put back the newer \
+                 files, or see `dulse status`"
+            }
+            Self::OtherKind => {
+                "is unavailable because the server's file with that ID has a different collection \
+                 or TTL: restore the correct file"
+            }
+            Self::NotThere => {
+                "is missing from a running server: restart the server with all its data \
+                 directories; if the disk is lost, run `dulse volume restore ID --from DIR` (see \
+                 docs/backup.md), or give the data up with `dulse volume delete ID`"
+            }
+            Self::ServerGone => {
+                "is unavailable because no server with a current replica is reachable: restart the \
+                 server, or run `dulse volume restore ID --from DIR` if it is permanently lost \
+                 (see docs/backup.md)"
+            }
+        }
+    }
+}
+
+/// A server's addresses, data center and rack.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServerLocation {
+    pub server: ServerId,
+    /// `host:port` for the cluster.
+    pub url: String,
+    /// The address for clients.
+    pub public_url: String,
+    /// Whether each client gets the host of its own request in it.
+    #[serde(default)]
+    pub follows_request_host: bool,
+    pub data_center: String,
+    pub rack: String,
+}
+
+/// One volume's status and location.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PlacedVolume {
+    pub epoch: Epoch,
+    pub status: VolumeStatus,
+    /// The live members that have a replica.
+    pub holders: Arc<[Arc<ServerLocation>]>,
+    /// Whether the current epoch is writable and has all its members, and each is healthy and
+    /// reports that epoch. If not, the replication loop attends to a replicated volume.
+    pub is_in_sync: bool,
+}
+
+/// The progress of the running repairs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Repairs {
+    pub copies: usize,
+    pub done_bytes: u64,
+    pub total_bytes: u64,
+}
+
+/// The volumes of one layout.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VolumeLayout {
+    /// The volumes that assignments pick from.
+    pub(crate) writable: Writable,
+    /// The bytes that still fit into them.
+    pub(crate) remaining_bytes: u64,
+    /// The mean record size, which an assignment of unknown size is expected to take.
+    pub(crate) needle_bytes: u64,
+    /// The number of volumes with a member that has not reported since this master started.
+    pub unreported: usize,
+    /// The number of volumes that will be writable again shortly, after a member's restart.
+    pub(crate) returning: usize,
+}
+
+/// An immutable snapshot of all volumes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Layouts {
+    /// Every volume of the cluster state.
+    pub volumes: HashMap<VolumeId, PlacedVolume>,
+    /// By layout; one exists as soon as it has a volume.
+    pub layouts: HashMap<LayoutKey, VolumeLayout>,
+    /// Where heartbeats and cluster state disagree.
+    pub contradictions: Vec<Contradiction>,
+    /// The number of volumes with each status.
+    pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
+    /// The number of volumes that were never written.
+    pub(crate) unused: usize,
+    pub repairs: Repairs,
+    /// The replica placement of collections that have one of their own.
+    pub placements: BTreeMap<Collection, ReplicaPlacement>,
+    /// The disk type for requests that name none.
+    pub default_disk: DiskType,
+    /// The size at which a volume is full.
+    pub volume_size_limit_bytes: u64,
+    pub capacity: Capacity,
+}
+
+impl Layouts {
+    /// The number of volumes whose status is selected.
+    pub fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
+        let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));
+        counted.map(|(_, count)| count).sum()
+    }
+}
+
+impl LayoutKey {
+    /// Whether the volume belongs to it.
+    pub(crate) fn is_of(&self, config: &VolumeConfig) -> bool {
+        self.placement == config.placement
+            && self.ttl == config.ttl
+            && self.collection == config.collection
+            && self.disk == config.disk
+    }
+}

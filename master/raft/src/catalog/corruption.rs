@@ -1,0 +1,45 @@
+//! Tells a damaged file from other failures, such as a full disk, and turns redb's panics into errors.
+
+use std::{
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use rustix::io::Errno;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Corruption(String);
+
+/// An error that says that the file is damaged.
+pub(super) fn corrupt(reason: impl ToString) -> io::Error {
+    io::Error::other(Corruption(reason.to_string()))
+}
+
+pub fn is_corrupt(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Corruption>())
+}
+
+/// Classifies an error of the database or of the disk below it.
+pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    match error.into() {
+        redb::Error::Io(error)
+            if matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+                || Errno::from_io_error(&error) == Some(Errno::IO) =>
+        {
+            corrupt(error)
+        }
+        redb::Error::Io(error) => error,
+        error @ (redb::Error::PreviousIo | redb::Error::DatabaseAlreadyOpen) => {
+            io::Error::other(error.to_string())
+        }
+        error => corrupt(error),
+    }
+}
+
+/// Runs calls into redb, which trusts its pages and panics on an invalid one.
+pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    catch_unwind(AssertUnwindSafe(call))
+        .unwrap_or_else(|_| Err(corrupt("a database page is invalid")))
+}

@@ -1,0 +1,246 @@
+//! The handle to one master's catalog: opening it, reading it, and applying log entries.
+//!
+//! A reader takes unflushed rows and the file's view under one short lock, so it sees one state. Whoever
+//! meets corruption marks the catalog as damaged, which fails every later read.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_shared::{
+    disk::{PinnedPath, parent},
+    memory::Pool,
+    wire::{Commit, FeatureLevel, Item, Page, Row, Scan, behind_all},
+};
+use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
+use tokio::sync::{Notify, Semaphore};
+
+use super::{
+    corruption::{corrupt, is_corrupt},
+    file::CatalogFile,
+    merge::{Merge, Window},
+    persist::remove_staged,
+    state::{Change, State, between},
+    view::View,
+};
+
+/// The file's name in the master's directory.
+pub(crate) const CATALOG_FILE: &str = "catalog.redb";
+/// Unflushed rows that a scan copies at a time, under the lock.
+const WINDOW: usize = if cfg!(test) { 5 } else { 128 };
+/// Exports and transfers at a time. Each keeps one state of the file from being reused.
+const MAX_STREAMS: usize = 16;
+
+/// The rows of one master. Clones are the same ones.
+#[derive(Clone)]
+pub struct Catalog(pub(super) Arc<Inner>);
+
+pub(super) struct Inner {
+    pub(super) path: PathBuf,
+    /// The file's directory. `None` if the file is simulated.
+    pub(super) dir: Option<PinnedPath>,
+    pub(super) state: RwLock<State>,
+    /// Held while the file is written or replaced. Taken before `state`.
+    pub(super) writing: Mutex<()>,
+    pub(super) streams: Arc<Semaphore>,
+    damage_found: Notify,
+}
+
+impl Catalog {
+    /// Opens the file in `dir`. The catalog is damaged unless the file is readable and its last entry is
+    /// one of the `expected`, from which the log can continue.
+    pub fn open(dir: &Path, expected: std::ops::RangeInclusive<u64>) -> io::Result<Self> {
+        let path = dir.join(CATALOG_FILE);
+        remove_staged(&path)?;
+        let opened = match path.try_exists()? {
+            true => CatalogFile::open_verified(&path).and_then(View::of),
+            false => Ok(View::default()),
+        };
+        let checked = opened.and_then(|view| match view.header.applied {
+            applied if expected.contains(&applied) => Ok(view),
+            0 => Err(corrupt("the file is missing or empty")),
+            applied if applied < *expected.start() => {
+                Err(corrupt("the file is older than the Raft snapshot"))
+            }
+            _ => Err(corrupt("the file is newer than the Raft log")),
+        });
+        match checked {
+            Err(error) if is_corrupt(&error) => {
+                let mut view = View::default();
+                view.header.applied = *expected.start();
+                let catalog = Self::new(path, view);
+                catalog.mark_damaged(&mut catalog.0.state.write(), error.to_string());
+                Ok(catalog)
+            }
+            view => Ok(Self::new(path, view?)),
+        }
+    }
+
+    pub(super) fn new(path: PathBuf, view: View) -> Self {
+        let (applied, format) = (view.header.applied, view.header.format);
+        Self(Arc::new(Inner {
+            dir: PinnedPath::new(parent(&path)).ok(),
+            path,
+            state: RwLock::new(State { view, applied, format, ..State::default() }),
+            writing: Mutex::default(),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            damage_found: Notify::new(),
+        }))
+    }
+
+    /// The last log entry that changed rows here.
+    pub fn applied(&self) -> u64 {
+        self.0.state.read().applied
+    }
+
+    /// Why the catalog is out of service, if it is.
+    pub fn damage(&self) -> Option<String> {
+        self.0.state.read().damage.clone()
+    }
+
+    /// Resolves when damage was found. For one waiter.
+    pub(crate) async fn damage_found(&self) {
+        self.0.damage_found.notified().await;
+    }
+
+    /// Allows the file format of this feature level.
+    pub(crate) fn raise_level(&self, level: FeatureLevel) {
+        let mut state = self.0.state.write();
+        state.format = state.format.max(level.into());
+    }
+
+    /// Whether a flush is due.
+    pub(crate) fn is_due(&self) -> bool {
+        self.0.state.read().changed_bytes as u64 > Pool::CatalogChanges.bytes() / 4
+    }
+
+    /// Whether commits have to wait for a flush.
+    pub fn is_crowded(&self) -> bool {
+        let state = self.0.state.read();
+        state.changed_bytes as u64 > Pool::CatalogChanges.bytes() && state.damage.is_none()
+    }
+
+    /// The rows with these keys, all from one state.
+    pub fn rows(&self, keys: &[String]) -> io::Result<Vec<Option<Row>>> {
+        let copy = |state: &State| -> Vec<_> {
+            keys.iter().map(|key| state.changed.get(key.as_str()).map(Change::row)).collect()
+        };
+        self.read(copy, |changed, view| {
+            keys.iter()
+                .zip(changed)
+                .map(|(key, row)| row.map_or_else(|| view.row(key), Ok))
+                .collect()
+        })
+    }
+
+    /// One page of a key range.
+    pub fn scan(&self, scan: &Scan) -> io::Result<Page> {
+        let (mut items, mut next) = (Vec::new(), Some(scan.from.clone()));
+        while items.len() < scan.limit
+            && let Some(from) = next
+        {
+            let copy = |state: &State| {
+                let mut range = between(&state.changed, &from, &scan.to);
+                let rows = range.by_ref().take(WINDOW);
+                let rows: Window = rows.map(|(key, change)| (key.clone(), change.row())).collect();
+                (rows, range.next().map(|(key, _)| key.to_string()))
+            };
+            next = self.read(copy, |(changed, end), view| {
+                scan_window(scan, &from, end, &changed, view, &mut items)
+            })?;
+        }
+        Ok(Page { items, next, ..Page::default() })
+    }
+
+    /// Applies a log entry atomically, and returns which of its commits held. The list is empty if they
+    /// are not decided now, because the catalog is damaged or includes the entry already.
+    pub fn apply(&self, entry: u64, commits: &[Commit]) -> io::Result<Vec<bool>> {
+        let state = self.0.state.upgradable_read();
+        if entry <= state.applied {
+            return Ok(Vec::new());
+        }
+        let decided = state.require_health().and_then(|()| state.decide(entry, commits));
+        let mut state = RwLockUpgradableReadGuard::upgrade(state);
+        match decided {
+            Ok((held, changes)) => {
+                state.publish(entry, &held, changes);
+                Ok(held)
+            }
+            Err(error) if is_corrupt(&error) => {
+                self.mark_damaged(&mut state, error.to_string());
+                state.backlog.push_back((entry, commits.to_vec()));
+                Ok(Vec::new())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Calls `copy` under the lock, then `read` without it, on one state of a healthy catalog.
+    pub(super) fn read<C, T>(
+        &self,
+        copy: impl FnOnce(&State) -> C,
+        read: impl FnOnce(C, &View) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let state = self.0.state.read();
+        state.require_health()?;
+        let (copied, view, generation) = (copy(&state), state.view.clone(), state.generation);
+        drop(state);
+        read(copied, &view).inspect_err(|error| self.report(generation, error))
+    }
+
+    /// Takes the catalog out of service if `error` is corruption of the current file.
+    pub(super) fn report(&self, generation: u64, error: &io::Error) {
+        let mut state = self.0.state.write();
+        if is_corrupt(error) && state.generation == generation {
+            self.mark_damaged(&mut state, error.to_string());
+        }
+    }
+
+    pub(super) fn mark_damaged(&self, state: &mut State, reason: String) {
+        if state.damage.is_none() {
+            tracing::error!(
+                "{} is damaged: {reason}; it is repaired from another master if one is healthy, \
+                 otherwise run `dulse s3 rebuild`",
+                self.0.path.display()
+            );
+            state.damage = Some(reason);
+            self.0.damage_found.notify_one();
+        }
+    }
+}
+
+/// Adds items until the page is full or the window of changes ends at `end`. Returns where to continue.
+fn scan_window(
+    scan: &Scan,
+    from: &str,
+    end: Option<String>,
+    changed: &Window,
+    view: &View,
+    items: &mut Vec<Item>,
+) -> io::Result<Option<String>> {
+    let to = end.as_deref().unwrap_or(&scan.to);
+    let (mut rows, mut next) = (Merge::new(changed.clone(), view, from)?, None);
+    while items.len() < scan.limit {
+        let Some((key, mut row)) = rows.next()?.filter(|(key, _)| &**key < to) else {
+            // The last prefix may reach beyond the window.
+            return Ok(end.map(|end| end.max(next.unwrap_or_default())));
+        };
+        let Some(prefix) = scan.fold.as_ref().and_then(|fold| fold.prefix_of(&key)) else {
+            if scan.only_heads
+                && let Some((head, _)) = row.value.split_once('\n')
+            {
+                row.value = head.into();
+            }
+            next = Some(format!("{key}\0"));
+            items.push(Item::Row(key, row));
+            continue;
+        };
+        next = behind_all(prefix);
+        items.push(Item::Prefix(prefix.to_owned()));
+        let Some(after) = &next else { return Ok(None) };
+        rows = Merge::new(changed.clone(), view, after)?;
+    }
+    Ok(next)
+}

@@ -1,0 +1,313 @@
+//! The interface to the replicated state.
+//!
+//! A running master implements it with Raft, and tests with a single state in memory. It is kept
+//! small so that the layers above can be tested without consensus.
+
+use std::sync::Arc;
+
+use dulse_shared::{
+    id::ClusterId,
+    net::address::ServerAddress,
+    wire::{ChangeMasters, Code, FindingCode, MasterReport, Problem, Row, Timeline},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+
+use crate::{
+    cluster_state::{
+        ClusterState, Command, Outcome,
+        desired::{DesiredChange, DesiredState, ReplicatedState},
+        marks::Marks,
+    },
+    finding::Finding,
+    raft::{Leadership, ProposeError, Raft},
+};
+
+/// Reads the replicated state and proposes changes to it.
+pub trait ClusterLog: Send + Sync {
+    /// Commits and applies a command, and returns its outcome. Fails unless this master leads.
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The same for the desired state. Requires feature level 3.
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The applied desired state. Do not call it inside [`ClusterLog::visit`], which holds the same
+    /// lock.
+    fn desired(&self) -> Arc<DesiredState>;
+
+    /// Calls `visitor` once with the applied state. It runs under a lock, so it must not block.
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState));
+
+    /// The applied index. It grows with every change of the state.
+    fn applied(&self) -> u64;
+
+    fn leadership(&self) -> Leadership;
+
+    /// Where to forward requests that only the leader can serve.
+    fn forwarding_target(&self) -> Option<ServerAddress> {
+        let Leadership { leader, is_leader, .. } = self.leadership();
+        leader.filter(|_| !is_leader)
+    }
+
+    /// The current term, if this master is the confirmed leader: see [`Leadership::is_leader`].
+    fn confirmed_term(&self) -> Option<u64> {
+        let Leadership { is_leader, term, .. } = self.leadership();
+        is_leader.then_some(term)
+    }
+
+    /// Whether this master won the election, even if the cluster is not yet founded or is still
+    /// recovering.
+    fn is_elected(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// Whether a quorum confirmed this leader so recently that it cannot have a successor yet,
+    /// whatever election timeouts the other masters use.
+    fn may_grant_leases(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// Whether this master is a survivor that has yet to catch up from the volume servers.
+    fn is_recovering(&self) -> bool {
+        self.desired().is_recovering()
+    }
+
+    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    fn check_timeline(&self, _witness: &str, _theirs: Timeline) -> Option<String> {
+        None
+    }
+
+    /// All masters. Empty without Raft.
+    fn masters(&self) -> Vec<MasterReport> {
+        Vec::new()
+    }
+
+    /// Every member and every address in `--peers`, and whether a master responds there now. Takes about a
+    /// second at most.
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        std::future::ready(Vec::new()).boxed()
+    }
+
+    /// The masters that run, but refuse the leader's heartbeats because their disks are full or stalled.
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Names this master's disk, if that has stalled.
+    fn disk_stall(&self) -> Option<String> {
+        None
+    }
+
+    /// Adds or removes a master, or transfers leadership. Fails unless this master leads.
+    fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// Why the masters cannot form a working cluster, if this one knows a reason.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
+    /// A row of this master's own catalog, which may lag. `None` if it is absent or unreadable.
+    fn catalog_row(&self, _key: &str) -> Option<Row> {
+        None
+    }
+
+    /// A number that differs for every copy of this master's database file. `None` unless it is the only voter.
+    fn sole_database(&self) -> Option<u64> {
+        None
+    }
+
+    /// Why this master must serve nothing, if it is a stray.
+    fn stray(&self) -> Option<&Finding> {
+        None
+    }
+
+    /// Why this master's state is outdated for good, if it is no longer a member.
+    fn removal(&self) -> Option<Finding> {
+        None
+    }
+
+    /// The health findings about the masters' replication and catalogs.
+    fn findings(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// The first of those with this code.
+    fn finding(&self, code: FindingCode) -> Option<Finding> {
+        self.findings().into_iter().find(|finding| finding.is(code))
+    }
+
+    /// Notes that a volume server of `cluster` has reported, and that is not this master's.
+    fn hear_cluster(&self, _server: &str, _cluster: ClusterId) {}
+}
+
+impl ClusterLog for Raft {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.proposals.propose(command).boxed()
+    }
+
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.proposals.propose(change).boxed()
+    }
+
+    fn desired(&self) -> Arc<DesiredState> {
+        self.applied.desired()
+    }
+
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState)) {
+        self.applied.read_all(visitor);
+    }
+
+    fn applied(&self) -> u64 {
+        self.applied.index()
+    }
+
+    fn leadership(&self) -> Leadership {
+        self.status.leadership()
+    }
+
+    fn forwarding_target(&self) -> Option<ServerAddress> {
+        self.status.forwarding_target()
+    }
+
+    fn confirmed_term(&self) -> Option<u64> {
+        self.status.confirmed_term()
+    }
+
+    fn is_elected(&self) -> bool {
+        self.status.is_elected()
+    }
+
+    fn is_recovering(&self) -> bool {
+        self.applied.is_recovering()
+    }
+
+    fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
+        Self::check_timeline(self, witness, theirs)
+    }
+
+    fn masters(&self) -> Vec<MasterReport> {
+        self.status.masters()
+    }
+
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        Self::reachable_masters(self).boxed()
+    }
+
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Self::masters_with_full_disks(self)
+    }
+
+    fn disk_stall(&self) -> Option<String> {
+        Self::disk_stall(self)
+    }
+
+    fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {
+        async move {
+            match change {
+                ChangeMasters::Add(address) => self.members.add(&address).await,
+                ChangeMasters::Remove(address) => self.members.remove(&address).await,
+                ChangeMasters::Transfer(address) => {
+                    self.members.transfer_to(address.as_ref()).await
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        Self::obstacle(self)
+    }
+
+    fn may_grant_leases(&self) -> bool {
+        self.status.may_grant_leases()
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        Self::findings(self)
+    }
+
+    fn sole_database(&self) -> Option<u64> {
+        Self::sole_database(self)
+    }
+
+    fn stray(&self) -> Option<&Finding> {
+        self.status.stray.get()
+    }
+
+    fn removal(&self) -> Option<Finding> {
+        self.status.removal.lock().clone()
+    }
+
+    fn catalog_row(&self, key: &str) -> Option<Row> {
+        self.catalog.rows(&[key.to_owned()]).ok()?.pop()?
+    }
+
+    fn hear_cluster(&self, server: &str, cluster: ClusterId) {
+        self.naming.hear_cluster(server, cluster);
+    }
+}
+
+impl dyn ClusterLog {
+    /// Runs `read` on the applied state. It holds a lock, so it must not block.
+    pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
+        self.read_marks(|state, _| read(state))
+    }
+
+    /// The same, with the marks of that state.
+    pub fn read_marks<R>(&self, read: impl FnOnce(&ClusterState, &Marks) -> R) -> R {
+        let mut read = Some(read);
+        let mut result = None;
+        self.visit(&mut |state| {
+            result = read.take().map(|read| read(&state.cluster, &state.desired.marks))
+        });
+        #[expect(clippy::expect_used, reason = "show calls its argument exactly once")]
+        result.expect("the state was shown")
+    }
+
+    /// Whether this master is the confirmed leader.
+    pub fn leads(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// All masters but this one.
+    pub fn other_masters(&self) -> impl Iterator<Item = MasterReport> + use<> {
+        self.masters().into_iter().filter(|master| !master.is_this_one)
+    }
+
+    /// Fails unless this master leads. The error names the leader, if one is known.
+    pub fn require_leadership(&self) -> Result<(), Problem> {
+        if self.leads() {
+            return Ok(());
+        }
+        Err(self.not_leading(self.leadership().leader))
+    }
+
+    /// A message that says why the cluster has no leader. `None` if it has one.
+    pub fn why_leaderless(&self) -> Option<String> {
+        let leadership = self.leadership();
+        let has_leader = leadership.is_leader || leadership.leader.is_some();
+        let why = match self.obstacle() {
+            None if has_leader => return None,
+            None => "fids cannot be assigned; check that a majority of the masters is running"
+                .to_owned(),
+            Some(obstacle) => obstacle,
+        };
+        Some(format!("the cluster has no leader: {why}"))
+    }
+
+    /// The error for a request that needs the leader. It names `leader`, or else says why there is
+    /// none.
+    pub fn not_leading(&self, leader: Option<ServerAddress>) -> Problem {
+        match self.obstacle() {
+            Some(why) if leader.is_none() => {
+                Problem::new(Code::NoLeader, format!("the cluster has no leader: {why}"))
+            }
+            _ => ProposeError::NotLeader { leader }.into(),
+        }
+    }
+}

@@ -1,0 +1,533 @@
+//! What the cluster converges to, as far as [`ClusterState`] does not say it. Replicated with Raft from
+//! [`FeatureLevel::CONVERGENCE`] on.
+//!
+//! It is a separate type because `ClusterState` and `Command` are public, and cannot gain members. Like them it
+//! is pure and deterministic.
+//!
+//! [`FeatureLevel::CONVERGENCE`]: dulse_shared::wire::FeatureLevel::CONVERGENCE
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
+
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement, ServerId, VolumeId},
+    wire::{ErasureCode, FeatureLevel, RestoredSetting, Timeline, VolumeConfig},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ClusterState, Command, DeletedIds, Deletion, Outcome, Recovery,
+    continuation::{self, Continuation},
+    lowering::{Lowering, lower},
+    marks::{MarkChange, Marks},
+    roster::{Roster, RosterEntry},
+};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DesiredState {
+    /// The default by which every master assigns: the last on which all voters agreed, or that an operator set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_replication: Option<DefaultReplication>,
+    /// Volumes that were created under a lower implicit default. It may list deleted ones.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    outgrown: BTreeSet<VolumeId>,
+    /// The codes of volumes that were forced to a narrower one, or to replicas.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub wanted_codes: BTreeMap<VolumeId, ErasureCode>,
+    /// The addresses of masters that an operator removed. They do not join from `--peers`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) removed_masters: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Timeline::is_initial")]
+    pub timeline: Timeline,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) continuation: Option<Continuation>,
+    #[serde(skip_serializing_if = "Roster::is_empty")]
+    pub roster: Arc<Roster>,
+    /// An operator has set the default by a command, so the masters' implicit one does not replace it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_default_pinned: bool,
+    /// The highest volume id from before feature level 4. An upgrade moves nothing, so the replicas of these
+    /// volumes are separated only once an operator asks for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_inherited: Option<VolumeId>,
+    /// Identifies the database file of the only voter, so that a restored copy of it is noticed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sole_database: Option<u64>,
+    /// The deleted volumes that an operator asked to delete. A restore leaves them out.
+    #[serde(skip_serializing_if = "DeletedIds::is_empty")]
+    pub discarded: DeletedIds,
+    /// The replication and the code of a backup's volumes, until they arrive.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    restoring: BTreeMap<VolumeId, (ReplicaPlacement, Option<ErasureCode>)>,
+    #[serde(skip_serializing_if = "Marks::is_empty")]
+    pub marks: Arc<Marks>,
+}
+
+/// The replication of an upload that names none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DefaultReplication {
+    pub placement: ReplicaPlacement,
+    /// It does not come from `--default-replication`, so its volumes follow when it rises.
+    pub is_implicit: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub enum DesiredChange {
+    RecordReplication {
+        default: DefaultReplication,
+    },
+    /// Gives an outgrown volume the default replication. Repair then adds its replicas.
+    RaiseReplication {
+        volume: VolumeId,
+    },
+    /// Sets or clears the code that a volume returns to.
+    WantCode {
+        volume: VolumeId,
+        code: Option<ErasureCode>,
+    },
+    RemoveMaster {
+        address: String,
+    },
+    AdmitMaster {
+        address: String,
+    },
+    /// Takes over a cluster whose masters are lost, and which was recovered from a survivor before.
+    RecoverOnTimeline {
+        recovery: Recovery,
+        timeline: Timeline,
+    },
+    /// Takes over newer configurations from sidecars.
+    AdoptVolumes {
+        volumes: Vec<Arc<VolumeConfig>>,
+    },
+    FinishContinuation,
+    /// Adds a server to the roster, or replaces its entry if that has the generation `replaces`. This change and
+    /// the following ones need feature level 4.
+    EnrollServer {
+        server: ServerId,
+        entry: RosterEntry,
+        replaces: Option<u64>,
+    },
+    /// Sets the replication of a collection's new volumes, or else the default, and lowers that of `volumes`.
+    SetReplication {
+        collection: Option<Collection>,
+        placement: ReplicaPlacement,
+        volumes: Vec<Lowering>,
+    },
+    /// Lets the volumes from before feature level 4 move like the others.
+    ReleaseInherited,
+    RecordDatabase {
+        identity: Option<u64>,
+    },
+    /// Deletes volumes as [`Command::DeleteVolumes`] does, at an operator's request.
+    DiscardVolumes {
+        volumes: Vec<Deletion>,
+    },
+    RestoreSettings {
+        settings: Vec<RestoredSetting>,
+    },
+    /// It needs feature level 5.
+    ChangeMarks {
+        change: MarkChange,
+    },
+}
+
+impl DesiredState {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn is_recovering(&self) -> bool {
+        self.continuation.is_some_and(|continuation| continuation.is_pending)
+    }
+
+    /// The default that results if all masters have these flags. An implicit one only ever raises the record, so
+    /// that a dropped flag costs no replica.
+    pub fn default_under(&self, flags: DefaultReplication) -> DefaultReplication {
+        let prevails = |recorded: &DefaultReplication| {
+            let is_raise = flags.placement.copies() > recorded.placement.copies();
+            flags.is_implicit
+                && flags.placement != recorded.placement
+                && (self.is_default_pinned || !is_raise)
+        };
+        self.default_replication.filter(prevails).unwrap_or(flags)
+    }
+
+    /// Whether the replicas of a volume are moved to separate machines without an operator.
+    pub fn may_separate(&self, state: &ClusterState, id: VolumeId) -> bool {
+        state.feature_level >= FeatureLevel::ROSTER && Some(id) > self.last_inherited
+    }
+
+    /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
+    pub fn outgrown<'a>(
+        &'a self,
+        state: &'a ClusterState,
+        default: DefaultReplication,
+    ) -> impl Iterator<Item = &'a VolumeConfig> {
+        state.configs().filter(move |config| self.is_outgrown(state, config, default))
+    }
+
+    fn is_outgrown(
+        &self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        default: DefaultReplication,
+    ) -> bool {
+        let had_implicit_default = self
+            .default_replication
+            .is_some_and(|recorded| recorded.is_implicit && recorded.placement == config.placement);
+        config.placement.copies() < default.placement.copies()
+            && !state.placements.contains_key(&config.collection)
+            && (had_implicit_default || self.outgrown.contains(&config.id))
+    }
+
+    /// Applies one committed change.
+    pub fn apply(&mut self, state: &mut ClusterState, change: &DesiredChange) -> Outcome {
+        let mut ids = Vec::new();
+        match change {
+            DesiredChange::RecordReplication { default } => self.record(state, *default, false),
+            DesiredChange::RaiseReplication { volume } => ids.extend(self.raise(state, *volume)),
+            DesiredChange::WantCode { volume, code } => {
+                match code {
+                    Some(code) => self.wanted_codes.insert(*volume, *code),
+                    None => self.wanted_codes.remove(volume),
+                };
+                self.wanted_codes.retain(|id, _| state.volumes.contains_key(id));
+            }
+            DesiredChange::RemoveMaster { address } => {
+                self.removed_masters.insert(address.clone());
+            }
+            DesiredChange::AdmitMaster { address } => {
+                self.removed_masters.remove(address);
+            }
+            DesiredChange::RecoverOnTimeline { recovery, timeline } => {
+                let outcome = state.apply(&Command::RecoverCluster(*recovery));
+                if matches!(outcome, Outcome::Founded { .. }) {
+                    self.timeline = self.timeline.max(*timeline);
+                }
+                return outcome;
+            }
+            DesiredChange::AdoptVolumes { volumes } => self.adopt(state, volumes),
+            DesiredChange::FinishContinuation => {
+                self.continuation.iter_mut().for_each(|it| it.is_pending = false);
+            }
+            DesiredChange::EnrollServer { server, entry, replaces } => {
+                Arc::make_mut(&mut self.roster).enroll(*server, entry, *replaces);
+                self.readmit_enrolled(state);
+            }
+            DesiredChange::SetReplication { collection, placement, volumes } => {
+                let default = DefaultReplication { placement: *placement, is_implicit: true };
+                match collection {
+                    Some(collection) => drop(state.place_collection(collection, *placement)),
+                    None => self.record(state, default, true),
+                }
+                ids = lower(state, *placement, volumes);
+            }
+            DesiredChange::RecordDatabase { identity } => self.sole_database = *identity,
+            DesiredChange::ReleaseInherited => self.last_inherited = None,
+            DesiredChange::DiscardVolumes { volumes } => return self.discard(state, volumes),
+            DesiredChange::ChangeMarks { change } => {
+                return Arc::make_mut(&mut self.marks).apply(state, change);
+            }
+            DesiredChange::RestoreSettings { settings } => {
+                settings.iter().for_each(|setting| self.restore(state, setting));
+            }
+        }
+        Outcome::Changed { ids }
+    }
+
+    /// The lost masters may have reset a volume, which would make its mark one of another history.
+    fn adopt(&mut self, state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
+        for held in volumes.iter().filter(|held| !state.deleted.contains(held.id)) {
+            let is_newer = state.volume(held.id).is_none_or(|known| known.epoch < held.epoch);
+            if is_newer && state.feature_level >= FeatureLevel::MARKS {
+                Arc::make_mut(&mut self.marks).recover(held);
+            }
+        }
+        continuation::adopt(state, volumes);
+    }
+
+    /// Deletes volumes for good, also lost ones.
+    fn discard(&mut self, state: &mut ClusterState, volumes: &[Deletion]) -> Outcome {
+        let outcome = state.apply(&Command::DeleteVolumes { volumes: volumes.to_vec() });
+        if let Outcome::Deleted { ids } = &outcome {
+            ids.iter().for_each(|id| self.discarded.insert(*id));
+        }
+        for Deletion { id, .. } in volumes.iter().filter(|it| state.volume(it.id).is_none()) {
+            if Arc::make_mut(&mut self.marks).remove(*id) {
+                self.discarded.insert(*id);
+            }
+        }
+        outcome
+    }
+
+    /// A forgotten server that has returned counts like any other, from feature level 5 on.
+    fn readmit_enrolled(&self, state: &mut ClusterState) {
+        if state.feature_level >= FeatureLevel::MARKS {
+            state.forgotten.retain(|server, _| self.roster.entry(*server).is_none());
+        }
+    }
+
+    /// The default of a backup never lowers the cluster's own.
+    fn restore(&mut self, state: &mut ClusterState, setting: &RestoredSetting) {
+        let own = self.default_replication.map_or(0, |own| own.placement.copies());
+        match *setting {
+            RestoredSetting::Default(placement) if placement.copies() >= own.max(2) => {
+                self.record(state, DefaultReplication { placement, is_implicit: true }, false);
+            }
+            RestoredSetting::Collection(ref collection, placement) => {
+                state.place_collection(collection, placement);
+            }
+            RestoredSetting::Volume(id, placement, code) if state.volume(id).is_none() => {
+                self.restoring.insert(id, (placement, code));
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes note of a volume's arrival, and returns its replication if it is of a backup.
+    fn receive(&mut self, id: VolumeId) -> Option<ReplicaPlacement> {
+        self.discarded.remove(id);
+        let (placement, code) = self.restoring.remove(&id)?;
+        self.wanted_codes.extend(code.map(|code| (id, code)));
+        Some(placement)
+    }
+
+    fn record(&mut self, state: &ClusterState, default: DefaultReplication, is_pinned: bool) {
+        self.outgrown = self.outgrown(state, default).map(|config| config.id).collect();
+        (self.default_replication, self.is_default_pinned) = (Some(default), is_pinned);
+    }
+
+    /// The epoch stays: the next one brings the new replicas.
+    fn raise(&mut self, state: &mut ClusterState, id: VolumeId) -> Option<VolumeId> {
+        let default = self.default_replication?;
+        let is_due = self.is_outgrown(state, state.volume(id)?, default);
+        self.outgrown.remove(&id);
+        let config = state.volumes.get_mut(&id).filter(|_| is_due)?;
+        Arc::make_mut(config).placement = default.placement;
+        Some(id)
+    }
+}
+
+/// Everything that the masters replicate, apart from the catalog.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ReplicatedState {
+    pub cluster: ClusterState,
+    pub desired: Arc<DesiredState>,
+}
+
+/// A change of the [`ReplicatedState`]: one entry of the Raft log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Proposal {
+    Cluster(Command),
+    /// Propose it only at feature level 3 or higher: older masters cannot read it.
+    Desired(DesiredChange),
+}
+
+impl ReplicatedState {
+    pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
+        match proposal {
+            Proposal::Cluster(admission @ Command::AdmitVolume { id, .. })
+                if self.desired.restoring.contains_key(id) =>
+            {
+                let mut admission = admission.clone();
+                if let Command::AdmitVolume { placement, .. } = &mut admission {
+                    *placement =
+                        Arc::make_mut(&mut self.desired).receive(*id).unwrap_or(*placement);
+                }
+                self.cluster.apply(&admission)
+            }
+            Proposal::Cluster(command) => {
+                self.follow(command);
+                let outcome = self.cluster.apply(command);
+                if self.cluster.feature_level >= FeatureLevel::MARKS {
+                    self.follow_outcome(command, &outcome);
+                }
+                outcome
+            }
+            Proposal::Desired(change) => {
+                Arc::make_mut(&mut self.desired).apply(&mut self.cluster, change)
+            }
+        }
+    }
+
+    /// What an applied command means for the marks and the forgotten servers.
+    fn follow_outcome(&mut self, command: &Command, outcome: &Outcome) {
+        match (command, outcome) {
+            (Command::DeleteVolumes { .. }, Outcome::Deleted { ids }) => {
+                for id in ids {
+                    self.marks_mut().remove(*id);
+                }
+            }
+            (Command::RestoreVolume(restored), Outcome::Volumes { .. }) => {
+                self.marks_mut().begin_log(restored.volume.id, restored.epoch);
+            }
+            (Command::RecoverVolumes { .. }, Outcome::Volumes { configs }) => {
+                for config in configs {
+                    self.marks_mut().recover(config);
+                }
+            }
+            (Command::RaiseFeatureLevel { .. }, _) => {
+                self.desired.readmit_enrolled(&mut self.cluster)
+            }
+            _ => {}
+        }
+    }
+
+    fn marks_mut(&mut self) -> &mut Marks {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.desired).marks)
+    }
+
+    /// What a command that is about to be applied means for the desired state.
+    fn follow(&mut self, command: &Command) {
+        match command {
+            Command::ForgetServer { server, .. }
+                if self.desired.roster.entry(*server).is_some() =>
+            {
+                let desired = Arc::make_mut(&mut self.desired);
+                Arc::make_mut(&mut desired.roster).servers.remove(server);
+            }
+            Command::RestoreVolume(restored) => {
+                Arc::make_mut(&mut self.desired).receive(restored.volume.id);
+            }
+            Command::RaiseFeatureLevel { level }
+                if self.cluster.feature_level < FeatureLevel::ROSTER
+                    && *level >= FeatureLevel::ROSTER =>
+            {
+                Arc::make_mut(&mut self.desired).last_inherited =
+                    self.cluster.volumes.keys().last().copied();
+            }
+            _ => {}
+        }
+    }
+}
+
+impl From<ClusterState> for ReplicatedState {
+    fn from(cluster: ClusterState) -> Self {
+        Self { cluster, desired: Arc::default() }
+    }
+}
+
+impl From<Command> for Proposal {
+    fn from(command: Command) -> Self {
+        Self::Cluster(command)
+    }
+}
+
+impl From<MarkChange> for DesiredChange {
+    fn from(change: MarkChange) -> Self {
+        Self::ChangeMarks { change }
+    }
+}
+
+impl From<DesiredChange> for Proposal {
+    fn from(change: DesiredChange) -> Self {
+        Self::Desired(change)
+    }
+}
+
+/// openraft requires it, for its log messages.
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Incarnation;
+
+    use super::*;
+    use crate::testing::server;
+
+    fn default(placement: &str, is_implicit: bool) -> DefaultReplication {
+        DefaultReplication { placement: placement.parse().unwrap(), is_implicit }
+    }
+
+    fn create(state: &mut ReplicatedState, collection: &str) {
+        let members = vec![vec![(server(1), Incarnation(1))]];
+        let collection = collection.parse().unwrap();
+        state.cluster.apply(&Command::CreateVolumes {
+            collection,
+            placement: Default::default(),
+            ttl: Default::default(),
+            disk: Default::default(),
+            members,
+        });
+    }
+
+    fn record(state: &mut ReplicatedState, default: DefaultReplication) {
+        state.apply(&DesiredChange::RecordReplication { default }.into());
+    }
+
+    /// The replicas that each volume has after it was asked to be raised.
+    fn raise_all(state: &mut ReplicatedState) -> Vec<usize> {
+        for id in state.cluster.volumes.keys().copied().collect::<Vec<_>>() {
+            state.apply(&DesiredChange::RaiseReplication { volume: id }.into());
+        }
+        state.cluster.configs().map(|config| config.placement.copies()).collect()
+    }
+
+    #[test]
+    fn only_the_volumes_of_an_implicit_default_follow_its_rise() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        create(&mut state, "pinned");
+        let (collection, placement) = ("pinned".parse().unwrap(), ReplicaPlacement::default());
+        state.cluster.apply(&Command::PlaceCollection { collection, placement });
+        record(&mut state, default("001", true));
+        // Its upload asked for one replica.
+        create(&mut state, "");
+        assert_eq!(raise_all(&mut state), [2, 1, 1]);
+    }
+
+    #[test]
+    fn volumes_of_an_explicit_or_unrecorded_default_stay() {
+        for before in [Some(default("000", false)), None] {
+            let mut state = ReplicatedState::default();
+            before.into_iter().for_each(|before| record(&mut state, before));
+            create(&mut state, "");
+            record(&mut state, default("001", true));
+            assert_eq!(raise_all(&mut state), [1]);
+        }
+    }
+
+    #[test]
+    fn flags_lower_the_default_only_if_they_are_explicit() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("010", false));
+        for dropped in [default("000", true), default("001", true)] {
+            assert_eq!(state.desired.default_under(dropped), default("010", false));
+        }
+        assert_eq!(state.desired.default_under(default("000", false)), default("000", false));
+    }
+
+    #[test]
+    fn a_default_that_an_operator_lowered_stays_until_the_flags_agree_with_it() {
+        let (mut state, with_peers) = (ReplicatedState::default(), default("001", true));
+        let placement = ReplicaPlacement::default();
+        let change = DesiredChange::SetReplication { collection: None, placement, volumes: vec![] };
+        state.apply(&change.into());
+        assert_eq!(state.desired.default_under(with_peers), default("000", true));
+        record(&mut state, default("000", true));
+        assert_eq!(state.desired.default_under(with_peers), with_peers);
+    }
+
+    #[test]
+    fn a_default_that_falls_again_raises_nothing() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        record(&mut state, default("001", true));
+        record(&mut state, default("000", true));
+        assert_eq!(state.desired.outgrown, BTreeSet::new());
+        assert_eq!(raise_all(&mut state), [1]);
+    }
+}

@@ -1,0 +1,150 @@
+//! The volume servers that belong to the cluster, from feature level 4 on. Pure and deterministic.
+//!
+//! A server leaves the roster only when an operator forgets it. Each entry has the latest token that the server
+//! drew, which tells its directory from older copies. The server stores a token before it presents it, so the
+//! true directory has the roster's token whenever either side crashes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use dulse_shared::{
+    id::ServerId,
+    wire::{DiskType, Incarnation},
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Roster {
+    /// That of the latest entry, though it may have been removed since.
+    generation: u64,
+    pub servers: BTreeMap<ServerId, Arc<RosterEntry>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RosterEntry {
+    /// Its host names the machine.
+    pub url: String,
+    pub cluster_url: String,
+    pub data_center: String,
+    pub rack: String,
+    pub disks: BTreeSet<DiskType>,
+    pub run: Incarnation,
+    /// `None` until the server has drawn one.
+    pub token: Option<u64>,
+    /// Orders the entries of all servers. In a proposal, it is the generation that the server presented.
+    pub generation: u64,
+    /// That of a directory which has diverged from this one. Only an operator may choose it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rival_generation: Option<u64>,
+}
+
+/// What a directory presents with each heartbeat.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Claim {
+    /// That of the last token which it knows the roster to have had.
+    pub generation: u64,
+    /// That token, and those that it has drawn since.
+    pub tokens: Vec<u64>,
+}
+
+impl Roster {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn entry(&self, server: ServerId) -> Option<&RosterEntry> {
+        self.servers.get(&server).map(|entry| &**entry)
+    }
+
+    /// Does nothing unless the server's entry still has the generation `replaces`, so that only one of two
+    /// directories succeeds.
+    pub(super) fn enroll(&mut self, server: ServerId, entry: &RosterEntry, replaces: Option<u64>) {
+        if self.entry(server).map(|known| known.generation) == replaces {
+            self.generation = self.generation.max(entry.generation).saturating_add(1);
+            let entry = RosterEntry { generation: self.generation, ..entry.clone() };
+            self.servers.insert(server, Arc::new(entry));
+        }
+    }
+}
+
+impl RosterEntry {
+    /// Whether a directory has all the history that this entry stands for. It has more if this master lags, or was
+    /// restored.
+    pub fn is_met_by(&self, claim: &Claim) -> bool {
+        self.token.is_none_or(|token| claim.tokens.contains(&token))
+            || (claim.generation > self.generation && !self.is_rival(claim))
+    }
+
+    /// Whether `other` has history that this entry and the directory with its token, `recorded`, both lack.
+    /// That happens when the masters are restored together with an older copy of the directory.
+    pub fn has_diverged(&self, recorded: &Claim, other: &Claim) -> bool {
+        self.token
+            .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))
+            && (other.generation >= self.generation.max(recorded.generation)
+                || self.is_rival(other))
+    }
+
+    fn is_rival(&self, claim: &Claim) -> bool {
+        self.rival_generation == Some(claim.generation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::server;
+
+    fn claim(generation: u64, tokens: &[u64]) -> Claim {
+        Claim { generation, tokens: tokens.to_vec() }
+    }
+
+    fn enroll(roster: &mut Roster, claim: &Claim, replaces: Option<u64>) {
+        let entry = RosterEntry {
+            rival_generation: None,
+            url: String::new(),
+            cluster_url: String::new(),
+            data_center: String::new(),
+            rack: String::new(),
+            disks: BTreeSet::new(),
+            run: Incarnation(1),
+            token: claim.tokens.last().copied(),
+            generation: claim.generation,
+        };
+        roster.enroll(server(1), &entry, replaces);
+    }
+
+    fn accepts(roster: &Roster, claim: &Claim) -> bool {
+        roster.entry(server(1)).unwrap().is_met_by(claim)
+    }
+
+    #[test]
+    fn of_two_directories_with_one_history_the_first_to_enroll_is_the_server() {
+        let mut roster = Roster::default();
+        enroll(&mut roster, &claim(0, &[10]), None);
+        let (original, copy) = (claim(1, &[10, 11]), claim(1, &[10, 12]));
+        assert!(accepts(&roster, &original) && accepts(&roster, &copy));
+        enroll(&mut roster, &original, Some(1));
+        enroll(&mut roster, &copy, Some(1));
+        assert!(!accepts(&roster, &copy) && !accepts(&roster, &Claim::default()));
+        // It crashed before it learned that its token was recorded.
+        assert!(accepts(&roster, &claim(1, &[10, 11, 13])));
+    }
+
+    #[test]
+    fn a_directory_that_is_ahead_of_the_masters_is_accepted() {
+        let mut roster = Roster::default();
+        enroll(&mut roster, &claim(0, &[10]), None);
+        assert!(accepts(&roster, &claim(7, &[16, 17])));
+    }
+
+    #[test]
+    fn an_original_that_was_given_up_stays_refused() {
+        let mut roster = Roster::default();
+        let original = claim(7, &[16, 17]);
+        enroll(&mut roster, &original, None);
+        enroll(&mut roster, &claim(1, &[10, 12]), Some(8));
+        assert!(!accepts(&roster, &claim(8, &[17, 18])));
+    }
+}

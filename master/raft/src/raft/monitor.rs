@@ -1,0 +1,196 @@
+//! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
+//! one, which have a full or stalled disk. Each condition is a health finding, and a log line when it begins. Without a
+//! leader every master watches, since such disks may be the reason.
+
+use std::{collections::VecDeque, time::Duration};
+
+use dulse_shared::{
+    net::{address::ServerAddress, peer::PeerError},
+    wire::{FindingCode, bounded_sentence},
+};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::{joining, naming, node::Raft, rpc, stray, type_config::NodeId};
+use crate::finding::{Finding, Verdict};
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// A follower is stalled if it lacks an entry that the leader had this many rounds ago.
+const STALL_ROUNDS: usize = 3;
+/// A master responds from memory.
+const REPORT_LIMIT: Duration = Duration::from_secs(2);
+
+/// What a master reports about its catalog and its disk.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub(super) struct CatalogReport {
+    pub(super) damage: Option<String>,
+    pub(super) transfer_failure: Option<String>,
+    #[serde(default)]
+    pub(super) is_disk_full: bool,
+    /// Names its disk, if that has stalled.
+    #[serde(default)]
+    pub(super) disk_stall: Option<String>,
+}
+
+/// What the last rounds found.
+#[derive(Default)]
+pub(super) struct Observations {
+    reports: Vec<(NodeId, CatalogReport)>,
+    /// The end of the leader's log in each round, oldest first.
+    log_ends: VecDeque<u64>,
+}
+
+pub(super) async fn run(raft: &Raft) {
+    let mut logged = Vec::new();
+    loop {
+        observe(raft).await;
+        step_down_if_damaged(raft).await;
+        let findings = follower_findings(raft);
+        for finding in findings.iter().filter(|finding| !logged.contains(*finding)) {
+            tracing::warn!("{}", finding.sentence);
+        }
+        logged = findings;
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+}
+
+async fn observe(raft: &Raft) {
+    // One with a full disk refuses the leader's heartbeats, so it appears unreachable.
+    let follows = raft.status.leader().is_some_and(|leader| leader != raft.status.id);
+    let reports = reports(raft, |_| !follows).await;
+    let log_end = raft.status.log_bounds().last;
+    let mut observations = raft.observations.lock();
+    observations.reports = reports;
+    observations.log_ends.push_back(log_end);
+    if observations.log_ends.len() > STALL_ROUNDS {
+        observations.log_ends.pop_front();
+    }
+}
+
+/// The reports of the selected other members, as far as they respond.
+async fn reports(raft: &Raft, is_asked: impl Fn(NodeId) -> bool) -> Vec<(NodeId, CatalogReport)> {
+    let selected = raft.status.others().into_iter().filter(|(node, _)| is_asked(*node));
+    let asked = selected
+        .map(|(node, address)| async move { Some((node, ask(raft, node, &address).await.ok()?)) });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// A master that is too old to detect damage counts as healthy.
+pub(super) async fn ask(
+    raft: &Raft,
+    node: NodeId,
+    address: &ServerAddress,
+) -> Result<CatalogReport, PeerError> {
+    let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
+    match raft.peers.client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
+        Err(PeerError::Refused { status: 404, .. }) => Ok(CatalogReport::default()),
+        report => report,
+    }
+}
+
+/// Hands leadership to a healthy follower. Without one this master keeps leading, for the fid API.
+pub(super) async fn step_down_if_damaged(raft: &Raft) {
+    if raft.catalog.damage().is_none() {
+        return;
+    }
+    for (node, report) in reports(raft, |node| raft.status.was_heard(node)).await {
+        let is_current = raft.status.replicated(node) >= Some(raft.catalog.applied());
+        if report.damage.is_none() && is_current && raft.members.hand_over(Some(node)).await {
+            tracing::warn!("transferred leadership because this master's catalog is damaged");
+            return;
+        }
+    }
+}
+
+impl Raft {
+    pub fn masters_with_full_disks(&self) -> Vec<String> {
+        let stalled = stalled_masters(self).into_iter().map(|(master, _)| master.to_string());
+        stalled.chain(full_masters(self)).collect()
+    }
+
+    /// What is wrong with this master's catalog, with the number of voters and, on the leader, with its followers.
+    pub fn findings(&self) -> Vec<Finding> {
+        let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
+        let own =
+            self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
+        // Without a leader, it is reported as the reason for that.
+        let full = self.status.leader().and_then(|_| full_disks(self));
+        let full = full.map(|message| Finding::new(FindingCode::MasterDiskFull, message));
+        if let Some(stray) = self.status.stray.get() {
+            // Its other findings would ask for changes to the real cluster.
+            return vec![stray.clone()];
+        }
+        let stalled = stalled_masters(self).into_iter().map(|(master, stall)| {
+            Finding::new(FindingCode::DiskStalled, format!("master {master}: {stall}"))
+        });
+        let all = own.into_iter().chain(full).chain(stalled).chain(joining::finding(self));
+        all.chain(stray::findings(self))
+            .chain(naming::finding(self))
+            .chain(follower_findings(self))
+            .collect()
+    }
+}
+
+/// The masters whose disks are known to have stalled, each with its own message.
+fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let others = observations.reports.iter().filter_map(|(node, report)| {
+        let stall = bounded_sentence(report.disk_stall.as_ref()?);
+        Some((status.address_of(*node)?, stall))
+    });
+    let own = raft.disk_stall().map(|stall| (status.address.clone(), stall));
+    own.into_iter().chain(others).collect()
+}
+
+/// The addresses of the masters that are known to wait for disk space.
+fn full_masters(raft: &Raft) -> Vec<String> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let others = observations.reports.iter().filter(|(_, report)| report.is_disk_full);
+    let others = others.filter_map(|(node, _)| status.address_of(*node));
+    let own = status.full_disk.is_full().then(|| status.address.clone());
+    own.into_iter().chain(others).map(|at| at.to_string()).collect()
+}
+
+/// Names those masters and the remedy, if there are any.
+pub(super) fn full_disks(raft: &Raft) -> Option<String> {
+    let full = full_masters(raft);
+    (!full.is_empty()).then(|| {
+        format!(
+            "the disk is full on master {}, which cannot vote or store changes: free space there, \
+             and it resumes without a restart",
+            full.join(" and on master ")
+        )
+    })
+}
+
+fn follower_findings(raft: &Raft) -> Vec<Finding> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let overdue = observations.log_ends.front().copied();
+    let mut findings = Vec::new();
+    for (node, address) in status.others().into_iter().filter(|(node, _)| status.was_heard(*node)) {
+        if let Some((_, report)) = observations.reports.iter().find(|(id, _)| *id == node) {
+            findings
+                .extend(report.damage.iter().map(|why| damaged(Verdict::AtRisk, &address, why)));
+            findings.extend(report.transfer_failure.iter().map(|failure| {
+                let message = format!("master {address} cannot resynchronize: {failure}");
+                Finding::new(FindingCode::CatalogTransferFailed, message)
+            }));
+        }
+        if status.replicated(node) < overdue {
+            let message = format!(
+                "master {address} responds, but has not caught up with the Raft log: do not stop \
+                 another master until it has, and check its log if this persists"
+            );
+            findings.push(Finding::new(FindingCode::MasterLagging, message));
+        }
+    }
+    findings
+}
+
+fn damaged(verdict: Verdict, master: &ServerAddress, reason: &str) -> Finding {
+    let message = format!(
+        "the S3 catalog of master {master} is damaged ({reason}): it is repaired from another master \
+         if one is healthy, otherwise run `dulse s3 rebuild`"
+    );
+    Finding::new(FindingCode::CatalogDamaged, message).at_most(verdict)
+}

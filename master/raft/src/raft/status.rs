@@ -1,0 +1,297 @@
+//! A node's view of the leadership and the membership.
+//!
+//! Invariant: [`Leadership::is_leader`] holds only while a quorum has confirmed this leader within
+//! its election timeout, it has applied all entries of earlier terms, and the cluster has an id.
+//! Before it has one, a recovery may still move its ids far ahead.
+//!
+//! This only keeps a leader's decisions fresh. That nothing is granted twice rests on committed
+//! commands alone.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_protocol::disk_progress::STALL_LIMIT;
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    net::address::ServerAddress,
+    wire::{MasterReport, MasterRole},
+};
+use openraft::{Instant, ServerState, alias::WatchReceiverOf, async_runtime::watch::WatchReceiver};
+use parking_lot::Mutex;
+
+use super::{
+    address_book::AddressBook,
+    state_machine::Applied,
+    timing::{MIN_ELECTION_TIMEOUT, Timing},
+    type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
+};
+use crate::{finding::Finding, storage::full_disk::FullDisk};
+
+/// Who leads, as far as this master knows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Leadership {
+    /// This master leads, a quorum confirmed it within the election timeout (a single master is its
+    /// own quorum), it has applied everything that its predecessors committed, the cluster has an
+    /// id, and no recovery from a survivor is pending.
+    pub is_leader: bool,
+    /// The current term; each has at most one leader.
+    pub term: u64,
+    /// The leader, if one is known.
+    pub leader: Option<ServerAddress>,
+}
+
+/// Indexes in this master's log; 0 where there is none.
+pub(super) struct LogBounds {
+    pub(super) purged: u64,
+    pub(super) snapshot: u64,
+    pub(super) last: u64,
+}
+
+/// One node's view of its cluster.
+pub struct Status {
+    pub(super) id: NodeId,
+    pub(super) address: ServerAddress,
+    pub(super) address_book: AddressBook,
+    pub(super) applied: Applied,
+    pub(super) timing: Timing,
+    pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
+    /// When the last message from a leader arrived.
+    pub(super) heard_leader: Mutex<Option<BootTime>>,
+    pub(super) full_disk: FullDisk,
+    /// The last leader whose entries were refused because of the disk. The core may not know of it.
+    pub(super) refused_leader: Mutex<Option<LeaderId>>,
+    /// Set before this master closes its ports.
+    pub(super) is_leaving: AtomicBool,
+    /// Set once this master has turned out to be a stray.
+    pub stray: OnceLock<Finding>,
+    /// Present while the other masters say that it is no member.
+    pub removal: parking_lot::Mutex<Option<Finding>>,
+}
+
+impl Status {
+    pub fn leadership(&self) -> Leadership {
+        let leader = self.leader().and_then(|leader| {
+            if leader == self.id { Some(self.address.clone()) } else { self.address_of(leader) }
+        });
+        let metrics = self.metrics.borrow_watched();
+        let term = self.newer_leader(&metrics).map_or(metrics.current_term, |leader| leader.term);
+        Leadership { is_leader: self.is_confirmed(&metrics), term, leader }
+    }
+
+    /// The leader, unless that is this master. A stopping master hears from none, so its requests in
+    /// progress go to the last one.
+    pub fn forwarding_target(&self) -> Option<ServerAddress> {
+        let last = || self.last_leader().filter(|_| self.is_leaving.load(Ordering::Relaxed));
+        self.address_of(self.leader().or_else(last).filter(|leader| *leader != self.id)?)
+    }
+
+    pub(super) fn address_of(&self, node: NodeId) -> Option<ServerAddress> {
+        let member_address = || Some(self.membership().get_node(&node)?.address.clone());
+        self.address_book.address(node).or_else(member_address)
+    }
+
+    /// The current leader. One that is unconfirmed or silent does not count, because it may have a
+    /// successor.
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        let metrics = self.metrics.borrow_watched();
+        if let Some(leader) = self.newer_leader(&metrics) {
+            return self.heard_leader_lately().then_some(leader.voted_for);
+        }
+        metrics.current_leader.filter(|node| match *node == self.id {
+            true => self.is_confirmed(&metrics),
+            false => self.heard_leader_lately(),
+        })
+    }
+
+    /// A leader that the core missed because the disk was full or stalled.
+    fn newer_leader(&self, metrics: &Metrics) -> Option<LeaderId> {
+        self.refused_leader.lock().filter(|leader| leader.term >= metrics.current_term)
+    }
+
+    /// The last leader that is known, though it may lead no more.
+    pub(super) fn last_leader(&self) -> Option<NodeId> {
+        self.metrics.borrow_watched().current_leader
+    }
+
+    /// Whether this node leads and has no other member, not even a learner.
+    pub fn leads_nobody(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let mut nodes = metrics.membership_config.membership().nodes();
+        metrics.state == ServerState::Leader && nodes.nth(1).is_none()
+    }
+
+    /// Whether this node is the only voter. There may be learners.
+    pub(super) fn is_sole_voter(&self) -> bool {
+        self.metrics.borrow_watched().membership_config.membership().voter_ids().eq([self.id])
+    }
+
+    /// Whether this master neither leads, votes nor accepts entries, because its disk is full or hangs.
+    pub(super) fn is_sidelined(&self) -> bool {
+        self.is_sidelined_by(&self.metrics.borrow_watched())
+    }
+
+    /// The only voter has no successor, and still assigns fids from memory. Any progress counts, so that
+    /// masters that are all overloaded still elect a leader.
+    fn is_sidelined_by(&self, metrics: &Metrics) -> bool {
+        self.full_disk.is_full()
+            || (self.full_disk.progress().waited() >= STALL_LIMIT && !has_one_voter(metrics))
+    }
+
+    /// Notes a message from a leader.
+    pub(super) fn hear_leader(&self) {
+        *self.heard_leader.lock() = Some(Clock::default().boot());
+    }
+
+    /// Notes a leader whose entries this master cannot store. Requests can still be forwarded to
+    /// it.
+    pub(super) fn hear_refused_leader(&self, leader: LeaderId) {
+        self.hear_leader();
+        *self.refused_leader.lock() = Some(leader);
+    }
+
+    /// Whether the last known leader may still lead. A master that has restarted or is partitioned
+    /// would otherwise remember it forever.
+    fn heard_leader_lately(&self) -> bool {
+        self.leader_silence().is_some_and(|silence| silence < self.timing.election_timeout * 2)
+    }
+
+    /// The time since a leader was last heard.
+    pub(super) fn leader_silence(&self) -> Option<Duration> {
+        self.heard_leader.lock().map(|heard| Clock::default().since(heard))
+    }
+
+    /// The other node that this one last accepted as leader, member or not.
+    pub(super) fn followed(&self) -> Option<NodeId> {
+        let vote = self.metrics.borrow_watched().vote;
+        Some(vote.leader_id.voted_for).filter(|node| vote.committed && *node != self.id)
+    }
+
+    /// The other members, learners included, and where they are.
+    pub(super) fn others(&self) -> Vec<(NodeId, ServerAddress)> {
+        let membership = self.membership();
+        let others = membership.nodes().filter(|(node, _)| **node != self.id);
+        others.filter_map(|(node, _)| Some((*node, self.address_of(*node)?))).collect()
+    }
+
+    pub(super) fn log_bounds(&self) -> LogBounds {
+        let metrics = self.metrics.borrow_watched();
+        LogBounds {
+            purged: metrics.purged.map_or(0, |log_id| log_id.index),
+            snapshot: metrics.snapshot.map_or(0, |log_id| log_id.index),
+            last: metrics.last_log_index.unwrap_or(0),
+        }
+    }
+
+    /// Whether a quorum confirmed this leader within the shortest election timeout of any master.
+    pub fn may_grant_leases(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        self.is_confirmed(&metrics) && has_quorum_within(&metrics, MIN_ELECTION_TIMEOUT)
+    }
+
+    /// The term in which this master leads, if [`Leadership::is_leader`] holds. Cheaper.
+    pub fn confirmed_term(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        self.is_confirmed(&metrics).then_some(metrics.current_term)
+    }
+
+    /// Whether this master leads, even if the cluster has no id yet or is still recovering.
+    pub fn is_elected(&self) -> bool {
+        self.is_elected_by(&self.metrics.borrow_watched())
+    }
+
+    fn is_confirmed(&self, metrics: &Metrics) -> bool {
+        self.applied.is_named() && !self.applied.is_recovering() && self.is_elected_by(metrics)
+    }
+
+    fn is_elected_by(&self, metrics: &Metrics) -> bool {
+        if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
+            return false;
+        }
+        if self.is_sidelined_by(metrics) || self.stray.get().is_some() {
+            return false;
+        }
+        let applied_term = metrics.last_applied.map(|log_id| *log_id.leader_id);
+        if applied_term != Some(metrics.current_term) {
+            return false;
+        }
+        has_quorum_within(metrics, self.timing.election_timeout)
+    }
+
+    /// Waits until `is_so` holds, checking after every change. Returns `false` if the node has
+    /// stopped.
+    pub(crate) async fn wait_until(&self, is_so: impl Fn(&Self) -> bool) -> bool {
+        let mut metrics = self.metrics.clone();
+        while !is_so(self) {
+            if metrics.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// The effective membership, which may not be committed yet.
+    pub(super) fn membership(&self) -> Membership {
+        self.metrics.borrow_watched().membership_config.membership().clone()
+    }
+
+    /// Whether a follower has responded within two election timeouts.
+    pub(super) fn was_heard(&self, node: NodeId) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(&node)?.as_ref());
+        heard.is_some_and(|heard| heard.elapsed() < self.timing.election_timeout * 2)
+    }
+
+    /// The last entry that a follower has, if this node leads.
+    pub(super) fn replicated(&self, node: NodeId) -> Option<u64> {
+        replicated(&self.metrics.borrow_watched(), node)
+    }
+
+    /// Whether a follower responds and has the log up to the current membership, if this node leads.
+    pub(super) fn has_caught_up(&self, node: NodeId) -> bool {
+        let membership = *self.metrics.borrow_watched().membership_config.log_id();
+        self.was_heard(node) && self.replicated(node) >= membership.map(|log_id| log_id.index)
+    }
+
+    /// All masters as this one knows them. Only the leader knows their progress.
+    pub fn masters(&self) -> Vec<MasterReport> {
+        let (leader, membership) = (self.leader(), self.membership());
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let metrics = self.metrics.borrow_watched();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let heard =
+            |node: &NodeId| Some(metrics.heartbeat.as_ref()?.get(node)?.as_ref()?.elapsed());
+        let report = |(node, peer): (&NodeId, &Peer)| MasterReport {
+            address: peer.address.to_string(),
+            node: node.to_string(),
+            is_this_one: *node == self.id,
+            role: match leader {
+                Some(leader) if leader == *node => MasterRole::Leader,
+                _ if voters.contains(node) => MasterRole::Follower,
+                _ => MasterRole::Learner,
+            },
+            entries_behind: replicated(&metrics, *node).map(|index| last.saturating_sub(index)),
+            heard_ms: heard(node).and_then(|ago| u64::try_from(ago.as_millis()).ok()),
+        };
+        membership.nodes().map(report).collect()
+    }
+}
+
+fn replicated(metrics: &Metrics, node: NodeId) -> Option<u64> {
+    let replicated = metrics.replication.as_ref()?.get(&node)?;
+    Some(replicated.map_or(0, |log_id| log_id.index))
+}
+
+fn has_quorum_within(metrics: &Metrics, limit: Duration) -> bool {
+    has_one_voter(metrics) || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < limit)
+}
+
+fn has_one_voter(metrics: &Metrics) -> bool {
+    let configs = metrics.membership_config.membership().get_joint_config();
+    matches!(configs.as_slice(), [only] if only.len() == 1)
+}

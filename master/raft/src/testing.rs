@@ -1,0 +1,119 @@
+//! Fixtures for the master's tests: ids, and the replicated state in memory.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use dulse_shared::{
+    id::{ClusterId, ServerId, VolumeId},
+    wire::{ChangeMasters, Code, Problem},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
+
+use crate::{
+    cluster_log::ClusterLog,
+    cluster_state::{
+        ClusterState, Command, Outcome,
+        desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+    },
+    raft::{Leadership, ProposeError},
+};
+
+/// A master by itself: what is proposed is applied at once.
+pub struct LoneLog {
+    state: Mutex<ReplicatedState>,
+    applied: AtomicU64,
+    is_leader: bool,
+    term: AtomicU64,
+}
+
+impl LoneLog {
+    /// A founded cluster without volumes.
+    pub fn founded(is_leader: bool) -> Self {
+        let mut state = ClusterState::default();
+        state.apply(&Command::FoundCluster { cluster: cluster() });
+        let (applied, term) = (AtomicU64::new(1), AtomicU64::new(1));
+        Self { state: Mutex::new(state.into()), applied, is_leader, term }
+    }
+
+    /// Applies a command that this or another master committed.
+    pub fn apply(&self, command: &Command) -> Outcome {
+        self.apply_proposal(&command.clone().into())
+    }
+
+    fn commit(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        async move {
+            if !self.is_leader {
+                return Err(ProposeError::NotLeader { leader: None });
+            }
+            Ok(self.apply_proposal(&proposal))
+        }
+        .boxed()
+    }
+
+    pub fn apply_proposal(&self, proposal: &Proposal) -> Outcome {
+        let outcome = self.state.lock().apply(proposal);
+        self.applied.fetch_add(1, Ordering::SeqCst);
+        outcome
+    }
+
+    /// It leads on, in a term of its own.
+    pub fn elect_again(&self) {
+        self.term.fetch_add(2, Ordering::SeqCst);
+    }
+}
+
+impl ClusterLog for LoneLog {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.commit(command.into())
+    }
+
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.commit(change.into())
+    }
+
+    fn desired(&self) -> Arc<DesiredState> {
+        self.state.lock().desired.clone()
+    }
+
+    fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState)) {
+        visitor(&self.state.lock());
+    }
+
+    fn applied(&self) -> u64 {
+        self.applied.load(Ordering::SeqCst)
+    }
+
+    fn change_masters(&self, _: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {
+        async { Err(Problem::new(Code::Overloaded, "one at a time")) }.boxed()
+    }
+
+    fn leadership(&self) -> Leadership {
+        Leadership {
+            is_leader: self.is_leader,
+            term: self.term.load(Ordering::SeqCst),
+            leader: self.is_leader.then(|| "127.0.0.1:9333".parse().unwrap()),
+        }
+    }
+}
+
+/// The cluster of all tests.
+pub fn cluster() -> ClusterId {
+    ClusterId::from(0xc1)
+}
+
+/// A server's id from a small number.
+pub fn server(n: u128) -> ServerId {
+    ServerId::from(n)
+}
+
+pub fn volume(n: u32) -> VolumeId {
+    VolumeId::new(n).unwrap()
+}

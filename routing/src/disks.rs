@@ -1,0 +1,352 @@
+//! Which of the running roles gets a request that came to the process: from one of its ports, or from its S3
+//! gateway. Any of them would do, since they forward; the best one saves a hop.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    response::{IntoResponse, Response},
+    routing::any,
+};
+use dulse_catalog::{Catalog, CommitOutcome, Export};
+use dulse_master::Master;
+use dulse_s3::{GatewayConfig, HttpTransport};
+use dulse_shared::{
+    clock::Clock,
+    id::{ClusterId, Fid, VolumeId},
+    net::{
+        gateway::{Caller, LocalVolumes, SpoolSpace, WholeNeedle},
+        metrics::{Metrics, RequestMetrics},
+        port::Port,
+        server::Answer,
+        tasks::Tasks,
+    },
+    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
+};
+use dulse_volume::{
+    VolumeServer,
+    http::{Holding, PublicPort},
+};
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+
+/// A failed master has been removed from the running roles by then.
+const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
+
+/// The roles that run.
+pub struct LiveRoles {
+    masters: RwLock<Vec<Option<Arc<Master>>>>,
+    volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
+    s3_port: OnceLock<u16>,
+}
+
+pub struct LiveVolume {
+    pub server: Arc<VolumeServer>,
+    /// A leader has acknowledged it.
+    pub is_ready: bool,
+    public: PublicPort,
+    gateway: PublicPort,
+}
+
+impl LiveVolume {
+    pub fn of(server: &Arc<VolumeServer>, is_ready: bool) -> Option<Self> {
+        let (public, gateway) = (server.public_routes()?, server.door()?);
+        Some(Self { server: server.clone(), is_ready, public, gateway })
+    }
+
+    fn is_avoided(&self) -> bool {
+        self.server.has_hung_disk()
+    }
+
+    fn port(&self, caller: Caller) -> &PublicPort {
+        match caller {
+            Caller::Public => &self.public,
+            Caller::Gateway => &self.gateway,
+        }
+    }
+}
+
+impl LiveRoles {
+    pub fn new(masters: usize, disks: usize) -> Self {
+        let (masters, volumes) = (vec![None; masters].into(), vec![None; disks].into());
+        Self { masters, volumes, s3_port: OnceLock::new() }
+    }
+
+    pub fn set_master(&self, index: usize, master: Option<Arc<Master>>) {
+        self.masters.write()[index] = master;
+        if let Some(port) = self.s3_port.get() {
+            self.note_s3(*port);
+        }
+    }
+
+    /// Gives the S3 port to the masters for their status page, now and whenever one starts.
+    pub fn note_s3(&self, port: u16) {
+        let port = *self.s3_port.get_or_init(|| port);
+        self.masters().iter().for_each(|master| master.note_s3(port));
+    }
+
+    pub fn set_volume(&self, disk: usize, volume: Option<LiveVolume>) {
+        self.volumes.write()[disk] = volume.map(Arc::new);
+    }
+
+    pub fn masters(&self) -> Vec<Arc<Master>> {
+        self.masters.read().iter().flatten().cloned().collect()
+    }
+
+    /// The leader, or else one that knows it, or else any.
+    pub fn master(&self) -> Option<Arc<Master>> {
+        self.ready_master().or_else(|| self.masters.read().iter().flatten().next().cloned())
+    }
+
+    /// The leader, or else one that knows it. A master on a stalled disk applies no changes.
+    fn ready_master(&self) -> Option<Arc<Master>> {
+        let masters = self.masters.read();
+        let usable = || masters.iter().flatten().filter(|master| !master.has_stalled_disk());
+        let leader = usable().find(|master| master.is_leader());
+        leader.or_else(|| usable().find(|master| master.is_ready())).cloned()
+    }
+
+    pub fn volume(&self, disk: usize) -> Option<Arc<LiveVolume>> {
+        self.volumes.read()[disk].clone()
+    }
+
+    /// The servers that have a volume, its primary first and stalled ones last. Without any, one that can look
+    /// it up.
+    fn servers_for(&self, volume: Option<VolumeId>) -> Vec<Arc<LiveVolume>> {
+        let volumes = self.volumes.read();
+        let running = || volumes.iter().flatten();
+        let holding =
+            |live: &LiveVolume| volume.map_or(Holding::None, |id| live.public.holding(id));
+        let held = running().map(|live| (holding(live), live));
+        let mut held: Vec<_> = held.filter(|(holding, _)| *holding != Holding::None).collect();
+        if held.is_empty() {
+            let best = running().min_by_key(|live| (live.is_avoided(), !live.is_ready));
+            return best.cloned().into_iter().collect();
+        }
+        held.sort_by_key(|(holding, live)| (live.is_avoided(), *holding));
+        held.into_iter().map(|(_, live)| live.clone()).collect()
+    }
+}
+
+/// Serves the process's ports: the volume servers', and the masters' public and cluster ports.
+pub fn serve(
+    live: &Arc<LiveRoles>,
+    volume: Port,
+    master: Option<(Port, Port)>,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) {
+    let requests = |listener| RequestMetrics::register(metrics, listener);
+    let (live, clock) = (|| live.clone(), || Clock::System);
+    volume.serve(VolumeProxy(live(), Caller::Public), requests("volume"), clock(), tasks);
+    if let Some((public, cluster)) = master {
+        public.serve(MasterProxy(live()), requests("master"), clock(), tasks);
+        cluster.serve_cluster(
+            master_cluster_proxy(live()),
+            requests("master_cluster"),
+            clock(),
+            tasks,
+        );
+    }
+}
+
+pub fn gateway_config(masters: Arc<AnyMaster>, disks: Arc<LocalDisks>) -> GatewayConfig {
+    let volumes = Arc::new(VolumeProxy(disks.live.clone(), Caller::Gateway));
+    let mut config = GatewayConfig::new(masters.clone(), masters, volumes);
+    config.local_volumes = Some(disks);
+    config
+}
+
+fn none_running(role: &str) -> Response {
+    let message =
+        format!("no {role} is running here, because disks have failed: see the server log");
+    Problem::new(Code::NotReady, message).into_response()
+}
+
+/// The master's public port.
+struct MasterProxy(Arc<LiveRoles>);
+
+impl Answer for MasterProxy {
+    async fn answer(&self, request: Request) -> Response {
+        match self.0.master() {
+            Some(master) => master.public_routes().answer(request).await,
+            None => none_running("master"),
+        }
+    }
+}
+
+/// The master's cluster port.
+fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
+    let handler = async move |mut request: Request| {
+        // The master's own router must not see what this one matched.
+        request.extensions_mut().clear();
+        match live.master() {
+            Some(master) => master.cluster_routes().answer(request).await,
+            None => none_running("master"),
+        }
+    };
+    Router::new().route("/{*path}", any(handler))
+}
+
+/// The volume server's public port, or the same routes for the S3 gateway.
+struct VolumeProxy(Arc<LiveRoles>, Caller);
+
+impl VolumeProxy {
+    /// The process has started once every running disk has.
+    async fn probe_startup(&self, request: Request) -> Response {
+        let (head, _) = request.into_parts();
+        let running: Vec<_> = self.0.volumes.read().iter().flatten().cloned().collect();
+        let mut response = none_running("volume server");
+        for server in running.iter().filter(|server| !server.is_avoided()) {
+            response = server.public.answer(Request::from_parts(head.clone(), Body::empty())).await;
+            if !response.status().is_success() {
+                break;
+            }
+        }
+        response
+    }
+}
+
+impl Answer for VolumeProxy {
+    async fn answer(&self, request: Request) -> Response {
+        if request.uri().path() == "/startupz" {
+            return Box::pin(self.probe_startup(request)).await;
+        }
+        let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
+        if !request.method().is_safe() {
+            servers.truncate(1);
+        }
+        let Some(last) = servers.pop() else { return none_running("volume server") };
+        // A client cannot try the other replicas itself: they all have this address.
+        let (head, body) = request.into_parts();
+        for server in servers {
+            let read = Request::from_parts(head.clone(), Body::empty());
+            let response = server.port(self.1).answer(read).await;
+            if !response.status().is_server_error() {
+                return response;
+            }
+        }
+        last.port(self.1).answer(Request::from_parts(head, body)).await
+    }
+}
+
+/// The disks as the S3 gateway's local volume server.
+pub struct LocalDisks {
+    pub live: Arc<LiveRoles>,
+    /// The `host:port` of each disk.
+    pub urls: Vec<String>,
+    pub turn: AtomicUsize,
+}
+
+impl LocalVolumes for LocalDisks {
+    /// The running disks in turn, so that each batch of small objects goes to another.
+    fn url(&self) -> &str {
+        let next = || self.turn.fetch_add(1, Ordering::Relaxed) % self.urls.len();
+        let is_ready = |disk: &usize| {
+            self.live.volume(*disk).is_some_and(|live| live.is_ready && !live.is_avoided())
+        };
+        let disk = std::iter::repeat_with(next).take(self.urls.len()).find(is_ready);
+        &self.urls[disk.unwrap_or(0)]
+    }
+
+    fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(async move {
+            let servers = self.live.servers_for(Some(fid.volume));
+            servers.first()?.gateway.read_whole(fid).await
+        })
+    }
+
+    fn read_remote(&self, fid: Fid, size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(async move {
+            let servers = self.live.servers_for(Some(fid.volume));
+            servers.first()?.gateway.read_remote(fid, size).await
+        })
+    }
+
+    /// On the responsive disk with the most free space.
+    fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
+        let disks = (0..self.urls.len()).filter_map(|disk| self.live.volume(disk));
+        let free_bytes =
+            |live: &Arc<LiveVolume>| live.server.room().iter().map(|dir| dir.free_bytes).max();
+        let mut disks: Vec<_> = disks.filter(|live| !live.is_avoided()).collect();
+        disks.sort_by_cached_key(free_bytes);
+        disks.iter().rev().find_map(|live| live.gateway.spool_space())
+    }
+}
+
+/// The masters as the S3 gateway's: one in this process, or those on other machines while it rejoins.
+pub struct AnyMaster {
+    pub live: Arc<LiveRoles>,
+    pub remote_catalog: Arc<dyn Catalog>,
+    pub remote: Arc<dyn HttpTransport>,
+}
+
+impl AnyMaster {
+    fn local(&self) -> Option<Arc<Master>> {
+        self.live.ready_master().filter(|master| master.is_ready())
+    }
+
+    fn catalog(&self) -> Arc<dyn Catalog> {
+        match self.local() {
+            Some(master) => Arc::new(master.catalog().clone()),
+            None => self.remote_catalog.clone(),
+        }
+    }
+
+    /// Only for reads, which may be repeated: the first master may be one whose disk has just failed.
+    async fn read<T, F>(&self, read: impl Fn(Arc<dyn Catalog>) -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        match read(self.catalog()).await {
+            Err(problem) if problem.code == Code::NotReady => {
+                tokio::time::sleep(FAILOVER_PAUSE).await;
+                read(self.catalog()).await
+            }
+            done => done,
+        }
+    }
+}
+
+impl Answer for AnyMaster {
+    async fn answer(&self, request: Request) -> Response {
+        match self.local() {
+            Some(master) => master.door().answer(request).await,
+            None => self.remote.ask(request).await,
+        }
+    }
+}
+
+impl Catalog for AnyMaster {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(self.read(move |catalog| async move { catalog.get(keys).await }))
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(self.read(move |catalog| async move { catalog.scan(scan).await }))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async { self.catalog().commit(commit).await })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async { self.catalog().export().await })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async { self.catalog().feature_level().await })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { self.catalog().cluster_id().await })
+    }
+}

@@ -1,0 +1,11 @@
+//! Carries requests between the roles of a process, and to other processes. Internal: it has no stable API.
+//!
+//! - `local` and `disks`: within a `dulse server` with one directory, or with several.
+//! - `remote` and `primaries`: from a gateway to the servers of other processes.
+//! - `starting_gateway`: from the S3 port to a gateway that may not have started.
+
+pub mod disks;
+pub mod local;
+mod primaries;
+pub mod remote;
+pub mod starting_gateway;

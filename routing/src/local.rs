@@ -1,0 +1,31 @@
+//! Connects the roles of a server with one directory, which call each other without a connection.
+
+use std::sync::Arc;
+
+use dulse_master::Master;
+use dulse_process::Exit;
+use dulse_s3::GatewayConfig;
+use dulse_shared::net::gateway::LocalVolumes;
+use dulse_volume::server::VolumeServer;
+
+/// For uploads to `/submit`.
+pub fn attach_volume_server(master: &Master, volume: &VolumeServer) {
+    if let Some((port, routes)) = volume.public_routes().zip(volume.metered_routes()) {
+        master.attach_volume_server(port.url(), routes);
+    }
+}
+
+pub fn gateway_config(master: &Master, volume: &VolumeServer) -> Result<GatewayConfig, Exit> {
+    let volumes = volume.door().ok_or_else(|| {
+        Exit::Failed(
+            "cannot start the S3 gateway: the local volume server is not running".to_owned(),
+        )
+    })?;
+    let mut config = GatewayConfig::new(
+        Arc::new(master.catalog().clone()),
+        Arc::new(master.door()),
+        Arc::new(volumes.clone()),
+    );
+    config.local_volumes = Some(Arc::new(volumes));
+    Ok(config)
+}

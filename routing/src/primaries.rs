@@ -1,0 +1,74 @@
+//! Where a standalone gateway sends each volume's requests, so that no other server has to forward them.
+//!
+//! An entry is only a hint, because every volume server can forward. So no request waits for a lookup.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::{Fid, VolumeId},
+    net::{peer::PeerClient, tasks::Tasks},
+    wire::PeerLookup,
+};
+use parking_lot::Mutex;
+
+/// An entry that is used after this time is looked up again.
+const REFRESH_AFTER: Duration = Duration::from_secs(10);
+const LOOKUP_LIMIT: Duration = Duration::from_secs(3);
+/// Beyond this the cache starts over.
+const MAX_ENTRIES: usize = 64 << 10;
+
+pub(crate) struct Primaries {
+    peers: PeerClient,
+    /// Returns the cluster address of a master.
+    master: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    tasks: Tasks,
+    /// When the last lookup began, and the primary's cluster address.
+    entries: Mutex<HashMap<VolumeId, (BootTime, Option<String>)>>,
+}
+
+impl Primaries {
+    pub(crate) fn new(
+        peers: PeerClient,
+        master: impl Fn() -> Option<String> + Send + Sync + 'static,
+        tasks: Tasks,
+    ) -> Arc<Self> {
+        Arc::new(Self { peers, master: Box::new(master), tasks, entries: Mutex::default() })
+    }
+
+    /// The primary of the needle at `path`, as last looked up.
+    pub(crate) fn find(self: &Arc<Self>, path: &str) -> Option<String> {
+        let volume = path.strip_prefix('/')?.parse::<Fid>().ok()?.volume;
+        let (now, mut entries) = (Clock::System.boot(), self.entries.lock());
+        let (asked, primary) = entries.get(&volume).cloned().unzip();
+        let primary = primary.flatten();
+        if asked.is_none_or(|asked| now.since(asked) >= REFRESH_AFTER) {
+            if entries.len() >= MAX_ENTRIES {
+                entries.clear();
+            }
+            entries.insert(volume, (now, primary.clone()));
+            self.tasks.spawn_in_background(self.clone().look_up(volume));
+        }
+        primary
+    }
+
+    /// Stops sending requests to a server that has failed, until a lookup names it again.
+    pub(crate) fn suspend(&self, server: &str) {
+        for (_, primary) in self.entries.lock().values_mut() {
+            primary.take_if(|primary| primary == server);
+        }
+    }
+
+    async fn look_up(self: Arc<Self>, volume: VolumeId) {
+        let Some(master) = (self.master)() else { return };
+        let path = format!("/lookup?volumeId={volume}&write=true");
+        let found = tokio::select! {
+            found = self.peers.fetch::<PeerLookup>(&master, &path, LOOKUP_LIMIT) => found,
+            () = self.tasks.stopped() => return,
+        };
+        let locations = found.map(|found| found.locations).unwrap_or_default();
+        if let Some((_, primary)) = self.entries.lock().get_mut(&volume) {
+            *primary = locations.into_iter().next().and_then(|first| first.cluster_url);
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! The operator's interface to users, keys, policies and quotas. It needs only the catalog.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_catalog::{Catalog, Problem};
+use dulse_s3_gateway::workers::{bucket_metrics, bucket_metrics::BucketUsage, recount};
+use dulse_s3_store::{
+    auth::{
+        accounts,
+        accounts::Holder,
+        admission,
+        dry_run::{Described, DryRun},
+        dry_run_sts, entities,
+        entities::Dependents,
+        identities::{find_user, policy_of, user_of},
+        policy::action::Action,
+        principals::{Credential, Principal, Session},
+        registry,
+    },
+    error::Result,
+    metadata::{
+        access_keys,
+        access_keys::AccessKey,
+        encryption::key_file::KeyFile,
+        identity,
+        identity::{Entity, IdentityKind::User},
+        level::require_access_control,
+        permissions::Permission,
+        root_keys,
+        rows::Quota,
+        store::Store,
+        usage,
+    },
+};
+use dulse_shared::{clock::Clock, wire::Code};
+use rand::{SeedableRng, rngs::StdRng};
+
+use crate::{declaration, declaration::Declaration};
+
+/// A user, without its keys.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UserInfo {
+    /// Its name.
+    pub name: String,
+    /// Its built-in permissions by bucket. An empty list lets it create its own buckets.
+    pub rights: Option<Vec<(String, Permission)>>,
+    /// Its inline policy documents by name.
+    pub policies: BTreeMap<String, String>,
+    /// The names of its managed policies.
+    pub managed_policies: BTreeSet<String>,
+    /// The names of its groups.
+    pub groups: BTreeSet<String>,
+    /// Whether none of its keys works.
+    pub is_disabled: bool,
+}
+
+/// A stored access key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeyInfo {
+    /// Identifies it.
+    pub access_key: String,
+    /// Signs its requests. None if it is stored encrypted, and cannot be decrypted with the key file.
+    pub secret_key: Option<String>,
+    /// None if the key is its own user.
+    pub user: Option<String>,
+    /// Whether its user was created by name. The user that a rotation or a policy gives to a key is not.
+    pub has_named_user: bool,
+    /// The built-in permissions of its user, as in [`UserInfo::rights`].
+    pub rights: Option<Vec<(String, Permission)>>,
+    /// When it stops working, in milliseconds since 1970.
+    pub expires_ms: Option<u64>,
+    /// False if it is deactivated or has expired, or if its user is disabled.
+    pub is_active: bool,
+    /// A policy that limits its permissions.
+    pub policy: Option<String>,
+    /// The root key for which it was created, as a service account.
+    pub root: Option<String>,
+}
+
+/// A request whose access decision is wanted.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Question {
+    /// A user's name, an access key, `role/NAME`, or the issuer of a token. None asks about an anonymous request.
+    pub caller: Option<String>,
+    /// The policy of a session that the caller has opened.
+    pub session_policy: Option<String>,
+    /// As in a policy. `s3:` is optional.
+    pub action: String,
+    /// `BUCKET`, `BUCKET/KEY`, for a listing `BUCKET/PREFIX`, or for an `iam` or `sts` action an identity's name.
+    pub target: String,
+    /// Condition keys and their values.
+    pub context: Vec<(String, String)>,
+}
+
+/// The answer to a [`Question`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// Whether the request would be allowed.
+    pub is_allowed: bool,
+    /// The statement, permission or ACL that decides, as a sentence.
+    pub reason: String,
+}
+
+/// Administers a cluster's identities and quotas.
+pub struct AccessAdmin(pub(crate) Store);
+
+impl AccessAdmin {
+    /// Works on this catalog.
+    pub fn new(catalog: Arc<dyn Catalog>) -> Self {
+        let random = StdRng::from_seed(rand::random());
+        Self(Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random))
+    }
+
+    /// Once a master key is active, secrets can be shown and created only with the key file.
+    pub fn with_key_file(self, key_file: Option<KeyFile>) -> Self {
+        self.0.keyring.set_file(key_file);
+        self
+    }
+
+    /// Creates or updates what is declared, and calls `report` with a line for each entry. An
+    /// invalid declaration changes nothing.
+    pub async fn apply(
+        &self,
+        declaration: &Declaration,
+        is_dry_run: bool,
+        mut report: impl FnMut(String) + Send,
+    ) -> Result<(), Problem> {
+        declaration::apply(&self.0, declaration, is_dry_run, &mut report).await
+    }
+
+    /// All users, in order.
+    pub async fn users(&self) -> Result<Vec<UserInfo>, Problem> {
+        let info = registry::all::<Entity>(&self.0, User).await?.into_iter().map(|(name, user)| {
+            let Entity { rights, policies, attached, groups, is_disabled, .. } = user;
+            UserInfo { name, rights, policies, managed_policies: attached, groups, is_disabled }
+        });
+        Ok(info.collect())
+    }
+
+    /// Creates a user, optionally with one named policy.
+    pub async fn create_user(
+        &self,
+        name: &str,
+        rights: Option<Vec<(String, Permission)>>,
+        policy: Option<(&str, &str)>,
+    ) -> Result<(), Problem> {
+        let policies =
+            policy.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        Ok(accounts::create_user(
+            &self.0,
+            name,
+            &Entity { rights, policies, ..entities::blank(&self.0) },
+        )
+        .await?)
+    }
+
+    /// Deletes a user with its keys and policies. Its buckets remain.
+    pub async fn delete_user(&self, name: &str) -> Result<(), Problem> {
+        Ok(accounts::delete_user(&self.0, name, Dependents::Delete).await?)
+    }
+
+    /// Adds or replaces a user's policy.
+    pub async fn put_policy(&self, user: &str, name: &str, text: &str) -> Result<(), Problem> {
+        Ok(entities::put_policy(&self.0, (User, user), name, text).await?)
+    }
+
+    /// Deletes a user's policy.
+    pub async fn delete_policy(&self, user: &str, name: &str) -> Result<(), Problem> {
+        Ok(entities::delete_policy(&self.0, (User, user), name).await?)
+    }
+
+    /// All stored access keys, in order.
+    pub async fn keys(&self) -> Result<Vec<KeyInfo>, Problem> {
+        let mut keys = Vec::new();
+        for key in access_keys::all(self.0.catalog()).await? {
+            keys.push(self.describe(key).await?);
+        }
+        Ok(keys)
+    }
+
+    /// Creates a key for a user.
+    pub async fn create_user_key(
+        &self,
+        user: &str,
+        lifetime: Option<Duration>,
+    ) -> Result<KeyInfo, Problem> {
+        self.create_key(Holder::User(user), lifetime).await
+    }
+
+    /// Creates a key that is its own user.
+    pub async fn create_own_key(
+        &self,
+        rights: Vec<(String, Permission)>,
+        lifetime: Option<Duration>,
+    ) -> Result<KeyInfo, Problem> {
+        self.create_key(Holder::Itself(&rights), lifetime).await
+    }
+
+    /// Creates another key for the user of `access_key`, which expires after `grace`.
+    pub async fn rotate_key(
+        &self,
+        access_key: &str,
+        grace: Duration,
+        lifetime: Option<Duration>,
+    ) -> Result<KeyInfo, Problem> {
+        self.create_key(Holder::SuccessorOf(access_key, grace), lifetime).await
+    }
+
+    async fn create_key(
+        &self,
+        holder: Holder<'_>,
+        lifetime: Option<Duration>,
+    ) -> Result<KeyInfo, Problem> {
+        Ok(self.describe(accounts::create_key(&self.0, holder, lifetime).await?).await?)
+    }
+
+    async fn describe(&self, (access_key, row): (String, AccessKey)) -> Result<KeyInfo> {
+        let user = match &row.user {
+            Some(name) => identity::find_user(self.0.catalog(), name).await?,
+            None => None,
+        };
+        Ok(KeyInfo {
+            has_named_user: user.as_ref().is_some_and(|user| user.id != 0),
+            secret_key: row.secret(&self.0.keyring, &access_key).ok(),
+            access_key,
+            rights: row.effective_rights(self.0.catalog()).await?,
+            is_active: self.is_active(&row) && user.is_none_or(|user| !user.is_disabled),
+            expires_ms: row.expires_ms,
+            user: row.user,
+            policy: row.policy,
+            root: row.root,
+        })
+    }
+
+    fn is_active(&self, key: &AccessKey) -> bool {
+        !key.is_inactive && !key.has_expired(self.0.clock.wall_ns() / 1_000_000)
+    }
+
+    /// The usage and quota of one bucket, or of all.
+    pub async fn usage(&self, bucket: Option<&str>) -> Result<Vec<BucketUsage>, Problem> {
+        let Some(name) = bucket else {
+            return Ok(bucket_metrics::list(&self.0, usize::MAX).await?);
+        };
+        let (bucket, usage) = usage::find(&self.0, name).await?;
+        Ok(vec![BucketUsage::new(name, &bucket, usage)])
+    }
+
+    /// Sets every usage counter to the result of a scan. Requests go on meanwhile.
+    pub async fn recount(&self) -> Result<(), Problem> {
+        require_access_control(self.0.catalog()).await?;
+        recount::mark(&self.0, |_| true).await?;
+        Ok(recount::finish(&self.0).await?)
+    }
+
+    /// Sets or removes a bucket's quota.
+    pub async fn set_quota(&self, bucket: &str, quota: Option<Quota>) -> Result<(), Problem> {
+        Ok(usage::set_quota(&self.0, bucket, quota).await?)
+    }
+
+    /// Decides a request as a gateway would, with the stored tags and ACL of its object.
+    pub async fn can_i(&self, question: &Question) -> Result<Verdict, Problem> {
+        let Question { action, target, context, .. } = question;
+        let bad_request = |message| Problem::new(Code::BadRequest, message);
+        let keys = || {
+            Described::parse(context.iter().map(|(key, it)| (&**key, &**it))).map_err(bad_request)
+        };
+        let request = match Action::named(action) {
+            Some(Action::AssumeRoleWithWebIdentity) => {
+                let issuer = question.caller.as_deref().unwrap_or_default();
+                let (is_allowed, reason) =
+                    dry_run_sts::by_token(&self.0, issuer, target, context).await?;
+                return Ok(Verdict { is_allowed, reason });
+            }
+            Some(Action::AssumeRole) => None,
+            _ => Some(DryRun::parse(action, target, keys()?).map_err(bad_request)?),
+        };
+        let Some(principal) = self.principal(question).await? else {
+            let reason =
+                "denied: the access key is inactive or has expired, or its user is disabled"
+                    .to_owned();
+            return Ok(Verdict { is_allowed: false, reason });
+        };
+        let (is_allowed, mut reason) = match request {
+            Some(request) => request.decide(&self.0, &principal).await?,
+            None => dry_run_sts::by_key(&self.0, &principal, target, keys()?).await?,
+        };
+        if let Some(root) = principal.root_service_account().and(principal.user_name())
+            && root_keys::is_recorded(self.0.catalog(), root).await?
+        {
+            reason += &format!("; the key works only on gateways whose root key is {root}");
+        }
+        Ok(Verdict { is_allowed, reason })
+    }
+
+    /// None for a key that cannot authenticate.
+    async fn principal(&self, question: &Question) -> Result<Option<Principal>> {
+        let Some(name) = &question.caller else { return Ok(Some(Principal::Anonymous)) };
+        let key = access_keys::find_effective(self.0.catalog(), name).await?;
+        let user = match (find_user(&self.0, name).await?, &key) {
+            (_, Some(key)) if key.user.as_ref() != Some(name) && !self.is_active(key) => {
+                return Ok(None);
+            }
+            (user, Some(key)) if user.is_none() || key.root.is_some() => {
+                user_of(&self.0, name, key).await?
+            }
+            (user, _) => user,
+        };
+        let user = user.ok_or_else(|| registry::missing(User, name))?;
+        if user.is_disabled {
+            return Ok(None);
+        }
+        let policy = match &question.session_policy {
+            Some(text) => Some(admission::for_identity(&self.0, text).await?),
+            None => None,
+        };
+        Ok(Some(Principal::Signed(Arc::new(Credential {
+            access_key: name.clone(),
+            secret_key: String::new(),
+            created_ms: None,
+            expires_ms: None,
+            user: Arc::new(user),
+            key_policy: key.map(|key| policy_of(name, &key)).transpose()?.flatten(),
+            session: policy.map(|policy| Session { policy: Some(policy), role: None }),
+        }))))
+    }
+}

@@ -1,0 +1,92 @@
+//! The IAM operations that read or remove what cannot exist here, such as passwords and MFA devices.
+//!
+//! Tools call them before they delete a user. A result reveals at most whether a user exists, so they need
+//! `iam:GetUser` or `iam:ListUsers`, and have no actions of their own.
+
+use std::iter;
+
+use dulse_s3_gateway::api::{errors::S3Result, response::xml::Xml};
+use dulse_s3_store::{
+    auth::{authorize::Resource, policy::action::Action},
+    error::{AccountFault, Error},
+    metadata::identity::IdentityKind,
+};
+
+use self::Outcome::{ForAccount, ForUser, NoLoginProfile};
+use super::{
+    call::{Call, Names},
+    elements::page,
+};
+
+pub(super) struct Absent {
+    name: &'static str,
+    parameters: Names,
+    outcome: Outcome,
+}
+
+enum Outcome {
+    /// An empty list with this name.
+    ForUser(&'static str),
+    ForAccount(&'static str),
+    NoLoginProfile,
+}
+
+const OF_USER: Names = &["Marker", "MaxItems", "UserName"];
+const BY_PATH: Names = &["Marker", "MaxItems", "PathPrefix"];
+
+const OPERATIONS: &[Absent] = &[
+    absent("ListMFADevices", OF_USER, ForUser("MFADevices")),
+    absent("ListSSHPublicKeys", OF_USER, ForUser("SSHPublicKeys")),
+    absent("ListSigningCertificates", OF_USER, ForUser("Certificates")),
+    absent(
+        "ListServiceSpecificCredentials",
+        &["AllUsers", "Marker", "MaxItems", "ServiceName", "UserName"],
+        ForUser("ServiceSpecificCredentials"),
+    ),
+    absent("GetLoginProfile", &["UserName"], NoLoginProfile),
+    absent("DeleteLoginProfile", &["UserName"], NoLoginProfile),
+    absent("ListAccountAliases", &["Marker", "MaxItems"], ForAccount("AccountAliases")),
+    absent("ListInstanceProfiles", BY_PATH, ForAccount("InstanceProfiles")),
+    absent("ListSAMLProviders", &[], ForAccount("SAMLProviderList")),
+    absent("ListServerCertificates", BY_PATH, ForAccount("ServerCertificateMetadataList")),
+    absent(
+        "ListVirtualMFADevices",
+        &["AssignmentStatus", "Marker", "MaxItems"],
+        ForAccount("VirtualMFADevices"),
+    ),
+];
+
+const fn absent(name: &'static str, parameters: Names, outcome: Outcome) -> Absent {
+    Absent { name, parameters, outcome }
+}
+
+/// Each operation, and its parameters.
+pub(super) fn operations() -> impl Iterator<Item = (&'static str, Names)> {
+    OPERATIONS.iter().map(|operation| (operation.name, operation.parameters))
+}
+
+impl Absent {
+    pub(super) fn named(name: &str) -> Option<&'static Self> {
+        OPERATIONS.iter().find(|operation| operation.name == name)
+    }
+
+    /// Returns the result's XML.
+    pub(super) async fn perform(&self, call: &Call<'_>) -> S3Result<Xml> {
+        let named_user = call.optional("UserName");
+        let (action, user) = match self.outcome {
+            ForAccount(_) => (Action::ListUsers, "*"),
+            _ => (Action::GetUser, named_user.unwrap_or(call.caller())),
+        };
+        call.require(action, Resource::user(user))?;
+        if let Some(name) = named_user {
+            call.entity(IdentityKind::User, name).await?;
+        }
+        match self.outcome {
+            ForUser(list) | ForAccount(list) => page(call, list, iter::empty()),
+            NoLoginProfile => {
+                let message = format!("user {user} has no login profile: users have no passwords");
+                Err(Error::Account(AccountFault::NotFound, message).into())
+            }
+        }
+    }
+}

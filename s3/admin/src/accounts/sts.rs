@@ -1,0 +1,213 @@
+//! The STS operations.
+//!
+//! As in MinIO, AssumeRole needs no role: if `RoleArn` names none, the session has its caller's permissions.
+
+use dulse_s3_gateway::api::{
+    errors::{S3Error, S3Result, s3_error},
+    request::origin::format_time,
+    response::{access_log::Entry, xml::Xml},
+};
+use dulse_s3_store::{
+    auth::{
+        admission,
+        assumption::{Requested, find_role, refusal_of_token, trust_in_key},
+        authorize::Resource,
+        oidc::web_identity::WebIdentity,
+        policy::{
+            action::Action,
+            arn::{ACCOUNT, iam_arn, split_principal, user_arn},
+            trust::Trust,
+        },
+        principals::Credential,
+        registry::check_name,
+        role_sessions::RoleClaims,
+        roles,
+        roles::settings_of,
+        sessions,
+        sessions::ParentId,
+    },
+    error::Result,
+    metadata::{
+        identity::{Entity, IdentityKind, IdentityKind::Role},
+        level::has_bound_principals,
+        session_salt,
+    },
+};
+
+use super::call::{Call, invalid};
+
+const DEFAULT_DURATION_SECS: u64 = 3_600;
+/// Without a role. As long as a presigned URL can last.
+const MAX_DURATION_SECS: u64 = 7 * 86_400;
+const DEFAULT_SESSION_NAME: &str = "session";
+
+pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<Xml> {
+    let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
+        return Err(s3_error!(
+            AccessDenied,
+            "access denied: temporary credentials cannot ask for further ones"
+        ));
+    };
+    let (name, role) = match find_role(call.store(), call.optional("RoleArn").unwrap_or_default())
+        .await?
+    {
+        Requested::Role(name, role) => (name, role),
+        Requested::Placeholder => return assume_own_permissions(call, parent).await,
+        Requested::Missing(cause) => return Err(s3_error!(AccessDenied, "access denied: {cause}")),
+    };
+    let resource = Resource::identity(Role, &name);
+    match trust_in_key(&name, &role, &call.principal, call)? {
+        Trust::Named => call.require_unless_unmentioned(Action::AssumeRole, resource)?,
+        Trust::Account => call.require(Action::AssumeRole, resource)?,
+        Trust::Refused(_) => {
+            let caller = &call.principal;
+            return Err(s3_error!(
+                AccessDenied,
+                "access denied: the trust policy of role {name} does not admit {caller}"
+            ));
+        }
+    }
+    let mut claims = claims(call, &name, &role).await?;
+    claims.expires_ms = claims.expires_ms.min(parent.expires_ms.unwrap_or(u64::MAX));
+    claims.parent = Some(parent.access_key.clone());
+    claims.parent_id = parent_id(call, parent).await?;
+    Ok(result(claims.issue(call.store(), Some(parent)).await?))
+}
+
+/// Older gateways would refuse a token that has it.
+async fn parent_id(call: &Call<'_>, parent: &Credential) -> Result<Option<ParentId>> {
+    let is_understood =
+        parent.user.generation > 0 || has_bound_principals(call.store().catalog()).await?;
+    Ok(is_understood.then(|| ParentId::of(parent)))
+}
+
+/// Such a session gains nothing, so every key may ask for one unless a policy denies it.
+async fn assume_own_permissions(call: &Call<'_>, parent: &Credential) -> S3Result<Xml> {
+    call.require_unless_unmentioned(Action::AssumeRole, Resource::user(call.caller()))?;
+    let (expires_ms, policy) = (expires_ms(call, MAX_DURATION_SECS)?, call.optional("Policy"));
+    let salt = session_salt::ensure(call.store()).await?;
+    let parent_id = parent_id(call, parent).await?;
+    let session =
+        sessions::issue(parent, parent_id, &salt, expires_ms, policy, call.store().random())?;
+    admit_policy(call).await?;
+    Ok(result(session))
+}
+
+pub(super) async fn assume_role_with_web_identity(
+    call: &Call<'_>,
+    entry: &mut Entry,
+) -> S3Result<Xml> {
+    let (store, asked) = (call.store(), call.named_by("RoleArn", Role)?);
+    let identity =
+        WebIdentity::verify(store, &call.gateway.provider_keys, call.required("WebIdentityToken")?)
+            .await?;
+    let session_claims = identity.session_claims()?;
+    let WebIdentity { provider_name, provider, token } = &identity;
+    entry.subject = Some(token.subject.clone());
+    let Requested::Role(name, role) = find_role(store, call.required("RoleArn")?).await? else {
+        return Err(refusal(asked, &identity, "it does not exist"));
+    };
+    if let Some(cause) = refusal_of_token(&name, &role, &identity, call)? {
+        return Err(refusal(asked, &identity, &cause));
+    }
+    for notice in roles::notices(&role) {
+        tracing::warn!("S3: role {name}: {notice}");
+    }
+    let claims = RoleClaims {
+        provider: Some((provider_name.clone(), provider.id)),
+        groups: identity.groups(store, &role).await?,
+        claims: session_claims,
+        ..claims(call, &name, &role).await?
+    };
+    let groups = identity.describe_groups(&role, &claims.groups);
+    let session = claims.issue(store, None).await?;
+    tracing::info!(
+        "S3: the subject {:?} of {} has assumed the role {name}, with access key {}{groups}",
+        token.subject,
+        provider.url,
+        session.0.access_key
+    );
+    (entry.principal, entry.user) =
+        (Some(session.0.access_key.clone()), Some(session.0.user.name.clone()));
+    let mut xml = result(session);
+    xml.text("SubjectFromWebIdentityToken", &token.subject)
+        .text("Audience", &token.audience)
+        .text("Provider", &iam_arn(IdentityKind::Provider, provider_name));
+    Ok(xml)
+}
+
+/// Only the log has the cause, so that a token's holder learns nothing about the roles.
+fn refusal(name: &str, identity: &WebIdentity, cause: &str) -> S3Error {
+    let WebIdentity { provider, token, .. } = identity;
+    let caller = format!("the subject {:?} of {}", token.subject, provider.url);
+    tracing::info!("S3: {caller} cannot assume the role {name:?}: {cause}");
+    s3_error!(
+        AccessDenied,
+        "access denied: the role {name:?} does not exist, or its trust policy does not admit {caller}. \
+         The gateway's log has the cause"
+    )
+}
+
+/// What the request asks of a role's session.
+async fn claims(call: &Call<'_>, name: &str, role: &Entity) -> S3Result<RoleClaims> {
+    let session_name = call.optional("RoleSessionName").unwrap_or(DEFAULT_SESSION_NAME);
+    check_name(Role, session_name).map_err(|_| {
+        invalid(
+            "RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-"
+                .to_owned(),
+        )
+    })?;
+    admit_policy(call).await?;
+    Ok(RoleClaims {
+        role: name.to_owned(),
+        role_id: role.id,
+        session_name: session_name.to_owned(),
+        issued_ms: call.origin.now_secs * 1_000,
+        expires_ms: expires_ms(call, settings_of(name, role)?.max_session_secs)?,
+        policy: call.optional("Policy").map(str::to_owned),
+        ..RoleClaims::default()
+    })
+}
+
+async fn admit_policy(call: &Call<'_>) -> Result<()> {
+    match call.optional("Policy") {
+        Some(text) => admission::for_identity(call.store(), text).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+fn expires_ms(call: &Call<'_>, max_secs: u64) -> S3Result<u64> {
+    let secs = call.number("DurationSeconds", max_secs)?.unwrap_or(DEFAULT_DURATION_SECS);
+    Ok((call.origin.now_secs + secs) * 1_000)
+}
+
+fn result((session, token): (Credential, String)) -> Xml {
+    let mut xml = Xml::default();
+    xml.open("Credentials")
+        .text("AccessKeyId", &session.access_key)
+        .text("SecretAccessKey", &session.secret_key)
+        .text("SessionToken", &token)
+        .optional("Expiration", session.expires_ms.map(format_time))
+        .close("Credentials");
+    let (arn, id) =
+        as_role(&session).unwrap_or((user_arn(&session.user.name), &session.access_key));
+    xml.open("AssumedRoleUser")
+        .text("Arn", &arn)
+        .text("AssumedRoleId", id)
+        .close("AssumedRoleUser");
+    xml
+}
+
+/// The ARN and the user id of a role's session.
+fn as_role(credential: &Credential) -> Option<(String, &str)> {
+    let session = credential.session.as_ref()?.role.as_ref()?;
+    let (_, role) = split_principal(&credential.user.name);
+    Some((format!("arn:aws:sts::{ACCOUNT}:assumed-role/{role}/{}", session.name), &session.user_id))
+}
+
+pub(super) fn caller_identity(call: &Call<'_>) -> Xml {
+    let (name, mut xml) = (call.caller(), Xml::default());
+    let (arn, id) = call.principal.credential().and_then(as_role).unwrap_or((user_arn(name), name));
+    xml.text("Arn", &arn).text("UserId", id).text("Account", ACCOUNT);
+    xml
+}

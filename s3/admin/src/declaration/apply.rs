@@ -1,0 +1,164 @@
+//! Checks a declaration as a whole, then applies its entries in turn.
+
+use std::collections::BTreeSet;
+
+use dulse_catalog::Problem;
+use dulse_s3_store::{
+    auth::identities::Identities,
+    metadata::{
+        access_keys,
+        level::{require_access_control, require_identities},
+        store::Store,
+    },
+};
+use dulse_shared::wire::Code;
+
+use super::{
+    bucket,
+    declared::{
+        Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
+        DeclaredUser,
+    },
+    entity::Plan,
+    user,
+};
+
+#[derive(Clone, Copy)]
+enum Entry<'a> {
+    Policy(&'a DeclaredPolicy),
+    Group(&'a DeclaredGroup),
+    User(&'a DeclaredUser),
+    Role(&'a DeclaredRole),
+    Provider(&'a DeclaredProvider),
+    Bucket(&'a DeclaredBucket),
+}
+
+impl<'a> Entry<'a> {
+    /// Each comes after what it can refer to.
+    fn all(declaration: &'a Declaration) -> Vec<Self> {
+        let Declaration { policies, groups, users, roles, providers, buckets, .. } = declaration;
+        let entries = policies.iter().map(Self::Policy).chain(groups.iter().map(Self::Group));
+        let entries =
+            entries.chain(users.iter().map(Self::User)).chain(roles.iter().map(Self::Role));
+        entries
+            .chain(providers.iter().map(Self::Provider))
+            .chain(buckets.iter().map(Self::Bucket))
+            .collect()
+    }
+
+    /// Its kind and its name.
+    fn subject(self) -> (&'static str, &'a str) {
+        match self {
+            Self::Policy(it) => ("policy", &it.name),
+            Self::Group(it) => ("group", &it.name),
+            Self::User(it) => ("user", &it.name),
+            Self::Role(it) => ("role", &it.name),
+            Self::Provider(it) => ("provider", &it.url),
+            Self::Bucket(it) => ("bucket", &it.name),
+        }
+    }
+
+    async fn plan(
+        self,
+        store: &Store,
+        identities: &Identities,
+        all: &Declaration,
+    ) -> Result<Plan, Problem> {
+        if !matches!(self, Self::User(_) | Self::Bucket(_)) {
+            require_identities(store.catalog()).await?;
+        }
+        Ok(match self {
+            Self::Policy(it) => it.plan(store).await?,
+            Self::Group(it) => it.plan(store, all).await?,
+            Self::User(it) => user::plan(store, all, it).await?,
+            Self::Role(it) => it.plan(store, identities, all).await?,
+            Self::Provider(it) => it.plan(store, all).await?,
+            Self::Bucket(it) => bucket::plan(store, identities, all, it).await?,
+        })
+    }
+
+    async fn apply(self, store: &Store, identities: &Identities) -> Result<(), Problem> {
+        match self {
+            Self::Policy(it) => it.apply(store).await?,
+            Self::Group(it) => it.apply(store).await?,
+            Self::User(it) => user::apply(store, it).await?,
+            Self::Role(it) => it.apply(store).await?,
+            Self::Provider(it) => it.apply(store).await?,
+            Self::Bucket(it) => bucket::apply(store, identities, it).await?,
+        }
+        Ok(())
+    }
+}
+
+/// Calls `report` with one line for each entry.
+pub(crate) async fn apply(
+    store: &Store,
+    declaration: &Declaration,
+    is_dry_run: bool,
+    report: &mut (dyn FnMut(String) + Send),
+) -> Result<(), Problem> {
+    let entries = Entry::all(declaration);
+    refuse_duplicates(declaration, &entries)?;
+    require_access_control(store.catalog()).await?;
+    let (identities, mut plans) = (Identities::new(declaration.root_key.clone()), Vec::new());
+    for entry in &entries {
+        let (kind, name) = entry.subject();
+        plans.push(entry.plan(store, &identities, declaration).await.map_err(about(kind, name))?);
+    }
+    if !is_dry_run {
+        // A gateway creates the administrator's key only while there is no key at all.
+        access_keys::ensure_first(store.catalog(), &store.keyring).await?;
+    }
+    for (entry, (changes, notes)) in entries.iter().zip(plans) {
+        let (kind, name) = entry.subject();
+        if !is_dry_run && !changes.is_empty() {
+            entry.apply(store, &identities).await.map_err(about(kind, name))?;
+        }
+        let mut line = summary(kind, name, &changes, &notes);
+        if let Entry::Role(role) = entry {
+            line.extend(
+                role.notices(store).await?.iter().map(|notice| format!(" (notice: {notice})")),
+            );
+        }
+        report(line);
+    }
+    Ok(())
+}
+
+/// Users and access keys share one namespace, except that a key may have the name of its own user.
+fn refuse_duplicates(declaration: &Declaration, entries: &[Entry<'_>]) -> Result<(), Problem> {
+    const USER: &str = "user or access key";
+    let mut names: Vec<_> =
+        declaration.root_key.iter().map(|key| (USER, &*key.access_key)).collect();
+    for entry in entries {
+        match entry {
+            Entry::User(user) => {
+                let key = user.key.iter().map(|key| &*key.access_key).filter(|it| *it != user.name);
+                names.extend([&*user.name].into_iter().chain(key).map(|name| (USER, name)));
+            }
+            other => names.push(other.subject()),
+        }
+    }
+    let mut seen = BTreeSet::new();
+    match names.into_iter().find(|name| !seen.insert(*name)) {
+        Some((kind, name)) => {
+            Err(Problem::new(Code::BadRequest, format!("the {kind} {name:?} is used twice")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn about<E: Into<Problem>>(kind: &str, name: &str) -> impl Fn(E) -> Problem {
+    move |error| {
+        let Problem { code, message } = error.into();
+        Problem::new(code, format!("{kind} {name:?}: {message}"))
+    }
+}
+
+fn summary(kind: &str, name: &str, changes: &[&str], undeclared: &[String]) -> String {
+    let changes = if changes.is_empty() { "unchanged".to_owned() } else { changes.join(", ") };
+    match undeclared {
+        [] => format!("{kind} {name}: {changes}"),
+        _ => format!("{kind} {name}: {changes} (undeclared, and kept: {})", undeclared.join(", ")),
+    }
+}

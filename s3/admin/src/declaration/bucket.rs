@@ -1,0 +1,118 @@
+//! Compares one bucket with its declaration, and applies that.
+
+use dulse_catalog::Problem;
+use dulse_s3_gateway::api::check_bucket_name;
+use dulse_s3_store::{
+    auth::{admission, identities::Identities, policy::arn::split_principal},
+    error::{Error, Result},
+    metadata::{
+        bucket_policies, buckets,
+        identity::IdentityKind,
+        object_lock,
+        rows::{Bucket, Quota, Versioning},
+        store::Store,
+        usage,
+    },
+};
+use dulse_shared::wire::Code;
+
+use super::declared::{Declaration, DeclaredBucket};
+
+/// Returns what would change, and the access that the bucket grants without a declaration.
+pub(super) async fn plan(
+    store: &Store,
+    identities: &Identities,
+    all: &Declaration,
+    declared: &DeclaredBucket,
+) -> Result<(Vec<&'static str>, Vec<String>), Problem> {
+    check_bucket_name(&declared.name).map_err(|text| Problem::new(Code::BadRequest, text))?;
+    let (is_new, (stored, policy)) = match bucket_policies::find(store, &declared.name).await {
+        Err(Error::NoSuchBucket) => (true, Default::default()),
+        found => (false, found?),
+    };
+    let mut wanted_policy = None;
+    if let Some(text) = policy_of(declared) {
+        let (policy, row) = admission::for_bucket(store, text, &declared.name).await?;
+        wanted_policy = Some(row);
+        admission::check_public_access_block(&policy, &stored)?;
+        for name in policy.denied_users() {
+            let is_role = |role: &String| split_principal(name) == (IdentityKind::Role, role);
+            if all.users.iter().all(|user| user.name != name)
+                && !all.roles.iter().any(|it| is_role(&it.name))
+            {
+                identities.require_denied_user(store, name).await?;
+            }
+        }
+    }
+    let mut wanted = stored.clone();
+    set_versioning_and_lock(&mut wanted, declared)?;
+    let changes = [
+        (is_new, "create"),
+        (wanted.versioning != stored.versioning, "set versioning"),
+        (wanted.settings != stored.settings, "enable object lock"),
+        (declared.quota.is_some() && quota_of(declared, stored.quota) != stored.quota, "set quota"),
+        (declared.policy.is_some() && wanted_policy != policy, "set policy"),
+    ];
+    let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
+    let undeclared = (declared.policy.is_none() && policy.is_some()).then(|| "policy".to_owned());
+    let has_other_owner =
+        !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
+    let owner = has_other_owner.then(|| format!("owner {}", stored.owner));
+    Ok((changes.collect(), undeclared.into_iter().chain(owner).collect()))
+}
+
+pub(super) async fn apply(
+    store: &Store,
+    identities: &Identities,
+    declared: &DeclaredBucket,
+) -> Result<()> {
+    let name = &declared.name;
+    if buckets::find(store, name).await == Err(Error::NoSuchBucket) {
+        let (now, owner) = (store.now().await?, identities.administrator(store).await?);
+        let mut bucket = Bucket { created_ms: now.latest_ms(), owner, ..Bucket::default() };
+        set_versioning_and_lock(&mut bucket, declared)?;
+        match buckets::create(store, name, &bucket).await {
+            Ok(_) | Err(Error::BucketAlreadyExists | Error::BucketAlreadyOwned) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    buckets::edit(store, name, |bucket| set_versioning_and_lock(bucket, declared)).await?;
+    if declared.quota.is_some() {
+        let stored = buckets::find(store, name).await?.quota;
+        usage::set_quota(store, name, quota_of(declared, stored)).await?;
+    }
+    match declared.policy.as_deref() {
+        None => Ok(()),
+        Some("") => bucket_policies::set(store, name, None, |_| Ok(())).await,
+        Some(text) => {
+            let (policy, row) = admission::for_bucket(store, text, name).await?;
+            let check = |bucket: &Bucket| admission::check_public_access_block(&policy, bucket);
+            bucket_policies::set(store, name, Some(&row), check).await
+        }
+    }
+}
+
+fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
+    match (declared.object_lock, object_lock::is_enabled(bucket)) {
+        (Some(true), false) => object_lock::enable(bucket),
+        (Some(false), true) => {
+            return Err(Error::InvalidBucketState("object lock cannot be disabled"));
+        }
+        _ => {}
+    }
+    match (declared.versioning, bucket.versioning) {
+        (Some(true), _) => buckets::change_versioning(bucket, Versioning::Enabled),
+        (Some(false), Some(_)) => buckets::change_versioning(bucket, Versioning::Suspended),
+        (Some(false), None) | (None, _) => Ok(()),
+    }
+}
+
+fn policy_of(declared: &DeclaredBucket) -> Option<&str> {
+    declared.policy.as_deref().filter(|text| !text.is_empty())
+}
+
+fn quota_of(declared: &DeclaredBucket, stored: Option<Quota>) -> Option<Quota> {
+    let mut quota = declared.quota?;
+    quota.max_versions = quota.max_versions.or(stored.and_then(|stored| stored.max_versions));
+    Some(quota).filter(|quota| *quota != Quota::default())
+}

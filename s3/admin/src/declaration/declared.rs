@@ -1,0 +1,122 @@
+//! The declared state. A setting that is `None` is left as it is.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use dulse_s3_store::metadata::{access_keys::Keys, permissions::Permission, rows::Quota};
+
+/// Buckets and identities that must exist.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// They are applied after the users, whom their policies may name.
+    pub buckets: Vec<DeclaredBucket>,
+    /// The users.
+    pub users: Vec<DeclaredUser>,
+    /// The managed policies.
+    pub policies: Vec<DeclaredPolicy>,
+    /// The groups.
+    pub groups: Vec<DeclaredGroup>,
+    /// The roles.
+    pub roles: Vec<DeclaredRole>,
+    /// The OpenID Connect providers.
+    pub providers: Vec<DeclaredProvider>,
+    /// The access key that the gateways are started with, if any. It owns new buckets.
+    pub root_key: Option<Keys>,
+}
+
+/// A bucket and its settings.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredBucket {
+    /// Its name.
+    pub name: String,
+    /// False suspends versioning, if it was ever enabled.
+    pub versioning: Option<bool>,
+    /// Object lock implies versioning, and cannot be disabled.
+    pub object_lock: Option<bool>,
+    /// Without a size, it removes that limit. Without a number of versions, it keeps the stored one.
+    pub quota: Option<Quota>,
+    /// In AWS's JSON. An empty text removes the policy.
+    pub policy: Option<String>,
+}
+
+/// A user and its permissions.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredUser {
+    /// Its name.
+    pub name: String,
+    /// One of its access keys.
+    pub key: Option<Keys>,
+    /// All of its built-in permissions, by bucket.
+    pub permissions: Option<BTreeMap<String, Permission>>,
+    /// All of its inline policies, by name.
+    pub policies: Option<BTreeMap<String, String>>,
+    /// The names of all of its managed policies.
+    pub managed_policies: Option<BTreeSet<String>>,
+    /// The names of all of its groups.
+    pub groups: Option<BTreeSet<String>>,
+}
+
+/// A managed policy.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredPolicy {
+    /// Its name.
+    pub name: String,
+    /// In AWS's JSON.
+    pub document: String,
+}
+
+/// A group and its policies. Its members declare themselves.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredGroup {
+    /// Its name.
+    pub name: String,
+    /// All of its inline policies, by name.
+    pub policies: Option<BTreeMap<String, String>>,
+    /// The names of all of its managed policies.
+    pub managed_policies: Option<BTreeSet<String>>,
+}
+
+/// A role and its policies.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredRole {
+    /// Its name.
+    pub name: String,
+    /// The policy that says who may assume it. A new role needs one.
+    pub trust: Option<String>,
+    /// Its longest session, from 1 to 12 hours.
+    pub max_session: Option<Duration>,
+    /// The claim of an identity token that lists its groups. An empty text removes it.
+    pub groups_claim: Option<String>,
+    /// All of the provider's groups that count, each with the group that its members' sessions join.
+    pub group_mapping: Option<BTreeMap<String, String>>,
+    /// All of its inline policies, by name.
+    pub policies: Option<BTreeMap<String, String>>,
+    /// The names of all of its managed policies.
+    pub managed_policies: Option<BTreeSet<String>>,
+}
+
+/// An OpenID Connect provider. An empty text removes a setting.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct DeclaredProvider {
+    /// The `iss` of its tokens.
+    pub url: String,
+    /// All values of `aud` that are accepted.
+    pub audiences: Option<BTreeSet<String>>,
+    /// PEM certificates that verify it, in place of the operating system's.
+    pub certificates: Option<String>,
+    /// A JWK set that replaces fetching its keys.
+    pub keys: Option<String>,
+    /// The public client with which the console signs in.
+    pub console_client_id: Option<String>,
+    /// The role that the console then assumes.
+    pub console_role: Option<String>,
+}

@@ -1,0 +1,239 @@
+//! Compares one managed policy, group, role or provider with its declaration, and applies that.
+
+use dulse_s3_store::{
+    auth::{
+        entities, group_mapping,
+        identities::Identities,
+        managed_policies,
+        policy::trust::TrustPolicy,
+        providers, registry,
+        registry::{CONSOLE_TAGS, GROUPS_CLAIM_TAG, check_name, invalid},
+        roles,
+        roles::RoleChange,
+    },
+    error::{Error, Result},
+    metadata::{
+        generations::Bindings,
+        identity,
+        identity::{
+            Entity, IdentityKind,
+            IdentityKind::{Group, Role},
+            Provider,
+        },
+        rows::Tags,
+        store::Store,
+    },
+};
+
+use super::{
+    declared::{Declaration, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole},
+    entity::{Access, Plan, those_that_hold},
+};
+
+fn creation() -> Plan {
+    (vec!["create"], Vec::new())
+}
+
+/// An empty text removes the tag.
+fn set_tag(tags: &mut Tags, key: &str, declared: Option<&String>) {
+    match declared {
+        Some(text) if text.is_empty() => _ = tags.remove(key),
+        Some(text) => _ = tags.insert(key.to_owned(), text.clone()),
+        None => {}
+    }
+}
+
+impl DeclaredPolicy {
+    pub(super) async fn plan(&self, store: &Store) -> Result<Plan> {
+        let stored = managed_policies::find(store, &self.name).await?;
+        let dialect = stored.as_ref().map(|policy| policy.dialect).unwrap_or_default();
+        managed_policies::check(store, &self.name, &self.document, dialect).await?;
+        let Some(stored) = stored else { return Ok(creation()) };
+        Ok((
+            those_that_hold([(stored.document != self.document, "set document")]).collect(),
+            Vec::new(),
+        ))
+    }
+
+    pub(super) async fn apply(&self, store: &Store) -> Result<()> {
+        managed_policies::put(store, &self.name, &self.document, None).await
+    }
+}
+
+impl DeclaredGroup {
+    fn access(&self) -> Access<'_> {
+        Access { policies: &self.policies, managed_policies: &self.managed_policies, groups: &None }
+    }
+
+    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<Plan> {
+        check_name(Group, &self.name)?;
+        let stored = identity::find::<Entity>(store.catalog(), Group, &self.name).await?;
+        let plan =
+            self.access().plan(store, all, Group, &stored.clone().unwrap_or_default()).await?;
+        Ok(if stored.is_some() { plan } else { creation() })
+    }
+
+    pub(super) async fn apply(&self, store: &Store) -> Result<()> {
+        if identity::find::<Entity>(store.catalog(), Group, &self.name).await?.is_none() {
+            let mut group = entities::blank(store);
+            self.access().set(&mut group);
+            return entities::create_group(store, &self.name, &group).await;
+        }
+        let set = |group: &mut Entity| {
+            self.access().set(group);
+            Ok(())
+        };
+        entities::edit(store, Group, &self.name, set).await
+    }
+}
+
+impl DeclaredRole {
+    fn access(&self) -> Access<'_> {
+        Access { policies: &self.policies, managed_policies: &self.managed_policies, groups: &None }
+    }
+
+    fn settings(&self) -> RoleChange<'_> {
+        let max_session_secs = self.max_session.map(|duration| duration.as_secs());
+        RoleChange { trust: self.trust.as_deref(), max_session_secs, description: None }
+    }
+
+    fn set(&self, role: &mut Entity, bindings: &Bindings) {
+        self.access().set(role);
+        set_tag(&mut role.tags, GROUPS_CLAIM_TAG, self.groups_claim.as_ref());
+        self.group_mapping.iter().for_each(|mapping| group_mapping::replace(role, mapping));
+        role.role.iter_mut().for_each(|settings| self.settings().apply(settings, bindings));
+    }
+
+    pub(super) async fn plan(
+        &self,
+        store: &Store,
+        identities: &Identities,
+        all: &Declaration,
+    ) -> Result<Plan> {
+        check_name(Role, &self.name)?;
+        self.settings().check()?;
+        if let Some(text) = &self.trust {
+            let trust = TrustPolicy::parse(text).map_err(Error::MalformedPolicy)?;
+            for user in
+                trust.denied_users().filter(|name| all.users.iter().all(|it| it.name != *name))
+            {
+                identities.require_denied_user(store, user).await?;
+            }
+        }
+        let found = identity::find::<Entity>(store.catalog(), Role, &self.name).await?;
+        let stored = found.clone().unwrap_or_default();
+        let (mut changes, mut undeclared) = self.access().plan(store, all, Role, &stored).await?;
+        let mut wanted = stored.clone();
+        self.set(&mut wanted, &self.settings().bindings(store).await?);
+        registry::check_tags(Role, &wanted.tags)?;
+        if let Some(mapping) = &self.group_mapping {
+            group_mapping::require_level(store.catalog()).await?;
+            for name in
+                mapping.values().filter(|name| all.groups.iter().all(|it| it.name != **name))
+            {
+                registry::require::<Entity>(store, Group, name).await?;
+            }
+        } else if !group_mapping::of(&stored).is_empty() {
+            undeclared.push("group mapping".to_owned());
+        }
+
+        if found.is_none() {
+            return self
+                .trust
+                .as_ref()
+                .map(|_| creation())
+                .ok_or_else(|| invalid("a new role needs a trust policy".to_owned()));
+        }
+        let settings = [
+            (wanted.role != stored.role, "set trust or sessions"),
+            (
+                wanted.tags.get(GROUPS_CLAIM_TAG) != stored.tags.get(GROUPS_CLAIM_TAG),
+                "set groups claim",
+            ),
+            (group_mapping::of(&wanted) != group_mapping::of(&stored), "set group mapping"),
+        ];
+        changes.extend(those_that_hold(settings));
+        Ok((changes, undeclared))
+    }
+
+    pub(super) async fn apply(&self, store: &Store) -> Result<()> {
+        let bindings = self.settings().bindings(store).await?;
+        if identity::find::<Entity>(store.catalog(), Role, &self.name).await?.is_none() {
+            let mut role = entities::blank(store);
+            self.set(&mut role, &bindings);
+            return roles::create(store, &self.name, role, self.settings()).await.map(drop);
+        }
+        let set = |role: &mut Entity| {
+            self.set(role, &bindings);
+            Ok(())
+        };
+        entities::edit(store, Role, &self.name, set).await
+    }
+
+    pub(super) async fn notices(&self, store: &Store) -> Result<Vec<String>> {
+        let stored = identity::find::<Entity>(store.catalog(), Role, &self.name).await?;
+        Ok(stored.as_ref().map(roles::notices).unwrap_or_default())
+    }
+}
+
+impl DeclaredProvider {
+    fn set(&self, provider: &mut Provider) {
+        self.audiences.iter().for_each(|audiences| provider.audiences.clone_from(audiences));
+        for (setting, declared) in
+            [(&mut provider.certificates, &self.certificates), (&mut provider.keys, &self.keys)]
+        {
+            if let Some(text) = declared {
+                *setting = Some(text.clone()).filter(|text| !text.is_empty());
+            }
+        }
+        for (tag, declared) in
+            CONSOLE_TAGS.into_iter().zip([&self.console_client_id, &self.console_role])
+        {
+            set_tag(&mut provider.tags, tag, declared.as_ref());
+        }
+    }
+
+    async fn stored(&self, store: &Store) -> Result<Option<Provider>> {
+        let name = providers::name_of(&self.url)?;
+        match identity::find::<Provider>(store.catalog(), IdentityKind::Provider, name).await? {
+            Some(other) if other.url != self.url => {
+                Err(registry::taken(IdentityKind::Provider, &other.url))
+            }
+            stored => Ok(stored),
+        }
+    }
+
+    pub(super) async fn plan(&self, store: &Store, all: &Declaration) -> Result<Plan> {
+        let stored = self.stored(store).await?;
+        let mut wanted = stored.clone().unwrap_or_default();
+        self.set(&mut wanted);
+        providers::check(&wanted)?;
+        if wanted.audiences.is_empty() {
+            return Err(invalid("a provider needs an audience".to_owned()));
+        }
+        match CONSOLE_TAGS.map(|tag| wanted.tags.get(tag)) {
+            [Some(_), Some(role)] if all.roles.iter().all(|it| it.name != *role) => {
+                registry::require::<Entity>(store, Role, role).await?;
+            }
+            [Some(_), None] | [None, Some(_)] => {
+                return Err(invalid("the console needs both a client id and a role".to_owned()));
+            }
+            _ => {}
+        }
+        let Some(stored) = stored else { return Ok(creation()) };
+        providers::check_rotation(&stored, &wanted)?;
+        Ok((those_that_hold([(wanted != stored, "update")]).collect(), Vec::new()))
+    }
+
+    pub(super) async fn apply(&self, store: &Store) -> Result<()> {
+        if self.stored(store).await?.is_some() {
+            return providers::edit(store, providers::name_of(&self.url)?, |provider| {
+                self.set(provider)
+            })
+            .await;
+        }
+        let mut provider = providers::draft(store, &self.url);
+        self.set(&mut provider);
+        providers::create(store, &provider).await
+    }
+}

@@ -1,0 +1,18 @@
+//! The administration of S3's identities and targets. Internal: it has no stable API.
+//!
+//! It is not optimized in a release build.
+//!
+//! - `hook` serves `accounts` (IAM and STS) and `minio_admin` on the S3 port.
+//! - `access_admin`, `identity_admin` and `target_admin` serve the command line.
+//! - `declaration` is `dulse s3 apply`, and `user_import` copies the users of a MinIO.
+
+pub mod access_admin;
+#[cfg(test)]
+mod access_tests;
+mod accounts;
+pub mod declaration;
+pub mod hook;
+mod identity_admin;
+mod minio_admin;
+pub mod target_admin;
+mod user_import;

@@ -1,0 +1,212 @@
+//! The operator's interface to targets. No S3 request can reach it, so no tenant chooses a URL.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::{Catalog, Problem};
+use dulse_s3_gateway::workers::{
+    events::{
+        message::{REGION, test_message},
+        status,
+        transport::Transport,
+    },
+    replication::{
+        check, check::ReplicationReport, destination::CopyError, remote_bucket::RemoteBucket,
+    },
+};
+use dulse_s3_store::{
+    auth::policy::arn::ACCOUNT,
+    error::Error,
+    metadata::{
+        encryption::key_file::KeyFile,
+        events::{
+            subscriptions, targets,
+            targets::{Pause, S3Endpoint, Target, TargetSettings},
+        },
+        store::Store,
+    },
+};
+use dulse_shared::{clock::Clock, wire::EventTargetStatus};
+use rand::{SeedableRng, rngs::StdRng};
+use serde::Serialize;
+
+// With these limits, the rows of a bucket's four targets fit one commit.
+const MAX_USERS: usize = 50;
+const MAX_USER_BYTES: usize = 128;
+const MAX_TOKEN_BYTES: usize = 4 << 10;
+const MAX_CERTIFICATES_BYTES: usize = 8 << 10;
+const MAX_BACKLOG: u64 = 100_000_000;
+
+/// A target and its queue, without its token. It serializes as `dulse s3 target list --json` prints it.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TargetInfo {
+    /// Its name, state and counts.
+    #[serde(flatten)]
+    pub status: EventTargetStatus,
+    kind: &'static str,
+    /// Where its events go.
+    pub url: String,
+    subject: Option<String>,
+    /// The owners whose buckets may subscribe.
+    pub users: Vec<String>,
+    when_full: Option<&'static str>,
+    paused_by: Option<Pause>,
+    /// Present while events are failing.
+    pub last_error: Option<String>,
+    /// Selects it with AWS's format.
+    pub arn: String,
+    /// Selects it with MinIO's format. Empty for an S3 target.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub minio_arn: String,
+    /// What an S3 target replicates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Endpoint>,
+}
+
+/// Administers a cluster's targets of events and of replication.
+pub struct TargetAdmin(Store);
+
+impl TargetAdmin {
+    /// Once a master key is active, tokens can be stored and used only with the key file.
+    pub fn new(catalog: Arc<dyn Catalog>, key_file: Option<KeyFile>) -> Self {
+        let random = StdRng::from_seed(rand::random());
+        let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
+        store.keyring.set_file(key_file);
+        Self(store)
+    }
+
+    /// Adds a target without contacting it. One that it replaces keeps its queue, subscriptions and pause.
+    pub async fn add(
+        &self,
+        name: &str,
+        settings: &TargetSettings,
+        token: Option<&str>,
+        may_replace: bool,
+    ) -> Result<(), Problem> {
+        validate(settings, token).map_err(Error::EventSetting)?;
+        Ok(targets::put(&self.0, name, settings, token, may_replace).await?)
+    }
+
+    /// All targets, in order.
+    pub async fn list(&self) -> Result<Vec<TargetInfo>, Problem> {
+        let mut listed = Vec::new();
+        for target in targets::all(&self.0).await? {
+            listed.push(describe(status::measure(&self.0, &target).await?, target.value));
+        }
+        Ok(listed)
+    }
+
+    /// Sends a test message from this process, and waits for its acknowledgement. Of an S3 target, it only
+    /// reads whether the bucket can take copies.
+    pub async fn test(&self, name: &str) -> Result<(), Problem> {
+        let target = targets::find(&mut self.0.begin(), name).await?.value;
+        let id = format!("test-{:016x}", self.0.random());
+        let message = test_message(self.0.clock.wall_ns() / 1_000_000);
+        let verified = async { RemoteBucket::open(&self.0, name, &target)?.verify(&self.0).await };
+        let sent = async {
+            match target.link {
+                Some(_) => verified.await.map_err(|error| error.cause),
+                None => {
+                    let transport = Transport::open(&self.0.keyring, name, &target)?;
+                    transport.send(&id, message).await.map_err(|failure| failure.cause)
+                }
+            }
+        };
+        let failed =
+            |cause| Error::EventSetting(format!("the test of target {name} failed: {cause}"));
+        Ok(sent.await.map_err(failed)?)
+    }
+
+    /// Compares a replicated bucket's current versions with its destination's, from this process, and tells
+    /// `on_difference` each key that differs and how. If it `repairs`, those keys are queued again.
+    pub async fn check_replication(
+        &self,
+        bucket: &str,
+        repairs: bool,
+        on_difference: impl FnMut(&str, &str),
+    ) -> Result<ReplicationReport, Problem> {
+        let failed = |CopyError { cause, .. }| {
+            Error::EventSetting(format!("cannot check bucket {bucket}: {cause}"))
+        };
+        Ok(check::run(&self.0, bucket, repairs, on_difference).await.map_err(failed)?)
+    }
+
+    /// Stops sending. Events are still queued.
+    pub async fn pause(&self, name: &str) -> Result<(), Problem> {
+        Ok(targets::pause(&self.0, name, Pause::Operator).await?)
+    }
+
+    /// Ends a pause, or else resets the count of dropped events.
+    pub async fn resume(&self, name: &str) -> Result<(), Problem> {
+        Ok(targets::resume(&self.0, name).await?)
+    }
+
+    /// Removes a target. Its rules and queued events are deleted if `is_forced`, and otherwise prevent it.
+    pub async fn remove(&self, name: &str, is_forced: bool) -> Result<(), Problem> {
+        Ok(subscriptions::remove_target(&self.0, name, is_forced).await?)
+    }
+}
+
+fn validate(settings: &TargetSettings, token: Option<&str>) -> Result<(), String> {
+    let is_line = |text: &str, max_bytes| {
+        (1..=max_bytes).contains(&text.len()) && !text.contains(char::is_control)
+    };
+    let TargetSettings { users, max_backlog, certificates, .. } = settings;
+    if users.len() > MAX_USERS || !users.iter().all(|user| is_line(user, MAX_USER_BYTES)) {
+        return Err(format!(
+            "a target can have at most {MAX_USERS} users, with names of 1 to {MAX_USER_BYTES} bytes"
+        ));
+    }
+    if !(1..=MAX_BACKLOG).contains(max_backlog) {
+        return Err(format!("--max-backlog must be between 1 and {MAX_BACKLOG}"));
+    }
+    if token.is_some_and(|token| !is_line(token, MAX_TOKEN_BYTES)) {
+        return Err(format!(
+            "a token or secret key must be one line of 1 to {MAX_TOKEN_BYTES} bytes"
+        ));
+    }
+    if certificates.as_ref().is_some_and(|pem| pem.len() > MAX_CERTIFICATES_BYTES) {
+        return Err(format!("the CA file can have at most {MAX_CERTIFICATES_BYTES} bytes"));
+    }
+    let Some(endpoint) = settings.endpoint.s3() else {
+        return Transport::new(settings, token).map(drop);
+    };
+    if !users.is_empty()
+        || settings.refuses_when_full
+        || *max_backlog != targets::DEFAULT_MAX_BACKLOG
+    {
+        return Err("an S3 target has no users, and its queue has no limit".to_owned());
+    }
+    RemoteBucket::new(endpoint, token, certificates.as_deref()).map(drop)
+}
+
+fn describe(status: EventTargetStatus, target: Target) -> TargetInfo {
+    let Target { settings, paused_by, last_error, .. } = target;
+    let kind = settings.endpoint.kind();
+    let (name, s3) = (&status.name, settings.endpoint.s3().cloned());
+    let (arn, minio_arn) = match s3 {
+        Some(_) => (format!("arn:aws:iam::{ACCOUNT}:role/{name}"), String::new()),
+        None => (
+            format!("arn:aws:sqs:{REGION}:{ACCOUNT}:{name}"),
+            format!("arn:minio:sqs::{name}:{kind}"),
+        ),
+    };
+    let (url, subject) = settings.endpoint.into_url_and_subject();
+    TargetInfo {
+        arn,
+        minio_arn,
+        status,
+        kind,
+        url,
+        subject,
+        users: settings.users,
+        when_full: s3.is_none().then_some(if settings.refuses_when_full {
+            "refuse"
+        } else {
+            "drop"
+        }),
+        s3,
+        paused_by,
+        last_error,
+    }
+}

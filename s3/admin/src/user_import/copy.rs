@@ -1,0 +1,328 @@
+//! Creates what an archive has and the catalog lacks, and reports each identity.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_s3_gateway::import::ImportSource;
+use dulse_s3_store::{
+    auth::{
+        built_in_policies, entities, managed_policies,
+        policy::{
+            document::Policy,
+            minio_differences::{ALWAYS_STRICTER, stricter_operations},
+        },
+        registry::invalid,
+        service_accounts,
+        service_accounts::{Existing, is_empty_policy, parse_expiration},
+    },
+    error::{Error, Result},
+    metadata::{
+        access_keys,
+        access_keys::{AccessKey, Keys},
+        identity,
+        identity::{Dialect, Entity, IdentityKind, ManagedPolicy},
+        level::require_identities,
+        store::Store,
+    },
+    remote::request::Request,
+};
+use http::Method;
+use serde_json::Value;
+
+use super::archive::{Archive, Group, Mapping, ServiceAccount, User};
+
+/// Calls `report` with a line for each identity, and returns how many did not arrive as they are in the source.
+pub(crate) async fn import(
+    store: &Store,
+    source: &ImportSource,
+    report: &mut (dyn FnMut(String) + Send),
+) -> Result<u64, String> {
+    require_identities(store.catalog()).await.map_err(|error| error.to_string())?;
+    let unavailable = |error| {
+        format!("cannot export the source's users, which needs MinIO and its root key: {error}")
+    };
+    let response = source.0.send(Request::bucket(Method::GET, "minio/admin/v3/export-iam")).await;
+    let archive =
+        Archive::parse(&response.map_err(unavailable)?.bytes().await.map_err(unavailable)?)?;
+    let failures = copy(store, &archive, source.0.access_key(), report).await;
+    report(format!("every key: stricter than on MinIO for {ALWAYS_STRICTER}"));
+    failures.map_err(|error| error.to_string())
+}
+
+/// `root` is the key with which the archive was exported.
+async fn copy(
+    store: &Store,
+    archive: &Archive,
+    root: &str,
+    report: &mut (dyn FnMut(String) + Send),
+) -> Result<u64> {
+    access_keys::ensure_first(store.catalog(), &store.keyring).await?;
+    let mut copier = Copier {
+        store,
+        archive,
+        policies: BTreeMap::new(),
+        groups: BTreeSet::new(),
+        users: BTreeSet::new(),
+    };
+    let mut tally = Tally { report, failures: 0 };
+    for (name, document) in &archive.policies {
+        let outcome = copier.policy(name, &document.to_string()).await;
+        tally.add("policy", name, outcome)?;
+        tally.add_stricter("policy", name, document);
+    }
+    for (name, group) in &archive.groups {
+        let outcome = copier.group(name, group).await;
+        tally.add("group", name, outcome)?;
+    }
+    for (name, user) in &archive.users {
+        let outcome = copier.user(name, user).await;
+        tally.add("user", name, outcome)?;
+    }
+    for (access_key, account) in &archive.service_accounts {
+        let outcome = copier.service_account(access_key, account, root).await;
+        tally.add("service account", access_key, outcome)?;
+        tally.add_stricter("service account", access_key, &account.session_policy);
+    }
+    for (name, key) in access_keys::all(store.catalog()).await? {
+        let is_in_source =
+            archive.users.contains_key(&name) || archive.service_accounts.contains_key(&name);
+        if !is_in_source && !key.is_inactive && !name.starts_with(access_keys::GENERATED_PREFIX) {
+            (tally.report)(format!(
+                "access key {}: exists only here; if the source has revoked it, run `dulse s3 key delete`",
+                name.escape_debug()
+            ));
+        }
+    }
+    Ok(tally.failures)
+}
+
+enum Outcome {
+    Created,
+    Renamed(String),
+    Unchanged,
+    /// With what it depends on.
+    Disabled(String),
+    /// With its disabled group. That is no failure: it can do as little as before.
+    Suspended(String),
+}
+
+struct Tally<'a> {
+    report: &'a mut (dyn FnMut(String) + Send),
+    failures: u64,
+}
+
+impl Tally<'_> {
+    /// Names the operations that a policy may refuse here, although MinIO allowed them.
+    fn add_stricter(&mut self, kind: &str, name: &str, document: &Value) {
+        let Ok(policy) = Policy::in_dialect(&document.to_string(), Dialect::Minio) else { return };
+        let operations = Vec::from_iter(stricter_operations(&policy)).join(", ");
+        if !operations.is_empty() {
+            (self.report)(format!(
+                "{kind} {}: stricter than on MinIO for {operations}",
+                name.escape_debug()
+            ));
+        }
+    }
+
+    /// Only a failure of the catalog ends the import. It must not disable anyone.
+    fn add(&mut self, kind: &str, name: &str, outcome: Result<Outcome>) -> Result<()> {
+        self.failures += u64::from(matches!(outcome, Ok(Outcome::Disabled(_)) | Err(_)));
+        let text = match outcome {
+            Ok(Outcome::Created) => "created".to_owned(),
+            Ok(Outcome::Renamed(name)) => {
+                format!("copied as {name}, because it differs from the built-in one")
+            }
+            Ok(Outcome::Unchanged) => "unchanged".to_owned(),
+            Ok(Outcome::Disabled(missing)) => {
+                format!("disabled, because it depends on {missing}")
+            }
+            Ok(Outcome::Suspended(group)) => format!(
+                "created disabled, because MinIO denies everything to a member of the disabled group {group:?}"
+            ),
+            Err(error @ (Error::Account(..) | Error::MalformedPolicy(_))) => {
+                format!("not copied: {error}")
+            }
+            Err(error) => return Err(error),
+        };
+        (self.report)(format!("{kind} {}: {text}", name.escape_debug()));
+        Ok(())
+    }
+}
+
+struct Copier<'a> {
+    store: &'a Store,
+    archive: &'a Archive,
+    /// Those that are the same here, with their names here.
+    policies: BTreeMap<&'a str, String>,
+    groups: BTreeSet<&'a str>,
+    /// Those that are no more powerful here, whose service accounts can be copied.
+    users: BTreeSet<&'a str>,
+}
+
+fn conflict() -> Error {
+    invalid("another of this name exists, and is left as it is".to_owned())
+}
+
+fn is_enabled(status: &str) -> bool {
+    ["enabled", "on"].contains(&status)
+}
+
+fn is_same(stored: &ManagedPolicy, document: &str) -> Result<bool> {
+    let parse = |text, dialect| Policy::in_dialect(text, dialect).map_err(Error::MalformedPolicy);
+    Ok(parse(&stored.document, stored.dialect)?.is_equivalent(&parse(document, Dialect::Minio)?))
+}
+
+impl<'a> Copier<'a> {
+    async fn policy(&mut self, name: &'a str, document: &str) -> Result<Outcome> {
+        let own_name = match built_in_policies::find(name) {
+            Some(built_in) if !is_same(&built_in, document)? => {
+                built_in_policies::name_of_edited(name)
+            }
+            _ => name.to_owned(),
+        };
+        let outcome = match managed_policies::find(self.store, &own_name).await? {
+            Some(stored) if is_same(&stored, document)? => Outcome::Unchanged,
+            Some(_) => return Err(conflict()),
+            None => {
+                let policy = managed_policies::draft(self.store, document, Dialect::Minio);
+                managed_policies::create(self.store, &own_name, &policy).await?;
+                if own_name == name { Outcome::Created } else { Outcome::Renamed(own_name.clone()) }
+            }
+        };
+        self.policies.insert(name, own_name);
+        Ok(outcome)
+    }
+
+    /// The names that a mapping's policies have here, and one that was not copied. MinIO ignores those that it lacks.
+    fn attachments(&self, mapping: Option<&Mapping>) -> (BTreeSet<String>, Option<String>) {
+        let names = mapping.iter().flat_map(|it| it.policy.split(',')).map(str::trim);
+        let mut names = names.filter(|name| self.archive.policies.contains_key(*name));
+        let attached = names.clone().filter_map(|name| self.policies.get(name).cloned()).collect();
+        (
+            attached,
+            names
+                .find(|name| !self.policies.contains_key(name))
+                .map(|name| format!("the policy {name:?}")),
+        )
+    }
+
+    async fn group(&mut self, name: &'a str, source: &Group) -> Result<Outcome> {
+        let (attached, missing) = self.attachments(self.archive.group_policies.get(name));
+        let is_disabled = !is_enabled(&source.status) || missing.is_some();
+        let group = Entity { attached, is_disabled, ..entities::blank(self.store) };
+        let is_complete = missing.is_none();
+        let outcome = match identity::find::<Entity>(
+            self.store.catalog(),
+            IdentityKind::Group,
+            name,
+        )
+        .await?
+        {
+            Some(stored) if is_complete && has_same_access(&stored, &group) => Outcome::Unchanged,
+            Some(_) => return Err(conflict()),
+            None => {
+                entities::create_group(self.store, name, &group).await?;
+                missing.map_or(Outcome::Created, Outcome::Disabled)
+            }
+        };
+        self.groups.extend(is_complete.then_some(name));
+        Ok(outcome)
+    }
+
+    async fn user(&mut self, name: &'a str, source: &User) -> Result<Outcome> {
+        let (attached, missing) = self.attachments(self.archive.user_policies.get(name));
+        let mut groups: Vec<(&String, &Group)> = self.archive.groups.iter().collect();
+        groups.retain(|(_, it)| it.members.iter().flatten().any(|it| it == name));
+        // Here a disabled group would leave its members their other policies.
+        let disabled_group =
+            groups.iter().find(|(_, it)| !is_enabled(&it.status)).map(|&(name, _)| name.clone());
+        let (groups, lacking): (BTreeSet<_>, _) = groups
+            .into_iter()
+            .map(|(name, _)| name.clone())
+            .partition(|it| self.groups.contains(&**it));
+        let missing = missing.or(lacking.first().map(|name| format!("the group {name:?}")));
+        let is_disabled =
+            !is_enabled(&source.status) || missing.is_some() || disabled_group.is_some();
+        let user = Entity { attached, groups, is_disabled, ..entities::blank(self.store) };
+        let outcome = match identity::find_user(self.store.catalog(), name).await? {
+            None => {
+                let keys =
+                    Keys { access_key: name.to_owned(), secret_key: source.secret_key.clone() };
+                service_accounts::put_user(self.store, &keys, Existing::Refuse, |new| {
+                    new.clone_from(&user)
+                })
+                .await?;
+                let created = disabled_group.map_or(Outcome::Created, Outcome::Suspended);
+                missing.map_or(created, Outcome::Disabled)
+            }
+            Some(stored) => {
+                let key =
+                    service_accounts::draft(self.store, name, false, source.secret_key.clone());
+                if !has_same_access(&stored, &user)
+                    || self.is_stored(name, &key).await? != Some(true)
+                {
+                    return Err(conflict());
+                }
+                missing.map_or(Outcome::Unchanged, Outcome::Disabled)
+            }
+        };
+        self.users.insert(name);
+        Ok(outcome)
+    }
+
+    async fn service_account(
+        &self,
+        access_key: &str,
+        source: &ServiceAccount,
+        root: &str,
+    ) -> Result<Outcome> {
+        let ServiceAccount { parent, secret_key, session_policy, .. } = source;
+        let is_root = parent == root && !self.archive.users.contains_key(parent);
+        if !is_root && !self.users.contains(&**parent) {
+            return Err(invalid(format!(
+                "its user {parent:?} was not copied, or is an LDAP or OpenID user, or is a root key other than this import's"
+            )));
+        }
+        let key = AccessKey {
+            policy: (!is_empty_policy(session_policy)).then(|| session_policy.to_string()),
+            name: source.name.clone(),
+            description: source.description.clone(),
+            expires_ms: source.expiration.as_deref().map(parse_expiration).transpose()?.flatten(),
+            is_inactive: !is_enabled(&source.status),
+            ..service_accounts::draft(self.store, parent, is_root, secret_key.clone())
+        };
+        match self.is_stored(access_key, &key).await? {
+            Some(true) => Ok(Outcome::Unchanged),
+            Some(false) => Err(conflict()),
+            None => service_accounts::create(self.store, access_key, &key)
+                .await
+                .map(|()| Outcome::Created),
+        }
+    }
+
+    /// Whether the stored access key has the same secret, policy and settings. None if it does not exist.
+    async fn is_stored(&self, access_key: &str, key: &AccessKey) -> Result<Option<bool>> {
+        service_accounts::check_access_key(access_key)?;
+        let Some(stored) = access_keys::find(self.store.catalog(), access_key).await? else {
+            return Ok(None);
+        };
+        let parse = |key: &AccessKey| {
+            key.policy.as_deref().map(|text| Policy::in_dialect(text, Dialect::Minio))
+        };
+        let has_same_policy = match (parse(&stored), parse(key)) {
+            (Some(Ok(one)), Some(Ok(other))) => one.is_equivalent(&other),
+            (one, other) => one.is_none() && other.is_none(),
+        };
+        let settings =
+            |key: &AccessKey| (key.holder(access_key).to_owned(), key.expires_ms, key.is_inactive);
+        let has_same_secret = stored.secret(&self.store.keyring, access_key)? == key.secret_key;
+        Ok(Some(has_same_secret && has_same_policy && settings(&stored) == settings(key)))
+    }
+}
+
+fn has_same_access(stored: &Entity, wanted: &Entity) -> bool {
+    let Entity { created_ms, id, generation, .. } = *wanted;
+    Entity { created_ms, id, generation, tags: wanted.tags.clone(), ..stored.clone() } == *wanted
+}
+
+#[cfg(test)]
+mod tests;

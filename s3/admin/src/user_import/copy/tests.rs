@@ -1,0 +1,130 @@
+//! What arrives of an archive, and what is left as it is.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::MemoryCatalog;
+use dulse_shared::clock::Clock;
+use rand::{SeedableRng, rngs::StdRng};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    access_admin::{AccessAdmin, Question},
+    user_import::archive::tests::zip,
+};
+
+struct Destination {
+    store: Store,
+    admin: AccessAdmin,
+}
+
+impl Destination {
+    fn new() -> Self {
+        let catalog = Arc::new(MemoryCatalog::default());
+        let random = StdRng::seed_from_u64(1);
+        let store =
+            Store::new(catalog.clone(), Clock::default(), String::new(), Duration::ZERO, random);
+        Self { store, admin: AccessAdmin::new(catalog) }
+    }
+
+    async fn import(&self, files: &Value) -> (u64, String) {
+        let (archive, mut lines) = (Archive::parse(&zip(files)).unwrap(), Vec::new());
+        let failures =
+            copy(&self.store, &archive, "root", &mut |line| lines.push(line)).await.unwrap();
+        (failures, lines.join("\n"))
+    }
+
+    async fn allows(&self, key: &str, action: &str, target: &str) -> bool {
+        let (caller, action, target) = (Some(key.to_owned()), action.to_owned(), target.to_owned());
+        self.admin
+            .can_i(&Question { caller, action, target, ..Question::default() })
+            .await
+            .unwrap()
+            .is_allowed
+    }
+}
+
+fn statement(effect: &str, action: &str, resource: &str) -> Value {
+    json!({"Version": "2012-10-17", "Statement": [{"Effect": effect, "Action": [action], "Resource": [format!("arn:aws:s3:::{resource}")]}]})
+}
+
+fn files() -> Value {
+    let user = json!({"secretKey": "password", "status": "enabled"});
+    let account = |parent: &str, policy: Value| json!({"parent": parent, "secretKey": "password", "status": "on", "sessionPolicy": policy, "expiration": "1970-01-01T00:00:00Z"});
+    json!({
+        "policies": {
+            "readwrite": statement("Allow", "s3:*", "*"),
+            "readonly": statement("Allow", "s3:GetObject", "public/*"),
+            "by-ldap": statement("Deny", "s3:*", "${ldap:username}/*"),
+        },
+        "users": {"writer": user, "reader": user, "member": user},
+        "groups": {"fenced": {"status": "enabled", "members": ["member"]}},
+        "user_mappings": {"writer": {"policy": "readwrite,gone"}, "reader": {"policy": "readonly"}, "member": {"policy": "readwrite"}},
+        "group_mappings": {"fenced": {"policy": "by-ldap"}},
+        "svcaccts": {
+            "narrow": account("writer", statement("Allow", "s3:PutObject", "logs/*")),
+            "of-member": account("member", Value::Null),
+            "of-root": account("root", statement("Allow", "s3:GetObject", "logs/*")),
+            "of-ldap": account("uid=a,dc=b", Value::Null),
+        },
+    })
+}
+
+#[tokio::test]
+async fn every_key_can_do_what_it_could_and_no_more() {
+    let destination = Destination::new();
+    let (failures, report) = destination.import(&files()).await;
+    assert_eq!(failures, 4, "{report}");
+    assert!(
+        report.contains("readonly: copied as minio-readonly") && !report.contains("password"),
+        "{report}"
+    );
+    for (key, action, target, is_allowed) in [
+        ("writer", "s3:ListBucketVersions", "any", true),
+        ("writer", "iam:CreateUser", "any", false),
+        ("reader", "s3:GetObject", "public/a", true),
+        ("reader", "s3:GetObject", "private/a", false),
+        ("narrow", "s3:PutObject", "logs/a", true),
+        ("narrow", "s3:GetObject", "logs/a", false),
+        ("of-root", "s3:GetObject", "logs/a", true),
+        ("of-root", "s3:PutObject", "logs/a", false),
+        ("member", "s3:GetObject", "any/a", false),
+        ("of-member", "s3:GetObject", "any/a", false),
+    ] {
+        assert_eq!(
+            destination.allows(key, action, target).await,
+            is_allowed,
+            "{key} {action} {target}"
+        );
+    }
+    let (failures, report) = destination.import(&files()).await;
+    assert!(failures == 4 && !report.contains(": created\n"), "{report}");
+}
+
+#[tokio::test]
+async fn a_namesake_is_not_changed_and_gets_no_keys() {
+    let destination = Destination::new();
+    let everything =
+        Some(vec![("*".to_owned(), dulse_s3_store::metadata::permissions::Permission::All)]);
+    destination.admin.create_user("writer", everything, None).await.unwrap();
+    let (_, report) = destination.import(&files()).await;
+    assert!(
+        report.contains("user writer: not copied") && report.contains("narrow: not copied"),
+        "{report}"
+    );
+    let keys = destination.admin.keys().await.unwrap();
+    assert!(keys.iter().all(|key| key.user.as_deref() != Some("writer")));
+}
+
+#[tokio::test]
+async fn a_member_of_a_disabled_group_does_not_regain_its_own_policies() {
+    let (destination, mut files) = (Destination::new(), files());
+    files["groups"]["away"] = json!({"status": "disabled", "members": ["writer"]});
+    let (failures, report) = destination.import(&files).await;
+    assert!(failures == 4 && report.contains("user writer: created disabled"), "{report}");
+    for key in ["writer", "narrow"] {
+        assert!(!destination.allows(key, "s3:PutObject", "logs/a").await, "{key}");
+    }
+    let (_, report) = destination.import(&files).await;
+    assert!(report.contains("user writer: unchanged"), "{report}");
+}

@@ -1,0 +1,45 @@
+//! The console's scripts and styles.
+
+const CSS: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// Path, content type and contents.
+pub static ASSETS: &[(&str, &str, &str)] = &[
+    ("/ui/console.css", CSS, include_str!("../assets/console.css")),
+    ("/ui/access-keys.js", SCRIPT, include_str!("../assets/access-keys.js")),
+    ("/ui/access.js", SCRIPT, include_str!("../assets/access.js")),
+    ("/ui/acl.js", SCRIPT, include_str!("../assets/acl.js")),
+    ("/ui/archive.js", SCRIPT, include_str!("../assets/archive.js")),
+    ("/ui/buckets.js", SCRIPT, include_str!("../assets/buckets.js")),
+    ("/ui/deletion.js", SCRIPT, include_str!("../assets/deletion.js")),
+    ("/ui/details.js", SCRIPT, include_str!("../assets/details.js")),
+    ("/ui/dom.js", SCRIPT, include_str!("../assets/dom.js")),
+    ("/ui/downloads.js", SCRIPT, include_str!("../assets/downloads.js")),
+    ("/ui/events.js", SCRIPT, include_str!("../assets/events.js")),
+    ("/ui/files.js", SCRIPT, include_str!("../assets/files.js")),
+    ("/ui/iam.js", SCRIPT, include_str!("../assets/iam.js")),
+    ("/ui/identities.js", SCRIPT, include_str!("../assets/identities.js")),
+    ("/ui/identity.js", SCRIPT, include_str!("../assets/identity.js")),
+    ("/ui/lifecycle.js", SCRIPT, include_str!("../assets/lifecycle.js")),
+    ("/ui/listing.js", SCRIPT, include_str!("../assets/listing.js")),
+    ("/ui/objects.js", SCRIPT, include_str!("../assets/objects.js")),
+    ("/ui/paths.js", SCRIPT, include_str!("../assets/paths.js")),
+    ("/ui/policies.js", SCRIPT, include_str!("../assets/policies.js")),
+    ("/ui/policy-lists.js", SCRIPT, include_str!("../assets/policy-lists.js")),
+    ("/ui/restore.js", SCRIPT, include_str!("../assets/restore.js")),
+    ("/ui/routes.js", SCRIPT, include_str!("../assets/routes.js")),
+    ("/ui/s3.js", SCRIPT, include_str!("../assets/s3.js")),
+    ("/ui/selection.js", SCRIPT, include_str!("../assets/selection.js")),
+    ("/ui/session.js", SCRIPT, include_str!("../assets/session.js")),
+    ("/ui/settings.js", SCRIPT, include_str!("../assets/settings.js")),
+    ("/ui/sha256.js", SCRIPT, include_str!("../assets/sha256.js")),
+    ("/ui/sharing.js", SCRIPT, include_str!("../assets/sharing.js")),
+    ("/ui/sign-in.js", SCRIPT, include_str!("../assets/sign-in.js")),
+    ("/ui/signing.js", SCRIPT, include_str!("../assets/signing.js")),
+    ("/ui/sso.js", SCRIPT, include_str!("../assets/sso.js")),
+    ("/ui/uploads.js", SCRIPT, include_str!("../assets/uploads.js")),
+    ("/ui/usage.js", SCRIPT, include_str!("../assets/usage.js")),
+    ("/ui/versions.js", SCRIPT, include_str!("../assets/versions.js")),
+    ("/ui/xml.js", SCRIPT, include_str!("../assets/xml.js")),
+    ("/ui/zip.js", SCRIPT, include_str!("../assets/zip.js")),
+];

@@ -1,0 +1,66 @@
+//! The administrative APIs that share the S3 port: which requests are theirs, and the hook that serves them.
+
+use axum::response::Response;
+use dulse_s3_store::{
+    error::{Error, Result},
+    metadata::{keys::ObjectPath, objects},
+};
+use futures_util::future::BoxFuture;
+use http::Method;
+
+use super::{
+    errors::S3Result,
+    request::{body::RequestBody, head::Head, origin::Origin},
+    response::access_log::Entry,
+};
+use crate::gateway::Gateway;
+
+pub const MINIO_PREFIX: &str = "/minio/admin/v3/";
+
+pub type AdminHandler = for<'a> fn(
+    &'a Gateway,
+    Head,
+    &'a RequestBody,
+    Origin,
+    &'a mut Entry,
+) -> BoxFuture<'a, S3Result<Response>>;
+
+/// Its functions are not optimized, so an S3 request calls none of them.
+pub struct AdminApi {
+    /// AWS's IAM and STS.
+    pub serve_query: AdminHandler,
+    /// Whether any web page may read the response of one of their operations.
+    pub is_open_to_pages: fn(&str) -> bool,
+    pub serve_minio: AdminHandler,
+    pub has_minio_route: fn(&Head) -> bool,
+}
+
+impl AdminApi {
+    pub(super) fn is_minio_route(&self, head: &Head) -> bool {
+        head.uri.path().starts_with(MINIO_PREFIX) && (self.has_minio_route)(head)
+    }
+
+    /// Whether a request for a path of MinIO's APIs means those. Any tenant can create a bucket named `minio`, so that
+    /// gets no request of `mc admin`, and of other clients only those that can be for its objects.
+    pub(super) async fn is_for_minio(&self, gateway: &Gateway, head: &Head) -> Result<bool> {
+        let has_route = self.is_minio_route(head);
+        // A change that was stored as an object would seem to have succeeded.
+        if (has_route && !head.method.is_safe())
+            || head.header("user-agent").is_some_and(|agent| agent.contains("madmin"))
+        {
+            return Ok(true);
+        }
+        let path = ObjectPath { bucket: "minio", key: &head.key };
+        match objects::find(gateway.store(), path, head.query.get("versionId")).await {
+            Err(Error::NoSuchBucket) => Ok(true),
+            Err(error) if error.is_absence() => Ok(has_route),
+            found => found.map(|_| false),
+        }
+    }
+}
+
+/// Whether a request is for IAM or STS.
+pub(super) fn is_query(head: &Head) -> bool {
+    head.bucket.is_empty()
+        && (head.method == Method::POST || (head.method == Method::GET && head.query.has("Action")))
+}

@@ -1,0 +1,55 @@
+//! PutBucketEncryption, which accepts only a default that uploads can be encrypted with.
+
+use axum::response::Response;
+use dulse_s3_store::metadata::{
+    encryption::{bucket_default, envelope::Sse},
+    xml::Element,
+};
+
+use super::{
+    context::Context,
+    encryption,
+    error_codes::ErrorCode,
+    errors::S3Result,
+    schema::{Schema, parent, text},
+    settings::Setting,
+    xml_body::{malformed, required_document},
+};
+
+const DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
+const RULE: Schema = parent(
+    "Rule",
+    &[
+        parent(DEFAULT, &[text("SSEAlgorithm").required(), text("KMSMasterKeyID")]),
+        text("BucketKeyEnabled"),
+    ],
+);
+pub(super) const ENCRYPTION: Setting = Setting {
+    schema: parent(bucket_default::SETTING, &[RULE.required().repeated()]),
+    absent: ErrorCode::ServerSideEncryptionConfigurationNotFoundError,
+};
+
+pub(super) fn default_of(configuration: &Element) -> S3Result<Sse> {
+    let default = match &configuration.children[..] {
+        [rule] => rule.child(DEFAULT),
+        _ => None,
+    };
+    let default = default.ok_or_else(|| malformed(format!("expected one Rule, with {DEFAULT}")))?;
+    // Terraform sends an empty key id for none.
+    let key_id = default.text_of("KMSMasterKeyID").filter(|id| !id.is_empty());
+    encryption::parse(default.text_of("SSEAlgorithm").unwrap_or_default(), key_id)
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &ENCRYPTION.schema)?;
+    // Such as a rule that only blocks no encryption type. It must not remove a default.
+    let is_empty = matches!(&configuration.children[..], [rule] if rule.children.is_empty());
+    if is_empty && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
+        return Ok(Response::default());
+    }
+    let sse = default_of(&configuration)?;
+    cx.store().now().await?;
+    bucket_default::require_level(cx.store())?;
+    sse.wrapping_key(&cx.store().keyring)?;
+    ENCRYPTION.put(cx, configuration).await
+}

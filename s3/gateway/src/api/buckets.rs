@@ -1,0 +1,224 @@
+//! The operations on buckets themselves, and on their versioning.
+
+use axum::response::{IntoResponse, Response};
+use dulse_s3_store::{
+    auth::{
+        authorize::Resource,
+        bucket_rules::BucketRules,
+        decision::{Decision, Grant},
+        identities::find_user,
+        policy::action::Action,
+        principals::User,
+    },
+    error::{Error, Result},
+    metadata::{
+        buckets,
+        identity::Dialect,
+        keys,
+        level::require_access_control,
+        object_lock,
+        rows::{Bucket, Versioning},
+        xml::Element,
+    },
+};
+use http::{StatusCode, header};
+
+use super::{
+    access::{decide, may_share, require},
+    bucket_access::{apply_ownership, parse_ownership},
+    context::Context,
+    errors::{S3Error, S3Result, s3_error},
+    grants,
+    response::xml::respond,
+    schema::{Schema, parent, text},
+    settings::stored_form,
+    tagging::{TAGGING, check_bucket_tags},
+    xml_body::{malformed, required_document},
+};
+
+const MAX_LISTED: i32 = 10_000;
+/// What responses report. Requests may name any region.
+pub(super) const REGION: &str = "us-east-1";
+const VERSIONING: Schema = parent("VersioningConfiguration", &[text("Status"), text("MfaDelete")]);
+
+pub(super) async fn create(cx: &Context) -> S3Result<Response> {
+    let has_object_lock = cx.switch("x-amz-bucket-object-lock-enabled")?;
+    let rules = BucketRules::of_new_bucket(&cx.principal);
+    let mut bucket =
+        Bucket { created_ms: cx.store().now().await?.latest_ms(), ..rules.bucket.clone() };
+    if may_share(cx, Action::CreateBucket, Resource::bucket(&cx.head.bucket, &rules))? {
+        bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
+    }
+    if let Some(name) = cx.member("x-amz-object-ownership") {
+        apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
+        match require_access_control(cx.store().catalog()).await {
+            // Earlier releases accept the settings that keep ACLs, without effect.
+            Err(Error::InvalidRequest(_)) if bucket.has_acls() => bucket.ownership = None,
+            result => result?,
+        }
+    }
+    if has_object_lock {
+        object_lock::enable(&mut bucket);
+    }
+    let configuration = cx.document.as_ref();
+    configuration.map_or(Ok(()), |configuration| configure(&mut bucket, configuration))?;
+    let is_new = match buckets::create(cx.store(), &cx.head.bucket, &bucket).await {
+        Err(Error::BucketAlreadyExists) if is_as_good_as_owned(cx).await? => {
+            return Err(already_owned(cx));
+        }
+        created => created?,
+    };
+    // AWS lets an owner repeat the request only in its first region.
+    let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
+    if !is_new && !["", REGION].contains(&region) {
+        return Err(already_owned(cx));
+    }
+    Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())
+}
+
+/// Applications create their bucket at each start, and go on if it is theirs. MinIO has no owners, and one that was
+/// created under the caller's name is as good, unless only ownership would give access to it.
+async fn is_as_good_as_owned(cx: &Context) -> Result<bool> {
+    let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
+    // An import does not know the root key, and gives its buckets to another administrator.
+    if cx.principal.user_name().is_some_and(|name| cx.gateway.identities.is_configured(name))
+        && find_user(cx.store(), &owner).await?.is_some_and(|user| user.is_administrator())
+    {
+        return Ok(true);
+    }
+    let is_namesake = |user: &User| user.name == owner && !user.has_own_buckets();
+    Ok(cx.principal.is_from_minio() || cx.principal.user().is_some_and(is_namesake))
+}
+
+fn already_owned(cx: &Context) -> S3Error {
+    s3_error!(
+        BucketAlreadyOwnedByYou,
+        "cannot create bucket {}: you already own it",
+        cx.head.bucket
+    )
+}
+
+/// Authorization has found the bucket.
+pub(super) async fn head() -> S3Result<Response> {
+    Ok([("x-amz-bucket-region", REGION)].into_response())
+}
+
+/// AWS's first region has no name here.
+pub(super) async fn location() -> S3Result<Response> {
+    Ok(respond("LocationConstraint", |_| {}))
+}
+
+pub(super) async fn delete(cx: &Context) -> S3Result<Response> {
+    buckets::delete(cx.store(), &cx.head.bucket).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
+    if configuration.name != "CreateBucketConfiguration" {
+        return Err(malformed("its root must be CreateBucketConfiguration"));
+    }
+    if configuration.child("Location").or(configuration.child("Bucket")).is_some() {
+        return Err(s3_error!(NotImplemented, "directory buckets are not implemented"));
+    }
+    configuration.check_children(&["LocationConstraint", "Tags"]).map_err(malformed)?;
+    if let Some(tags) = configuration.child("Tags").filter(|tags| !tags.children.is_empty()) {
+        let tag = |(key, value)| {
+            Element::parent("Tag", [Element::leaf("Key", key), Element::leaf("Value", value)])
+        };
+        let set = Element::parent("TagSet", tags.tags().map_err(malformed)?.into_iter().map(tag));
+        let tagging = Element::parent(TAGGING.schema.name, [set]);
+        check_bucket_tags(&tagging)?;
+        bucket.settings.insert(tagging.name.clone(), stored_form(tagging));
+    }
+    Ok(())
+}
+
+/// Whether the caller's own permissions reach a bucket. Other owners' shared buckets are not listed.
+fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
+    let rules = BucketRules { bucket, policy: None };
+    let may = |action| {
+        let decision = decide(cx, action, Resource::bucket(name, &rules), None);
+        decision.map(|it| matches!(it, Decision::Allowed(by) if !matches!(by, Grant::BucketAcl)))
+    };
+    Ok(may(Action::ListBucket)? || may(Action::GetBucketLocation)?)
+}
+
+/// All buckets with `s3:ListAllMyBuckets`, and without it those that the caller uses.
+pub(super) async fn list(cx: &Context) -> S3Result<Response> {
+    let limit = match cx.integer("max-buckets")?.unwrap_or(MAX_LISTED) {
+        limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,
+        limit => {
+            let error = s3_error!(InvalidArgument, "max-buckets must be positive");
+            return Err(error.with_argument("max-buckets", limit));
+        }
+    };
+    let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default(), None)? {
+        Decision::NotAllowed | Decision::OutsideSession | Decision::OutsideKey => false,
+        Decision::Denied(_, statement) if statement.dialect == Dialect::Minio => false,
+        _ => require(cx, Action::ListAllMyBuckets, Resource::default()).map(|()| true)?,
+    };
+    let prefix = cx.head.query.get("prefix");
+    let from = cx.head.query.get("continuation-token").map(|last| keys::bucket(last) + "\0");
+    let walk = cx.store().walk(keys::bucket(prefix.unwrap_or_default()));
+    let mut walk = walk.starting_at(from.unwrap_or_default());
+    let (mut buckets, mut continuation_token) = (Vec::<(String, u64)>::new(), None);
+    while let Some(row) = walk.next::<Bucket>().await? {
+        let (name, created_ms) = (keys::name_of(&row.key), row.value.created_ms);
+        if !lists_all && !is_listed(cx, name, row.value)? {
+            continue;
+        }
+        if buckets.len() == limit {
+            continuation_token = buckets.last().map(|(name, _)| name.clone());
+            break;
+        }
+        buckets.push((name.to_owned(), created_ms));
+    }
+    Ok(respond("ListAllMyBucketsResult", |xml| {
+        if let Some(name) = cx.principal.user_name() {
+            xml.user("Owner", name);
+        }
+        xml.open("Buckets");
+        for (name, created_ms) in buckets {
+            xml.open("Bucket")
+                .text("Name", &name)
+                .time("CreationDate", created_ms)
+                .text("BucketRegion", REGION)
+                .close("Bucket");
+        }
+        xml.close("Buckets")
+            .optional("ContinuationToken", continuation_token)
+            .optional("Prefix", prefix);
+    }))
+}
+
+pub(super) async fn put_versioning(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &VERSIONING)?;
+    if configuration.text_of("MfaDelete").is_some() {
+        return Err(s3_error!(
+            NotImplemented,
+            "MFA delete is not implemented: use object lock to protect versions"
+        ));
+    }
+    let versioning = match configuration.text_of("Status") {
+        Some("Enabled") => Versioning::Enabled,
+        Some("Suspended") => Versioning::Suspended,
+        _ => {
+            return Err(s3_error!(
+                MalformedXML,
+                "the versioning Status must be Enabled or Suspended"
+            ));
+        }
+    };
+    buckets::set_versioning(cx.store(), &cx.head.bucket, versioning).await?;
+    Ok(Response::default())
+}
+
+pub(super) async fn versioning(cx: &Context) -> S3Result<Response> {
+    let status = cx.grounds.rules.bucket.versioning.map(|versioning| match versioning {
+        Versioning::Enabled => "Enabled",
+        Versioning::Suspended => "Suspended",
+    });
+    Ok(respond(VERSIONING.name, |xml| {
+        xml.optional("Status", status);
+    }))
+}

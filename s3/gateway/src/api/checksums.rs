@@ -1,0 +1,37 @@
+//! The algorithms and types of checksums, as requests and responses name them.
+
+use dulse_s3_store::{data::checksums::ALGORITHMS, metadata::rows::Checksums};
+
+use super::errors::{S3Result, s3_error};
+
+pub(super) const COMPOSITE: &str = "COMPOSITE";
+pub(super) const FULL_OBJECT: &str = "FULL_OBJECT";
+
+/// `value_of` finds the header or element of an algorithm.
+pub(super) fn collect_checksums<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Checksums {
+    let checksum = |algorithm: &str| Some((algorithm.to_owned(), value_of(algorithm)?.to_owned()));
+    ALGORITHMS.into_iter().filter_map(checksum).collect()
+}
+
+pub(super) fn checksum_header(algorithm: &str) -> String {
+    format!("x-amz-checksum-{}", algorithm.to_ascii_lowercase())
+}
+
+pub(super) fn checksum_type(is_composite: bool) -> &'static str {
+    if is_composite { COMPOSITE } else { FULL_OBJECT }
+}
+
+pub(super) fn type_of(checksums: &Checksums) -> Option<&'static str> {
+    checksums.values().next().map(|checksum| checksum_type(checksum.contains('-')))
+}
+
+/// The name of an algorithm, as rows spell it.
+pub(super) fn parse_algorithm(name: &str) -> S3Result<String> {
+    Some(name.to_ascii_uppercase()).filter(|name| ALGORITHMS.contains(&&**name)).ok_or_else(|| {
+        s3_error!(
+            NotImplemented,
+            "the checksum algorithm {name:?} is not implemented: use one of {}",
+            ALGORITHMS.join(", ")
+        )
+    })
+}

@@ -1,0 +1,139 @@
+//! What handlers know about a request.
+
+use std::{
+    collections::BTreeMap,
+    str::FromStr,
+    sync::{Arc, OnceLock},
+};
+
+use dulse_s3_store::{
+    auth::{
+        authorize::Resource, bucket_rules::BucketRules, policy::work::Work, principals::Principal,
+    },
+    error::{Error, Result},
+    metadata::{
+        events::entry::Requester, keys::ObjectPath, rows::Object, store::Store,
+        upload_rows::UploadRows, xml::Element,
+    },
+};
+use parking_lot::Mutex;
+
+use super::{
+    errors::{S3Result, s3_error},
+    request::{
+        head::Head,
+        operation::{Access, Operation},
+        origin::Origin,
+    },
+    response::additions::Additions,
+};
+use crate::gateway::Gateway;
+
+pub struct Context {
+    /// Once the request is authorized, its store is confined to that bucket.
+    pub gateway: Gateway,
+    /// Normalized and validated.
+    pub head: Head,
+    pub operation: &'static Operation,
+    pub principal: Principal,
+    pub origin: Origin,
+    /// For events. It moves into the confined store.
+    pub(super) requester: Option<Box<Requester>>,
+    pub(super) grounds: Grounds,
+    /// The verified XML body.
+    pub document: Option<Element>,
+    pub(super) additions: Arc<Additions>,
+}
+
+/// What authorization has read. Empty for the operations that their handlers authorize.
+#[derive(Default)]
+pub(super) struct Grounds {
+    pub(super) rules: BucketRules,
+    /// For a new object.
+    pub(super) rows: Mutex<Option<Box<UploadRows>>>,
+    /// For an operation on a version's metadata.
+    pub(super) version: Option<Box<Result<Object>>>,
+    /// For a request of a multipart upload, if a policy could test them.
+    pub(super) upload_headers: BTreeMap<String, String>,
+    /// The tags that the request sets, parsed once for all its decisions.
+    pub(super) request_tags: OnceLock<Vec<(String, String)>>,
+    pub(super) work: Work,
+}
+
+impl Context {
+    /// The request's bucket, or its object if it names one.
+    pub(super) fn resource(&self) -> Resource<'_> {
+        let key = Some(&*self.head.key).filter(|key| !key.is_empty());
+        Resource { key, ..Resource::bucket(&self.head.bucket, &self.grounds.rules) }
+    }
+
+    pub(super) fn has_policies(&self) -> bool {
+        self.grounds.rules.policy.is_some() || self.principal.has_policies()
+    }
+
+    /// The version that the request was authorized for.
+    pub(super) fn version(&self) -> Result<&Object> {
+        let found = self.grounds.version.as_deref();
+        found.ok_or_else(|| Error::internal("no version was read"))?.as_ref().map_err(Error::clone)
+    }
+
+    /// Leaves the handler no other way to the catalog than one that is confined to the authorized bucket.
+    pub(super) fn confine_to_bucket(&mut self) {
+        // These have no bucket yet, or only read: each version is authorized with the bucket read with it.
+        if matches!(self.operation.access, Access::Signed | Access::NewBucket | Access::Read) {
+            return;
+        }
+        let rows = self.grounds.rows.get_mut().as_deref();
+        let revision = rows.and_then(|rows| Some(rows.current[0].row.as_ref()?.revision));
+        let mut store =
+            self.store().confined_to(&self.head.bucket, &self.grounds.rules.bucket, revision);
+        store.requester = self.requester.take();
+        self.gateway.storage = Arc::new(self.gateway.storage.with_store(store));
+    }
+
+    pub(super) fn replaces_tags(&self) -> bool {
+        self.member("x-amz-tagging-directive") == Some("REPLACE")
+    }
+
+    pub fn store(&self) -> &Store {
+        self.gateway.store()
+    }
+
+    pub fn path(&self) -> ObjectPath<'_> {
+        ObjectPath { bucket: &self.head.bucket, key: &self.head.key }
+    }
+
+    pub(super) fn version_id(&self) -> Option<&str> {
+        self.head.query.get("versionId")
+    }
+
+    /// A header that the operation lists as its own.
+    pub(super) fn member(&self, name: &str) -> Option<&str> {
+        self.head.header(name).filter(|_| self.operation.takes_header(name))
+    }
+
+    /// The id of the multipart upload that selected the operation.
+    pub(super) fn upload_id(&self) -> &str {
+        self.head.query.get("uploadId").unwrap_or_default()
+    }
+
+    /// A boolean, which is off unless it is sent.
+    pub(super) fn switch(&self, name: &str) -> S3Result<bool> {
+        Ok(self.parse(name, "must be true or false")?.unwrap_or(false))
+    }
+
+    pub(super) fn integer<T: FromStr>(&self, name: &str) -> S3Result<Option<T>> {
+        self.parse(name, "is not an integer, or is out of range")
+    }
+
+    /// A header or a query parameter that the operation lists as its own.
+    fn parse<T: FromStr>(&self, name: &str, complaint: &str) -> S3Result<Option<T>> {
+        let parameter = self.head.query.get(name).filter(|_| self.operation.takes_parameter(name));
+        let parse = |text: &str| {
+            text.parse().map_err(|_| {
+                s3_error!(InvalidArgument, "{name} {complaint}").with_argument(name, text)
+            })
+        };
+        parameter.or_else(|| self.member(name)).map(parse).transpose()
+    }
+}

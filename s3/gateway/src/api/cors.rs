@@ -1,0 +1,205 @@
+//! CORS: what pages of other origins may do, by the rules of a bucket.
+//!
+//! A presigned URL works without a browser too, so any page may use one, as the masters' file browser does.
+
+use axum::response::{IntoResponse, Response};
+use dulse_s3_store::metadata::{buckets, xml::Element};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+
+use super::{
+    context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Result, s3_error},
+    request::head::Head,
+    schema::{Schema, int32, parent, text},
+    settings::Setting,
+    xml_body::{integer, required_document},
+};
+use crate::gateway::Gateway;
+
+const MAX_RULES: usize = 100;
+const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
+
+const RULE: Schema = parent(
+    "CORSRule",
+    &[
+        text("ID"),
+        text("AllowedHeader").repeated(),
+        text("AllowedMethod").required().repeated(),
+        text("AllowedOrigin").required().repeated(),
+        text("ExposeHeader").repeated(),
+        int32("MaxAgeSeconds"),
+    ],
+);
+pub(super) const CORS: Setting = Setting {
+    schema: parent("CORSConfiguration", &[RULE.required().repeated()]),
+    absent: ErrorCode::NoSuchCORSConfiguration,
+};
+
+#[derive(Default)]
+struct Rule {
+    allowed_headers: Vec<String>,
+    allowed_methods: Vec<String>,
+    allowed_origins: Vec<String>,
+    expose_headers: Vec<String>,
+    max_age_secs: Option<i64>,
+}
+
+impl Rule {
+    fn of(rule: &Element) -> Self {
+        let texts = |name| rule.children_named(name).map(|child| child.text.clone()).collect();
+        Self {
+            allowed_headers: texts("AllowedHeader"),
+            allowed_methods: texts("AllowedMethod"),
+            allowed_origins: texts("AllowedOrigin"),
+            expose_headers: texts("ExposeHeader"),
+            max_age_secs: integer(rule, "MaxAgeSeconds"),
+        }
+    }
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let configuration = required_document(cx, &CORS.schema)?;
+    validate(&configuration)?;
+    CORS.put(cx, configuration).await
+}
+
+/// Refuses rules that could never match as they are written.
+pub(super) fn validate(configuration: &Element) -> S3Result<()> {
+    if configuration.children.len() > MAX_RULES {
+        return Err(s3_error!(InvalidRequest, "a bucket can have at most {MAX_RULES} CORS rules"));
+    }
+    for rule in configuration.children.iter().map(Rule::of) {
+        if let Some(method) = rule
+            .allowed_methods
+            .iter()
+            .find(|it| !METHODS.contains(&it.as_str()) && *it != "OPTIONS")
+        {
+            return Err(s3_error!(
+                InvalidRequest,
+                "invalid AllowedMethod {method:?}: use {}",
+                METHODS.join(", ")
+            ));
+        }
+        let mut patterns = rule.allowed_origins.iter().chain(&rule.allowed_headers);
+        if let Some(pattern) = patterns.find(|pattern| pattern.matches('*').count() > 1) {
+            return Err(s3_error!(
+                InvalidRequest,
+                "the CORS pattern {pattern:?} has more than one wildcard"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// What a page asks for.
+pub(super) struct CorsRequest {
+    bucket: String,
+    origin: String,
+    method: String,
+    headers: Vec<String>,
+    is_presigned: bool,
+}
+
+impl CorsRequest {
+    /// Of a request that comes from a page, or asks whether another may.
+    pub(super) fn of(head: &Head) -> Option<Self> {
+        let text = |name: HeaderName| head.header(name.as_str()).map(str::to_owned);
+        // AWS follows this header outside preflights too. No page can set it.
+        let own_method = || (head.method != Method::OPTIONS).then(|| head.method.to_string());
+        let method = text(header::ACCESS_CONTROL_REQUEST_METHOD).or_else(own_method)?;
+        let headers = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
+        let headers = headers.split(',').map(|name| name.trim().to_ascii_lowercase());
+        Some(Self {
+            bucket: head.bucket.clone(),
+            origin: text(header::ORIGIN)?,
+            method,
+            headers: headers.filter(|name| !name.is_empty()).collect(),
+            is_presigned: head.is_presigned(),
+        })
+    }
+
+    fn is_allowed_by(&self, rule: &Rule) -> bool {
+        let names = &rule.allowed_headers;
+        rule.allowed_methods.iter().any(|method| method.as_str() == self.method)
+            && rule.allowed_origins.iter().any(|origin| matches(origin, &self.origin))
+            && self
+                .headers
+                .iter()
+                .all(|header| names.iter().any(|name| matches(&name.to_ascii_lowercase(), header)))
+    }
+}
+
+/// Whether a text is as a pattern with at most one star has it.
+fn matches(pattern: &str, text: &str) -> bool {
+    match pattern.split_once('*') {
+        None => pattern == text,
+        Some((start, end)) => {
+            text.len() >= start.len() + end.len() && text.starts_with(start) && text.ends_with(end)
+        }
+    }
+}
+
+/// The answer to a browser that asks whether it may send a request.
+pub(super) async fn preflight(gateway: &Gateway, head: &Head) -> S3Result<Response> {
+    let asked = CorsRequest::of(head).ok_or_else(|| {
+        s3_error!(
+            InvalidRequest,
+            "a CORS preflight request requires the Origin and Access-Control-Request-Method \
+             headers"
+        )
+    })?;
+    let mut headers = HeaderMap::new();
+    match allow(gateway, &asked, &mut headers).await {
+        true => Ok(headers.into_response()),
+        false => Err(s3_error!(
+            AccessForbidden,
+            "no CORS rule of the bucket allows this origin, method and headers"
+        )),
+    }
+}
+
+async fn bucket_rule(gateway: &Gateway, asked: &CorsRequest) -> Option<Rule> {
+    let bucket = buckets::find(gateway.store(), &asked.bucket).await.ok()?;
+    let configuration = CORS.of(&asked.bucket, &bucket).ok()?;
+    configuration.children.iter().map(Rule::of).find(|rule| asked.is_allowed_by(rule))
+}
+
+/// Says in the headers of an answer what a page may do with it; whether it may have sent the request.
+pub(super) async fn allow(gateway: &Gateway, asked: &CorsRequest, headers: &mut HeaderMap) -> bool {
+    let mut rule = match bucket_rule(gateway, asked).await {
+        Some(rule) => rule,
+        None if asked.is_presigned => {
+            Rule { allowed_methods: vec![asked.method.clone()], ..Rule::default() }
+        }
+        None => return false,
+    };
+    if asked.is_presigned {
+        rule.expose_headers.push("*".to_owned());
+    }
+    let is_named =
+        rule.allowed_origins.iter().any(|origin| origin != "*" && matches(origin, &asked.origin));
+    let is_any = !is_named && !asked.is_presigned;
+    let origin = if is_any { "*" } else { &asked.origin };
+    let mut set = |name: HeaderName, text: String| {
+        if let Ok(value) = HeaderValue::try_from(text) {
+            headers.insert(name, value);
+        }
+    };
+    set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned());
+    set(header::ACCESS_CONTROL_ALLOW_METHODS, rule.allowed_methods.join(", "));
+    set(header::VARY, "Origin".to_owned());
+    if is_named {
+        set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned());
+    }
+    if !asked.headers.is_empty() {
+        set(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.headers.join(", "));
+    }
+    if !rule.expose_headers.is_empty() {
+        set(header::ACCESS_CONTROL_EXPOSE_HEADERS, rule.expose_headers.join(", "));
+    }
+    if let Some(secs) = rule.max_age_secs {
+        set(header::ACCESS_CONTROL_MAX_AGE, secs.to_string());
+    }
+    true
+}

@@ -1,0 +1,183 @@
+//! The error of an S3 request, and the one mapping from the gateway's errors to it.
+
+use dulse_s3_store::error::{AccountFault, Error, TokenFault};
+use dulse_shared::{net::conditional::http_date, wire::Code};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+use super::error_codes::ErrorCode;
+
+pub type S3Result<T> = Result<T, S3Error>;
+
+/// Boxed, because every step of a request returns it.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {}", self.code().as_str(), self.message())]
+pub struct S3Error(Box<Details>);
+
+#[derive(Debug)]
+struct Details {
+    code: ErrorCode,
+    message: String,
+    /// The elements that AWS adds to an error body, of those that only the failing code knows.
+    /// `response::error_document` adds the ones that repeat the request.
+    elements: Vec<(&'static str, String)>,
+    headers: HeaderMap,
+}
+
+/// An error with a code, and with a formatted message unless AWS's own says everything.
+#[macro_export]
+macro_rules! s3_error {
+    ($code:ident) => {
+        $crate::api::errors::S3Error::new($crate::api::error_codes::ErrorCode::$code, String::new())
+    };
+    ($code:ident, $($message:tt)+) => {
+        $crate::api::errors::S3Error::new(
+            $crate::api::error_codes::ErrorCode::$code,
+            format!($($message)+),
+        )
+    };
+}
+
+pub use s3_error;
+
+impl S3Error {
+    pub fn new(code: ErrorCode, message: String) -> Self {
+        Self(Box::new(Details { code, message, elements: Vec::new(), headers: HeaderMap::new() }))
+    }
+
+    pub fn code(&self) -> ErrorCode {
+        self.0.code
+    }
+
+    pub fn status(&self) -> StatusCode {
+        self.0.code.status()
+    }
+
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    pub(crate) fn elements(&self) -> &[(&'static str, String)] {
+        &self.0.elements
+    }
+
+    pub fn headers(&self) -> &HeaderMap {
+        &self.0.headers
+    }
+
+    pub fn with_element(mut self, name: &'static str, text: impl ToString) -> Self {
+        self.0.elements.push((name, text.to_string()));
+        self
+    }
+
+    /// Names the input that an InvalidArgument error is about. Its value must not be a secret.
+    pub(crate) fn with_argument(self, name: &str, value: impl ToString) -> Self {
+        self.with_element("ArgumentName", name).with_element("ArgumentValue", value)
+    }
+
+    pub(crate) fn with_headers(
+        mut self,
+        headers: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Self {
+        let header = |(name, value): (_, String)| {
+            Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?))
+        };
+        self.0.headers.extend(headers.into_iter().filter_map(header));
+        self
+    }
+}
+
+impl From<Error> for S3Error {
+    fn from(error: Error) -> Self {
+        let mapped = Self::new(code_of(&error), message_of(&error));
+        match error {
+            Error::NoSuchKey { delete_marker: Some(id) } => mapped.with_headers(marker_headers(id)),
+            Error::DeleteMarker { version_id, stored_ms } => {
+                let allow = ("allow", "DELETE".to_owned());
+                let modified = http_date(stored_ms / 1_000).map(|date| ("last-modified", date));
+                let headers = marker_headers(version_id).into_iter().chain([allow]).chain(modified);
+                mapped.with_headers(headers).with_element("ResourceType", "DeleteMarker")
+            }
+            Error::PreconditionFailed(condition) => mapped.with_element("Condition", condition),
+            Error::InvalidPart { number, .. } => mapped.with_element("PartNumber", number),
+            Error::PartTooSmall { number, etag, size, min_size } => mapped
+                .with_element("ProposedSize", size)
+                .with_element("MinSizeAllowed", min_size)
+                .with_element("PartNumber", number)
+                .with_element("ETag", etag),
+            Error::BadDigest { expected, computed, .. } => mapped
+                .with_element("ExpectedDigest", expected)
+                .with_element("CalculatedDigest", computed),
+            _ => mapped,
+        }
+    }
+}
+
+/// For these causes AWS has words of its own, which the code alone does not determine.
+fn message_of(error: &Error) -> String {
+    match error {
+        Error::Locked => "Access Denied because object protected by object lock.".to_owned(),
+        Error::BadDigest { algorithm, .. } if algorithm == "Content-MD5" => {
+            format!("The Content-MD5 you specified did not match what we received. ({error})")
+        }
+        Error::BadDigest { algorithm, .. } => {
+            format!(
+                "The {algorithm} you specified did not match the calculated checksum. ({error})"
+            )
+        }
+        _ => error.to_string(),
+    }
+}
+
+fn marker_headers(version_id: String) -> [(&'static str, String); 2] {
+    [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", version_id)]
+}
+
+/// Transient failures are 503, which clients retry.
+fn code_of(error: &Error) -> ErrorCode {
+    match error {
+        Error::NoSuchBucket => ErrorCode::NoSuchBucket,
+        Error::NoSuchKey { .. } => ErrorCode::NoSuchKey,
+        Error::NoSuchVersion => ErrorCode::NoSuchVersion,
+        Error::DeleteMarker { .. } => ErrorCode::MethodNotAllowed,
+        Error::NoSuchUpload => ErrorCode::NoSuchUpload,
+        Error::BucketNotEmpty => ErrorCode::BucketNotEmpty,
+        Error::BucketAlreadyExists => ErrorCode::BucketAlreadyExists,
+        Error::BucketAlreadyOwned => ErrorCode::BucketAlreadyOwnedByYou,
+        Error::PreconditionFailed(_) => ErrorCode::PreconditionFailed,
+        Error::Locked => ErrorCode::AccessDenied,
+        Error::InvalidArgument(_) | Error::EventSetting(_) => ErrorCode::InvalidArgument,
+        Error::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        Error::InvalidBucketState(_) => ErrorCode::InvalidBucketState,
+        Error::InvalidPart { .. } => ErrorCode::InvalidPart,
+        Error::InvalidPartOrder => ErrorCode::InvalidPartOrder,
+        Error::PartTooSmall { .. } => ErrorCode::EntityTooSmall,
+        Error::BadDigest { .. } => ErrorCode::BadDigest,
+        Error::IncompleteBody(_) => ErrorCode::IncompleteBody,
+        Error::QuotaExceeded(_) => ErrorCode::QuotaExceeded,
+        Error::BlockedPublicAccess(_) => ErrorCode::AccessDenied,
+        Error::AclsDisabled => ErrorCode::AccessControlListNotSupported,
+        Error::AclInUse => ErrorCode::InvalidBucketAclWithObjectOwnership,
+        Error::MalformedPolicy(_) => ErrorCode::MalformedPolicy,
+        Error::Account(AccountFault::NotFound, _) => ErrorCode::NoSuchEntity,
+        Error::Account(AccountFault::Exists, _) => ErrorCode::EntityAlreadyExists,
+        Error::Account(AccountFault::InUse, _) => ErrorCode::DeleteConflict,
+        Error::Account(AccountFault::OverLimit, _) => ErrorCode::LimitExceeded,
+        Error::Account(AccountFault::InvalidInput, _) => ErrorCode::ValidationError,
+        Error::WebIdentity(TokenFault::Invalid, _) => ErrorCode::InvalidIdentityToken,
+        Error::WebIdentity(TokenFault::Expired, _) => ErrorCode::ExpiredTokenException,
+        Error::WebIdentity(TokenFault::ProviderUnreachable, _) => ErrorCode::IDPCommunicationError,
+        Error::NoSuchMasterKey(_) => ErrorCode::KmsNotFound,
+        Error::MasterKeyUnavailable(_) => ErrorCode::ServiceUnavailable,
+        Error::Contention | Error::QueueFull | Error::TooManyListeners(_) => ErrorCode::SlowDown,
+        Error::CompletionSuperseded => ErrorCode::OperationAborted,
+        Error::BatchSealed | Error::OutcomeUnknown(_) => ErrorCode::ServiceUnavailable,
+        Error::Corrupt(_) | Error::NewerFormat { .. } => ErrorCode::InternalError,
+        Error::Cluster(problem) => match problem.code {
+            Code::TooSlow => ErrorCode::RequestTimeout,
+            Code::BadRequest => ErrorCode::IncompleteBody,
+            Code::TooLarge => ErrorCode::EntityTooLarge,
+            Code::Internal | Code::Corrupt => ErrorCode::InternalError,
+            _ => ErrorCode::ServiceUnavailable,
+        },
+    }
+}

@@ -1,0 +1,65 @@
+//! Holds the settings and metadata of another store to the rules of the requests that would set them here.
+
+use dulse_s3_store::metadata::{rows::ObjectMetadata, store::Store, xml::Element};
+
+use super::{
+    bucket_encryption::{self, ENCRYPTION},
+    cors::{self, CORS},
+    errors::{S3Error, S3Result},
+    headers,
+    lifecycle::{self, LIFECYCLE},
+    object_lock::{self, OBJECT_LOCK},
+    request::head::MAX_KEY_BYTES,
+    settings::{Setting, stored_form},
+    tagging::{self, TAGGING},
+    xml_body::{malformed, normalized},
+};
+
+/// A bucket setting as it would be stored.
+pub(crate) fn admit_setting(store: &Store, document: Element) -> Result<String, String> {
+    let admitted = match document.name.as_str() {
+        name if name == CORS.schema.name => admit(&CORS, document, |it| cors::validate(it)),
+        name if name == TAGGING.schema.name => {
+            admit(&TAGGING, document, |it| tagging::check_bucket_tags(it))
+        }
+        name if name == OBJECT_LOCK.schema.name => {
+            admit(&OBJECT_LOCK, document, |it| object_lock::validate(it))
+        }
+        name if name == LIFECYCLE.schema.name => {
+            admit(&LIFECYCLE, document, |it| lifecycle::validate(store, it))
+        }
+        name if name == ENCRYPTION.schema.name => admit(&ENCRYPTION, document, |it| {
+            bucket_encryption::default_of(it)?.wrapping_key(&store.keyring)?;
+            Ok(())
+        }),
+        name => Err(malformed(format!("{name} is no bucket setting"))),
+    };
+    admitted.map_err(message)
+}
+
+fn admit(
+    setting: &Setting,
+    document: Element,
+    validate: impl FnOnce(&mut Element) -> S3Result<()>,
+) -> S3Result<String> {
+    let mut document = setting.schema.read(&normalized(document)?).map_err(malformed)?;
+    validate(&mut document)?;
+    Ok(stored_form(document))
+}
+
+pub(crate) fn check_key(key: &str) -> Result<(), String> {
+    match (1..=MAX_KEY_BYTES).contains(&key.len()) && !key.contains('\0') {
+        true => Ok(()),
+        false => Err(format!("a key must have 1 to {MAX_KEY_BYTES} bytes, and no NUL")),
+    }
+}
+
+pub(crate) fn check_metadata(metadata: &ObjectMetadata) -> Result<(), String> {
+    headers::check_user_defined(&metadata.user_defined).map_err(message)?;
+    headers::check_stored(&metadata.headers).map_err(message)?;
+    tagging::check_object_tags(&metadata.tags).map_err(message)
+}
+
+fn message(error: S3Error) -> String {
+    error.message().to_owned()
+}

@@ -1,0 +1,89 @@
+//! The values that MinIO gives the condition keys of a request, where they differ from AWS's.
+//!
+//! It takes them from the request's own headers, whatever the action: not from a form, nor from an upload's first
+//! request.
+
+use dulse_s3_store::{
+    auth::{
+        policy::{key, key::Key},
+        principals::Credential,
+    },
+    metadata::rows::Tags,
+    protocol::headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL, TAGGING},
+};
+
+use super::{
+    context::Context,
+    request::{
+        copy_source::{CopySource, SOURCE},
+        origin::LOOKUP_STEPS,
+        query::Query,
+    },
+};
+
+/// None if they are the same as in `request`.
+pub(super) fn values(
+    cx: &Context,
+    request: &dyn key::Context,
+    key: &Key,
+    existing: Option<&Tags>,
+) -> Option<Vec<String>> {
+    cx.grounds.work.spend(LOOKUP_STEPS + 4 * cx.head.query.0.len());
+    let operation = cx.operation.name;
+    let of_header = |name: &str| header(cx, request, name).into_iter().map(str::to_owned).collect();
+    Some(match key {
+        Key::PrincipalType => vec![principal_type(cx.principal.credential()?).to_owned()],
+        Key::Referer | Key::UserAgent => vec![request.value(key).unwrap_or_default().into_owned()],
+        Key::VersionId => {
+            let of_source = || CopySource::parse(header(cx, request, SOURCE)?).ok()?.version_id;
+            vec![cx.version_id().map(str::to_owned).or_else(of_source).unwrap_or_default()]
+        }
+        Key::Header(name) => of_header(name),
+        Key::RequestTagKeys => tags(cx, request, existing).into_keys().collect(),
+        Key::ExistingTag(name) | Key::RequestTag(name) => {
+            tags(cx, request, existing).remove(name).into_iter().collect()
+        }
+        Key::Parameter(name) if operation != "ListBuckets" => {
+            cx.head.query.get(name).into_iter().map(str::to_owned).collect()
+        }
+        Key::LegalHold => of_header(LEGAL_HOLD),
+        _ if operation == "PutObjectRetention" => return None,
+        Key::LockMode => of_header(LOCK_MODE),
+        Key::RetainUntil => of_header(RETAIN_UNTIL),
+        Key::RemainingRetentionDays => Vec::new(),
+        _ => return None,
+    })
+}
+
+fn principal_type(credential: &Credential) -> &'static str {
+    match credential.user.service_account {
+        Some(_) => "Account",
+        None if credential.access_key == credential.user.name => "User",
+        None => "AssumedRole",
+    }
+}
+
+fn header<'a>(cx: &'a Context, request: &dyn key::Context, name: &str) -> Option<&'a str> {
+    let is_form = request.value(&Key::AuthType).is_some_and(|place| place == "POST");
+    cx.head.header(name).filter(|value| !is_form && cx.grounds.work.spend(4 * value.len()))
+}
+
+/// It does not tell an object's tags from those of a request.
+fn tags(cx: &Context, request: &dyn key::Context, existing: Option<&Tags>) -> Tags {
+    let tags: Tags = match cx.operation.name {
+        "GetObject" | "HeadObject" | "GetObjectTagging" | "DeleteObjectTagging" => {
+            existing.cloned().unwrap_or_default()
+        }
+        "PutObjectTagging" => request.request_tags().iter().cloned().collect(),
+        _ => header(cx, request, TAGGING)
+            .and_then(Query::parse)
+            .unwrap_or_default()
+            .0
+            .into_iter()
+            .collect(),
+    };
+    cx.grounds
+        .work
+        .spend(tags.iter().map(|(name, value)| LOOKUP_STEPS + name.len() + value.len()).sum());
+    tags
+}

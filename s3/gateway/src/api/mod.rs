@@ -1,0 +1,54 @@
+//! The S3 protocol. `pipeline` is the path of a request, `routes` lists the operations, and each family
+//! of them has its file.
+
+mod absent_settings;
+pub mod access;
+mod acl;
+pub mod admin_api;
+mod attributes;
+mod bucket_access;
+mod bucket_encryption;
+mod buckets;
+mod checksums;
+mod condition_keys;
+mod conditions;
+mod context;
+mod cors;
+mod delete;
+mod delete_objects;
+mod encryption;
+pub mod error_codes;
+pub mod errors;
+mod fields;
+pub(crate) mod foreign;
+mod grants;
+pub mod handler;
+mod headers;
+mod lifecycle;
+mod listen;
+mod listing;
+mod minio_keys;
+mod multipart;
+mod notifications;
+mod object_lock;
+mod pipeline;
+mod port;
+mod post;
+mod probes;
+mod put;
+mod quota;
+mod read;
+mod replication;
+mod reports;
+pub mod request;
+pub mod response;
+pub mod routes;
+mod schema;
+mod settings;
+pub mod signing;
+mod tagging;
+mod xml_body;
+
+pub use port::{GatewayPort, PortConfig};
+pub use request::{head::check_bucket_name, proxies::TrustedProxies};
+pub use response::access_log::AccessLog;

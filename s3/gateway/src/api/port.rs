@@ -1,0 +1,210 @@
+//! The S3 port: its settings, and what surrounds every request there.
+
+use std::sync::Arc;
+
+use axum::{extract::Request, response::Response};
+use dulse_shared::net::{metrics::Metrics, server::RequestInfo, tasks::Tasks};
+use futures_util::{FutureExt, future::BoxFuture};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
+
+use super::{
+    admin_api::AdminApi,
+    cors::{self, CorsRequest},
+    errors::{S3Error, S3Result, s3_error},
+    pipeline::Pipeline,
+    probes,
+    request::{
+        body::RequestBody,
+        head::Head,
+        proxies::{Client, TrustedProxies},
+    },
+    response::{
+        access_log::{AccessLog, Api, Entry},
+        error_document::{self, RequestLine},
+        observation::{Observation, Observer},
+    },
+};
+use crate::gateway::Gateway;
+
+const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
+
+/// The settings of an `S3Port`.
+#[non_exhaustive]
+pub struct PortConfig {
+    /// Lowercase host names under which `BUCKET.DOMAIN` addresses a bucket.
+    pub domains: Vec<String>,
+    /// Gets a line for each request.
+    pub access_log: Option<AccessLog>,
+    /// Whether URLs in responses begin with `https`.
+    pub is_tls: bool,
+    /// Whose forwarding headers describe the client, in policies and in the access log.
+    pub trusted_proxies: TrustedProxies,
+    /// Where the port registers its metrics.
+    pub metrics: Metrics,
+    /// Whether the port itself serves them, at `/metrics`.
+    pub serves_metrics: bool,
+    /// Runs the copies that outlive their connections.
+    pub tasks: Tasks,
+}
+
+impl Default for PortConfig {
+    fn default() -> Self {
+        Self {
+            domains: vec!["localhost".to_owned()],
+            access_log: None,
+            is_tls: false,
+            trusted_proxies: TrustedProxies::default(),
+            metrics: Metrics::default(),
+            serves_metrics: false,
+            tasks: Tasks::new(),
+        }
+    }
+}
+
+/// Serves a gateway over HTTP.
+pub struct GatewayPort {
+    pub(super) pipeline: Pipeline,
+    domains: Vec<String>,
+    is_tls: bool,
+    trusted_proxies: TrustedProxies,
+    pub(super) observer: Arc<Observer>,
+    served_metrics: Option<Metrics>,
+}
+
+impl GatewayPort {
+    pub fn new(gateway: Gateway, admin: &'static AdminApi, config: PortConfig) -> Self {
+        let PortConfig {
+            domains,
+            access_log,
+            is_tls,
+            trusted_proxies,
+            metrics,
+            serves_metrics,
+            tasks,
+        } = config;
+        Self {
+            observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
+            pipeline: Pipeline::new(gateway, admin, tasks),
+            domains,
+            is_tls,
+            trusted_proxies,
+            served_metrics: serves_metrics.then_some(metrics),
+        }
+    }
+
+    /// None without a connection.
+    fn client(
+        &self,
+        connection: &Extensions,
+        headers: &HeaderMap,
+    ) -> Result<Option<Client>, String> {
+        let peer = connection.get::<RequestInfo>().and_then(|info| info.peer);
+        let peer = peer.map(|peer| Client { address: peer.ip(), is_tls: self.is_tls });
+        peer.map(|peer| self.trusted_proxies.client(peer, headers)).transpose()
+    }
+
+    async fn serve(
+        &self,
+        head: S3Result<Head>,
+        client: Result<Option<Client>, String>,
+        body: &RequestBody,
+        entry: &mut Entry,
+    ) -> S3Result<Response> {
+        let client = client.map_err(|cause| s3_error!(InvalidRequest, "{cause}"))?;
+        entry.remote = client.map(|client| client.address);
+        entry.is_tls = client.map_or(self.is_tls, |client| client.is_tls);
+        let head = head?;
+        (entry.bucket, entry.key) = (head.bucket.clone(), head.key.clone());
+        if head.headers.contains_key("service-worker") {
+            return Err(s3_error!(
+                AccessDenied,
+                "access denied: an object cannot be loaded as a browser service worker, which \
+                 could intercept other users' requests"
+            ));
+        }
+        if self.pipeline.gateway.is_starting() {
+            return Err(s3_error!(
+                ServiceUnavailable,
+                "the gateway is starting, and waits for its catalog: try again"
+            ));
+        }
+        if head.method == Method::OPTIONS {
+            entry.operation = "Preflight";
+            return Box::pin(cors::preflight(&self.pipeline.gateway, &head)).await;
+        }
+        self.pipeline.serve(head, body, entry).await
+    }
+
+    pub fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
+        self.respond(request).boxed()
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
+        let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
+        let expects_continue = parts.headers.contains_key(header::EXPECT);
+        let client = self.client(&connection, &parts.headers);
+        let line = RequestLine::of(&parts);
+        // So that a page sees the error about an invalid name, instead of a failed preflight request.
+        let mut fallback = Head::without_target(&parts);
+        let head = Head::parse(parts, &self.domains).or_else(|error| {
+            fallback.take_if(|head| head.method == Method::OPTIONS).map(|head| *head).ok_or(error)
+        });
+        // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
+        if let Ok(head) = &head
+            && probes::may_respond(head)
+            && let Some(response) = Box::pin(probes::respond(
+                gateway,
+                self.pipeline.admin,
+                self.served_metrics.as_ref(),
+                head,
+            ))
+            .await
+        {
+            return response;
+        }
+        let origin = head
+            .as_ref()
+            .ok()
+            .or(fallback.as_deref())
+            .filter(|head| head.method != Method::OPTIONS)
+            .and_then(CorsRequest::of);
+        let mut observation = Observation::begin(self.observer.clone(), &connection, body.clone());
+        let result = self.serve(head, client, &body, &mut observation.entry).await;
+
+        // Without a 100 Continue, botocore takes the next response on the connection for part of this one.
+        let must_close = (expects_continue && body.received_bytes() == 0)
+            || (result.is_err() && !Box::pin(body.discard()).await);
+        let mut response = result.unwrap_or_else(|error| {
+            refuse(&body.take_failure().unwrap_or(error), &line, &mut observation)
+        });
+        // AWS's second request id names its host. Here the first is enough to find a request.
+        if let Ok(id) = HeaderValue::from_str(&observation.entry.request_id) {
+            response.headers_mut().insert(HOST_ID, id);
+        }
+        if must_close {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        if let Some(origin) = origin {
+            Box::pin(cors::allow(gateway, &origin, response.headers_mut())).await;
+        }
+        if matches!(observation.entry.api, Api::Query)
+            && (self.pipeline.admin.is_open_to_pages)(observation.entry.operation)
+        {
+            response
+                .headers_mut()
+                .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+        }
+        observation.attach(response)
+    }
+}
+
+fn refuse(error: &S3Error, line: &RequestLine, observation: &mut Observation) -> Response {
+    let response = error_document::respond(error, line, &observation.entry);
+    observation.entry.status = response.status().as_u16();
+    observation.entry.error = Some(error.code().as_str().to_owned());
+    if response.status().is_server_error() {
+        observation.log_failure(error.message());
+    }
+    response
+}

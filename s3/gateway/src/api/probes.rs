@@ -1,0 +1,113 @@
+//! The routes of the S3 port that are not S3: health checks, metrics, and those that MinIO's tools call.
+//!
+//! Buckets with these names stay usable: a signed request is never a health check.
+
+use axum::{
+    Json,
+    response::{IntoResponse, Response},
+};
+use dulse_s3_store::metadata::encryption::{
+    activation,
+    key_file::{DEFAULT_MASTER_KEY, KeyVersion},
+};
+use dulse_shared::net::metrics::Metrics;
+use http::StatusCode;
+
+use super::{admin_api::AdminApi, request::head::Head};
+use crate::gateway::Gateway;
+
+const MINIO_APIS: [&str; 4] =
+    ["/minio/admin/", "/minio/kms/", "/minio/metrics/", "/minio/v2/metrics/"];
+
+/// Whether [`respond`] has to see the request.
+pub(super) fn may_respond(head: &Head) -> bool {
+    is_minio_api(head.uri.path()) || is_unsigned_read(head)
+}
+
+fn is_minio_api(path: &str) -> bool {
+    MINIO_APIS.iter().any(|prefix| path.starts_with(prefix))
+}
+
+fn is_unsigned_read(head: &Head) -> bool {
+    head.method.is_safe() && !head.is_presigned() && !head.headers.contains_key("authorization")
+}
+
+/// None if the request is for S3.
+pub(super) async fn respond(
+    gateway: &Gateway,
+    admin: &AdminApi,
+    metrics: Option<&Metrics>,
+    head: &Head,
+) -> Option<Response> {
+    let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
+    if is_minio_api(path)
+        && !admin.is_minio_route(head)
+        && admin.is_for_minio(gateway, head).await == Ok(true)
+    {
+        return Some(match path.starts_with("/minio/admin/v4/") {
+            // Clients then use version 3.
+            true => refusal(
+                StatusCode::UPGRADE_REQUIRED,
+                "XMinioAdminVersionMismatch",
+                "use version 3 of the admin API",
+            ),
+            false => not_implemented(
+                "this server is dulse, which implements MinIO's admin API only for users, groups, policies, access \
+                 keys and `info`: use `dulse status`, `dulse s3 --help`, or the master's /metrics",
+            ),
+        });
+    }
+    if !is_unsigned_read(head) {
+        return None;
+    }
+    let has_query = head.uri.query().is_some();
+    match path {
+        "/healthz" | "/readyz" | "/metrics" if has_query => None,
+        "/minio/health/cluster" if head.query.get("maintenance") == Some("true") => {
+            Some(not_implemented(
+                "the maintenance check is not implemented: use `dulse cluster wait --healthy`, or the master's /cluster/safe-to-stop",
+            ))
+        }
+        "/healthz" | "/minio/health/live" => Some(StatusCode::OK.into_response()),
+        "/readyz"
+        | "/minio/health/ready"
+        | "/minio/health/cluster"
+        | "/minio/health/cluster/read" => Some(match gateway.is_starting() {
+            true => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            false => readiness(gateway).await,
+        }),
+        "/metrics" => metrics.map(Metrics::response),
+        _ => None,
+    }
+}
+
+async fn readiness(gateway: &Gateway) -> Response {
+    let store = gateway.store();
+    // Access keys depend on this one. Without another, only the requests that name it fail.
+    let is_usable = |version: &KeyVersion| {
+        version.name != DEFAULT_MASTER_KEY || store.keyring.secret_in_file(version).is_ok()
+    };
+    match activation::active_versions(store.catalog()).await {
+        Ok(active) if active.iter().all(is_usable) => StatusCode::OK.into_response(),
+        // The route is public, so only the log names the key.
+        Ok(_) => {
+            let reason =
+                "this gateway lacks the default master key: see `dulse s3 master-key list`\n";
+            (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
+        }
+        Err(cause) => {
+            tracing::warn!("the S3 readiness check failed: {cause}");
+            StatusCode::SERVICE_UNAVAILABLE.into_response()
+        }
+    }
+}
+
+fn not_implemented(message: &str) -> Response {
+    tracing::info!("refused a MinIO request: {message}");
+    refusal(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message)
+}
+
+/// In the JSON that `mc admin` prints.
+fn refusal(status: StatusCode, code: &str, message: &str) -> Response {
+    (status, Json(serde_json::json!({ "Code": code, "Message": message }))).into_response()
+}

@@ -1,0 +1,161 @@
+//! Reports this gateway to every master, and verifies the S3 keys that sign actions on their pages.
+//!
+//! No S3 request depends on these reports.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use dulse_s3_store::{
+    auth::{
+        authorize::{Resource, authorize},
+        decision::Decision,
+        dry_run::Described,
+        policy::action::Action,
+        principals::Principal,
+    },
+    error::{Error, Result},
+};
+use dulse_shared::{
+    net::{
+        admin_key::AdminKey,
+        listening::Listening,
+        peer::{PeerClient, PeerError},
+        public_tls::PublicTls,
+        tasks::Tasks,
+    },
+    version,
+    wire::{GatewayOrders, GatewayReport, SignatureCheck},
+};
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::{port::GatewayPort, response::observation::Observer};
+use crate::gateway::Gateway;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// For a report, and for the lookup of a key.
+const LIMIT: Duration = Duration::from_secs(2);
+/// The last report delays a stop by at most this.
+const LAST_REPORT_LIMIT: Duration = Duration::from_millis(200);
+
+impl GatewayPort {
+    pub fn spawn_reports(&self, masters: Vec<String>, at: &Listening, port: u16, tasks: &Tasks) {
+        let reporter = Reporter {
+            gateway: self.pipeline.gateway.clone(),
+            observer: self.observer.clone(),
+            peers: PeerClient::new(at.identity.as_ref()),
+            tls: at.tls.clone(),
+            address: format!("{}:{port}", at.advertise),
+            run: rand::random(),
+        };
+        tasks.spawn("gateway reports", reporter.run(masters, tasks.clone()));
+    }
+}
+
+struct Reporter {
+    gateway: Gateway,
+    observer: Arc<Observer>,
+    peers: PeerClient,
+    tls: Option<PublicTls>,
+    address: String,
+    run: u64,
+}
+
+impl Reporter {
+    async fn run(self, given: Vec<String>, tasks: Tasks) {
+        let mut masters: BTreeSet<String> = given.iter().cloned().collect();
+        loop {
+            let responses = tokio::select! {
+                all = join_all(masters.iter().map(|master| self.exchange(master))) => all,
+                () = tasks.stopped() => break,
+            };
+            let learned: Vec<String> = responses.into_iter().flatten().flatten().collect();
+            if !learned.is_empty() {
+                masters = given.iter().cloned().chain(learned).collect();
+            }
+            if !tasks.pause(self.gateway.storage.store.clock.until_tick(INTERVAL)).await {
+                break;
+            }
+        }
+        let mut last = self.report();
+        last.is_stopping = true;
+        // A master that misses it shows this gateway as unreachable for a while.
+        join_all(masters.iter().map(|master| self.send(master, &last, LAST_REPORT_LIMIT))).await;
+    }
+
+    /// Returns all masters that this one knows, including itself.
+    async fn exchange(&self, master: &str) -> Option<Vec<String>> {
+        let orders = self.send(master, &self.report(), LIMIT).await?;
+        if !orders.checks.is_empty() {
+            let verdicts = join_all(orders.checks.iter().map(|check| self.verdict(check))).await;
+            let mut report = self.report();
+            report.verdicts = verdicts.into_iter().flatten().collect();
+            self.send(master, &report, LIMIT).await;
+        }
+        Some(orders.other_masters.into_iter().chain([master.to_owned()]).collect())
+    }
+
+    async fn send(
+        &self,
+        master: &str,
+        report: &GatewayReport,
+        limit: Duration,
+    ) -> Option<GatewayOrders> {
+        // A master that is down has its own finding, and an older one has no such route.
+        let log = |error: &PeerError| tracing::debug!("cannot report to master {master}: {error}");
+        self.peers.post(master, GatewayReport::ROUTE, report, limit).await.inspect_err(log).ok()
+    }
+
+    fn report(&self) -> GatewayReport {
+        let mut report = GatewayReport::default();
+        report.run = self.run;
+        report.address.clone_from(&self.address);
+        version::current().clone_into(&mut report.version);
+        report.certificate_expires_at_secs = self.tls.as_ref().and_then(PublicTls::expires_at_secs);
+        report.traffic = self.observer.traffic.total();
+        report.client_errors = self.observer.client_errors.get();
+        let store = &self.gateway.storage.store;
+        let measured_at = *store.progress.status_measured_at.lock();
+        report.status_age_secs = measured_at.map(|at| store.clock.since(at).as_secs());
+        report.totals = *store.progress.totals.lock();
+        report
+    }
+
+    /// `None` if this gateway cannot tell.
+    async fn verdict(&self, check: &SignatureCheck) -> Option<(u64, bool)> {
+        let verdict = timeout(LIMIT, self.is_by_administrator(check)).await;
+        match verdict.map_err(Error::internal).flatten() {
+            Ok(is_accepted) => Some((check.id, is_accepted)),
+            Err(error) => {
+                tracing::warn!("cannot verify an access key for the admin pages: {error}");
+                None
+            }
+        }
+    }
+
+    async fn is_by_administrator(&self, check: &SignatureCheck) -> Result<bool> {
+        let store = self.gateway.store();
+        let credential = match &check.session_token {
+            Some(token) => self.gateway.identities.find_session(store, token).await?,
+            None => self.gateway.identities.find(store, &check.access_key).await?,
+        };
+        let Some(credential) = credential.filter(|it| it.access_key == check.access_key) else {
+            return Ok(false);
+        };
+        let (key, now_ms) =
+            (AdminKey::derive(&credential.secret_key), store.clock.wall_ns() / 1_000_000);
+        if !key.verifies(&check.string_to_sign, &check.signature)
+            || credential.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+        {
+            return Ok(false);
+        }
+        let principal = Principal::Signed(credential.clone());
+        let mut request = Described::default();
+        request.assume_usual_keys(&principal, store.clock.wall_secs())?;
+        let decide = |action, resource| authorize(&principal, action, resource, &request);
+        // A `Deny` that the caller cannot lift, such as one that suspends it, applies here too.
+        let lift = decide(Action::PutUserPolicy, Resource::user(&credential.user.name));
+        let is_suspended = matches!(lift, Decision::Denied(..) | Decision::Aborted(_))
+            || (credential.user.is_administrator() && !lift.is_allowed());
+        Ok(decide(Action::ManageCluster, Resource::cluster()).is_allowed() && !is_suspended)
+    }
+}

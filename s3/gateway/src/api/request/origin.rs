@@ -1,0 +1,60 @@
+//! Where a request came from and how it was signed, as the condition keys of policies show it.
+
+use std::{borrow::Cow, net::IpAddr, time::Duration};
+
+use dulse_s3_store::auth::policy::{key::Key, work::Work};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::head::Head;
+
+pub(crate) const PRESIGNED: &str = "REST-QUERY-STRING";
+/// The work of finding a header, or of formatting a value.
+pub const LOOKUP_STEPS: usize = 150;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    /// The client, as far as trusted proxies tell.
+    pub(crate) remote: Option<IpAddr>,
+    pub(crate) is_tls: bool,
+    pub now_secs: u64,
+    pub signing: Option<Signing>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Signing {
+    /// `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
+    pub place: &'static str,
+    pub(crate) is_v4: bool,
+}
+
+impl Origin {
+    /// The value of a key that does not depend on the operation.
+    pub fn value<'a>(&self, head: &'a Head, key: &Key, work: &Work) -> Option<Cow<'a, str>> {
+        let header = |name| {
+            let value = head.header(name)?;
+            // A lookup validates its encoding.
+            work.spend(value.len());
+            Some(Cow::from(value))
+        };
+        match key {
+            Key::SourceIp => Some(self.remote?.to_canonical().to_string().into()),
+            Key::SecureTransport => Some(if self.is_tls { "true" } else { "false" }.into()),
+            Key::EpochTime => Some(self.now_secs.to_string().into()),
+            Key::CurrentTime => Some(format_time(self.now_secs * 1_000).into()),
+            Key::Referer => header("referer"),
+            Key::UserAgent => header("user-agent"),
+            Key::AuthType => Some(self.signing?.place.into()),
+            Key::SignatureVersion => {
+                Some(if self.signing?.is_v4 { "AWS4-HMAC-SHA256" } else { "AWS" }.into())
+            }
+            _ => None,
+        }
+    }
+}
+
+/// In RFC 3339, in whole seconds.
+pub fn format_time(ms: u64) -> String {
+    let time = OffsetDateTime::UNIX_EPOCH
+        .checked_add(Duration::from_secs(ms / 1_000).try_into().unwrap_or_default());
+    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+}

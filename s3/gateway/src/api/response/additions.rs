@@ -1,0 +1,72 @@
+//! The headers that a request has settled before its result, which a long copy sends early.
+
+use axum::response::Response;
+use dulse_s3_store::error::{Error, Result};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
+
+#[derive(Default)]
+pub(crate) struct Additions(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    headers: HeaderMap,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Undecided,
+    /// The request is valid, and the headers are those that it will succeed with.
+    Accepted,
+    HeadersSent,
+}
+
+impl Additions {
+    /// Sets a header, or removes an earlier addition.
+    pub(crate) fn set_header(&self, name: &str, value: Option<&str>) -> Result<()> {
+        self.0.lock().set_header(name, value)
+    }
+
+    /// Allows the headers to be sent ahead of the result. Fails if they were, with another version id.
+    pub(crate) fn accept(&self, version_id: Option<&str>) -> Result<()> {
+        const NAME: &str = "x-amz-version-id";
+        let mut state = self.0.lock();
+        if state.progress == Progress::HeadersSent {
+            let sent = state.headers.get(NAME).map(HeaderValue::as_bytes);
+            return if sent == version_id.map(str::as_bytes) {
+                Ok(())
+            } else {
+                Err(Error::Contention)
+            };
+        }
+        state.progress = Progress::Accepted;
+        state.set_header(NAME, version_id)
+    }
+
+    /// The headers for an early response, if the request was accepted.
+    pub(crate) fn send_headers(&self) -> Option<HeaderMap> {
+        let mut state = self.0.lock();
+        (state.progress == Progress::Accepted).then(|| {
+            state.progress = Progress::HeadersSent;
+            state.headers.clone()
+        })
+    }
+
+    pub(crate) fn apply(&self, mut response: Response) -> Response {
+        response.headers_mut().extend(std::mem::take(&mut self.0.lock().headers));
+        response
+    }
+}
+
+impl State {
+    fn set_header(&mut self, name: &str, value: Option<&str>) -> Result<()> {
+        let name = HeaderName::try_from(name).map_err(Error::internal)?;
+        match value {
+            Some(value) => self.headers.insert(name, value.try_into().map_err(Error::internal)?),
+            None => self.headers.remove(name),
+        };
+        Ok(())
+    }
+}

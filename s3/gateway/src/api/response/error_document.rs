@@ -1,0 +1,118 @@
+//! The response to a failed request: the one place that writes an error body.
+
+use axum::{
+    Json,
+    response::{IntoResponse, Response},
+};
+use http::{HeaderValue, Method, Uri, header};
+use percent_encoding::percent_decode_str;
+
+use super::{
+    access_log::{Api, Entry},
+    error_messages::{explanation_of, message_of},
+    xml::respond_in,
+};
+use crate::api::{error_codes::ErrorCode, errors::S3Error, request::query::Query};
+
+/// MinIO's clients require it in the errors of the query APIs.
+pub const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+
+/// Any key fits, and so does the canonical request of an ordinary signature.
+const MAX_ELEMENT_BYTES: usize = 8 << 10;
+
+/// What an error body repeats of its request, besides the bucket and the key.
+pub(crate) struct RequestLine {
+    method: Method,
+    uri: Uri,
+}
+
+impl RequestLine {
+    pub(crate) fn of(request: &http::request::Parts) -> Self {
+        Self { method: request.method.clone(), uri: request.uri.clone() }
+    }
+
+    fn parameter(&self, name: &str) -> String {
+        let query = self.uri.query().and_then(Query::parse).unwrap_or_default();
+        query.get(name).unwrap_or_default().to_owned()
+    }
+}
+
+pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
+    let mut response = match (error.code(), request.api) {
+        (ErrorCode::NotModified, _) => Response::default(),
+        (_, Api::Query) => query_api_error(error, request),
+        (_, Api::MinioAdmin) => minio_admin_error(error, request),
+        (_, Api::S3) => s3_error(error, line, request),
+    };
+    *response.status_mut() = error.status();
+    response.headers_mut().extend(error.headers().clone());
+    response
+}
+
+/// Shortens text that repeats a long input.
+fn readable(text: &str) -> String {
+    let (kept, rest) = text.split_at(text.floor_char_boundary(MAX_ELEMENT_BYTES));
+    // Parsers refuse these characters even as references, and the client would miss the code.
+    let kept = kept.replace(|char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}'), "\u{fffd}");
+    if rest.is_empty() { kept } else { kept + "..." }
+}
+
+fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
+    let code = error.code().as_str();
+    let mut elements = vec![("Code", code.to_owned()), ("Message", message_of(error))];
+    elements.extend_from_slice(error.elements());
+    // As in MinIO, every error names the key and the bucket. That of a copy may have named its source.
+    let target = [("Key", request.key.clone()), ("BucketName", request.bucket.clone())];
+    let closing = [
+        ("Resource", percent_decode_str(line.uri.path()).decode_utf8_lossy().into_owned()),
+        ("RequestId", request.request_id.clone()),
+        ("HostId", request.request_id.clone()),
+    ];
+    for (name, text) in target.into_iter().chain(repeated(code, line, request)).chain(closing) {
+        if !text.is_empty() && elements.iter().all(|(present, _)| *present != name) {
+            elements.push((name, text));
+        }
+    }
+    respond_in(None, "Error", |xml| {
+        for (name, text) in elements {
+            xml.text(name, &readable(&text));
+        }
+    })
+}
+
+/// The parts of the request that AWS repeats for a code.
+fn repeated(code: &str, line: &RequestLine, request: &Entry) -> Vec<(&'static str, String)> {
+    match code {
+        "NoSuchVersion" => vec![("VersionId", line.parameter("versionId"))],
+        "NoSuchUpload" | "InvalidPart" | "InvalidPartOrder" => {
+            vec![("UploadId", line.parameter("uploadId"))]
+        }
+        "MethodNotAllowed" | "AccessForbidden" => {
+            let kind = if request.key.is_empty() { "BUCKET" } else { "OBJECT" };
+            vec![("Method", line.method.to_string()), ("ResourceType", kind.to_owned())]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// IAM and STS have no standard messages: theirs name the user or the parameter too.
+fn query_api_error(error: &S3Error, request: &Entry) -> Response {
+    let mut response = respond_in(Some(STS_NAMESPACE), "ErrorResponse", |xml| {
+        xml.open("Error")
+            .text("Type", if error.status().is_server_error() { "Receiver" } else { "Sender" })
+            .text("Code", error.code().as_str())
+            .text("Message", &readable(explanation_of(error)))
+            .close("Error")
+            .text("RequestId", &request.request_id);
+    });
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+    response
+}
+
+/// The element `Code` replaces the error's own.
+fn minio_admin_error(error: &S3Error, request: &Entry) -> Response {
+    let own = error.elements().iter().find(|(name, _)| *name == "Code");
+    let code = own.map_or(error.code().as_str(), |(_, code)| code);
+    let body = serde_json::json!({"Code": code, "Message": readable(explanation_of(error)), "RequestId": request.request_id});
+    Json(body).into_response()
+}

@@ -1,0 +1,10 @@
+//! What happens to a response after its operation: additions, errors, keep-alive, logging and metrics.
+
+pub mod access_log;
+pub(super) mod additions;
+pub mod error_document;
+pub(super) mod error_messages;
+pub(super) mod keep_alive;
+pub(super) mod object_headers;
+pub(super) mod observation;
+pub mod xml;

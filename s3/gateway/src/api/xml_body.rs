@@ -1,0 +1,117 @@
+//! XML request bodies: their size limit, and the spellings and errors that all share.
+
+use dulse_s3_store::metadata::xml::Element;
+
+use super::{
+    context::Context,
+    errors::{S3Error, S3Result, s3_error},
+    request::{payload::Content, spelling::normalize_xml},
+    schema::Schema,
+};
+
+/// The longest XML body: a thousand keys to delete, or ten thousand parts.
+pub(super) const MAX_XML_BYTES: u64 = 8 << 20;
+
+/// Elements of S3 and MinIO that are refused as not implemented, instead of as malformed.
+const UNIMPLEMENTED: &[&str] = &[
+    "AllVersionsExpiration",
+    "BlockedEncryptionTypes",
+    "ChecksumMD5",
+    "ChecksumSHA512",
+    "ChecksumXXHASH128",
+    "ChecksumXXHASH3",
+    "ChecksumXXHASH64",
+    "DefaultEventHold",
+    "DelMarkerExpiration",
+    "EventHold",
+    "EventHoldDuration",
+    "ExcludeFolders",
+    "ExcludedPrefixes",
+    "ExpiredObjectAllVersions",
+];
+
+/// The most that reading the body can take.
+pub(super) fn expected_size(content: &Content) -> S3Result<u64> {
+    Some(content.size.unwrap_or(MAX_XML_BYTES))
+        .filter(|size| *size <= MAX_XML_BYTES)
+        .ok_or_else(too_long)
+}
+
+/// None for an empty body.
+pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<Element>> {
+    let text = content.read(max_bytes).await?.ok_or_else(|| match max_bytes {
+        MAX_XML_BYTES => too_long(),
+        _ => s3_error!(IncompleteBody, "the XML body is longer than its declared length"),
+    })?;
+    if text.is_empty() {
+        return Ok(None);
+    }
+    normalized(Element::parse_request(&text).map_err(malformed)?).map(Some)
+}
+
+pub(super) fn normalized(mut root: Element) -> S3Result<Element> {
+    normalize_xml(&mut root).map_err(malformed)?;
+    check_implemented(&root)?;
+    Ok(root)
+}
+
+fn check_implemented(element: &Element) -> S3Result<()> {
+    if UNIMPLEMENTED.contains(&&*element.name) {
+        return Err(s3_error!(
+            NotImplemented,
+            "the XML element {} is not implemented",
+            element.name
+        ));
+    }
+    element.children.iter().try_for_each(check_implemented)
+}
+
+fn too_long() -> S3Error {
+    s3_error!(MaxMessageLengthExceeded, "the XML body exceeds the limit of 8 MiB")
+}
+
+pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
+    s3_error!(MalformedXML, "invalid XML body: {cause}")
+}
+
+/// Empty for an absent element.
+pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
+    match element {
+        Some(it) if !it.children.is_empty() => {
+            Err(malformed(format!("{} must contain only text", it.name)))
+        }
+        _ => Ok(element.map(|it| it.text.clone()).unwrap_or_default()),
+    }
+}
+
+/// The request's body. An empty one is malformed.
+pub(super) fn document(cx: &Context, schema: &Schema) -> S3Result<Element> {
+    schema.read(cx.document.as_ref().ok_or_else(|| malformed("it is empty"))?).map_err(malformed)
+}
+
+/// For the operations that have an error code of their own for an empty body.
+pub(super) fn require_body(cx: &Context) -> S3Result<&Element> {
+    let name = cx.operation.name;
+    cx.document
+        .as_ref()
+        .ok_or_else(|| s3_error!(MissingRequestBodyError, "{name} requires an XML body"))
+}
+
+pub(super) fn required_document(cx: &Context, schema: &Schema) -> S3Result<Element> {
+    schema.read(require_body(cx)?).map_err(malformed)
+}
+
+/// Of an element whose value was checked when the body was read.
+pub(super) fn integer(parent: &Element, name: &str) -> Option<i64> {
+    parent.text_of(name)?.parse().ok()
+}
+
+/// The quotes are optional.
+pub(super) fn parse_etag(text: &str) -> Result<&str, String> {
+    let quoted = text.strip_prefix("W/").unwrap_or(text).strip_prefix('"');
+    match quoted.and_then(|rest| rest.strip_suffix('"')) {
+        Some(etag) if etag.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) => Ok(etag),
+        Some(_) => Err("invalid ETag".to_owned()),
+        None => Ok(text),
+    }
+}

@@ -1,0 +1,194 @@
+//! A gateway: its configuration, and the state that its requests and workers share.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_catalog::Catalog;
+use dulse_s3_store::{
+    auth::{bucket_rules::PolicyCache, identities::Identities, oidc::key_cache::KeyCache},
+    data::{
+        http_needles::{HttpNeedles, HttpTransport},
+        storage::{Sizes, Storage},
+    },
+    error::Error,
+    metadata::{
+        access_keys::Keys, buckets, encryption::key_file::KeyFile, lifecycle::RuleCache,
+        rows::Bucket, store::Store,
+    },
+};
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    net::{gateway::LocalVolumes, metrics::Metrics, tasks::Tasks, token::TokenKeys},
+    platform,
+    wire::Problem,
+};
+use rand::{SeedableRng, rngs::StdRng};
+use tokio::{sync::watch, time::timeout};
+
+use crate::workers::{bucket_metrics::BucketMetrics, scheduler};
+
+const DEFAULT_GC_GRACE: Duration = Duration::from_secs(15 * 60);
+/// Without a catalog, a gateway opens its port after this time and refuses what it cannot do.
+const START_LIMIT: Duration = Duration::from_secs(3);
+
+/// How a gateway reaches its cluster, and its settings.
+#[non_exhaustive]
+pub struct GatewayConfig {
+    /// Holds the metadata.
+    pub catalog: Arc<dyn Catalog>,
+    /// A master, which assigns fids.
+    pub master: Arc<dyn HttpTransport>,
+    /// A volume server, which forwards requests for other servers' volumes.
+    pub volumes: Arc<dyn HttpTransport>,
+    /// The same server, if it is in this process. Small objects are preferably written to its volumes, and
+    /// are read from it directly.
+    pub local_volumes: Option<Arc<dyn LocalVolumes>>,
+    /// The gateway's `host:port`.
+    pub name: String,
+    /// Whether no other gateway has this name, so that earlier runs under it are known to be dead.
+    pub has_unique_name: bool,
+    /// A key with every permission, in addition to those in the catalog.
+    pub keys: Option<Keys>,
+    /// The master keys of server-side encryption. The workers follow changes of the file.
+    pub key_file: Option<KeyFile>,
+    /// Sign requests to volume servers.
+    pub tokens: TokenKeys,
+    /// The source of wall and monotonic time.
+    pub clock: Clock,
+    /// How long deleted or overwritten data is kept. At least a second, and the same on all gateways.
+    pub gc_grace: Duration,
+    /// Whether the metrics have each bucket's usage and quota, and so its name.
+    pub has_bucket_metrics: bool,
+}
+
+impl GatewayConfig {
+    /// The default settings.
+    pub fn new(
+        catalog: Arc<dyn Catalog>,
+        master: Arc<dyn HttpTransport>,
+        volumes: Arc<dyn HttpTransport>,
+    ) -> Self {
+        Self {
+            catalog,
+            master,
+            volumes,
+            local_volumes: None,
+            name: String::new(),
+            has_unique_name: false,
+            keys: None,
+            key_file: None,
+            tokens: TokenKeys::default(),
+            clock: Clock::default(),
+            gc_grace: DEFAULT_GC_GRACE,
+            has_bucket_metrics: false,
+        }
+    }
+}
+
+/// An S3 gateway. Cheap to clone.
+#[derive(Clone)]
+pub struct Gateway {
+    #[doc(hidden)]
+    pub storage: Arc<Storage>,
+    #[doc(hidden)]
+    pub identities: Arc<Identities>,
+    #[doc(hidden)]
+    pub provider_keys: Arc<KeyCache>,
+    #[doc(hidden)]
+    pub opened_at: BootTime,
+    pub(crate) lifecycle_rules: Arc<RuleCache>,
+    #[doc(hidden)]
+    pub policies: Arc<PolicyCache>,
+    /// The volume server in this process.
+    pub(crate) local_volumes: Option<Arc<dyn LocalVolumes>>,
+    has_unique_name: bool,
+    has_bucket_metrics: bool,
+    has_started: watch::Sender<bool>,
+    is_starting: Arc<AtomicBool>,
+}
+
+impl Gateway {
+    /// A gateway without background work. One that accepts uploads also needs [`Self::spawn_workers`].
+    pub fn open(config: GatewayConfig) -> Self {
+        let GatewayConfig { catalog, master, volumes, name, tokens, clock, .. } = config;
+        // Without an id, this gateway's clock confirms no other's.
+        let machine = platform::boot_id().unwrap_or_default();
+        let store = Store::new(
+            catalog,
+            clock.clone(),
+            machine,
+            config.gc_grace,
+            StdRng::from_seed(rand::random()),
+        );
+        store.keyring.set_file(config.key_file);
+        let (local, opened_at) = (config.local_volumes.clone(), clock.boot());
+        let needles = Arc::new(HttpNeedles { master, volumes, local, tokens, clock });
+        Self {
+            storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),
+            identities: Arc::new(Identities::new(config.keys)),
+            provider_keys: Arc::default(),
+            opened_at,
+            lifecycle_rules: Arc::default(),
+            policies: Arc::default(),
+            local_volumes: config.local_volumes,
+            has_unique_name: config.has_unique_name,
+            has_bucket_metrics: config.has_bucket_metrics,
+            has_started: watch::Sender::new(false),
+            is_starting: Arc::default(),
+        }
+    }
+
+    /// Runs garbage collection, lifecycle rules and the other background work until `tasks` stop.
+    pub fn spawn_workers(&self, metrics: &Metrics, tasks: &Tasks) {
+        let buckets = self.has_bucket_metrics.then(|| BucketMetrics::register(metrics));
+        let has_started = self.has_started.clone();
+        scheduler::spawn(
+            self.storage.clone(),
+            self.identities.root_key().map(str::to_owned),
+            self.has_unique_name,
+            buckets,
+            has_started,
+            metrics,
+            tasks,
+        );
+    }
+
+    /// Waits a few seconds at most until the workers have registered this gateway's master keys.
+    pub async fn started(&self) {
+        let mut has_started = self.has_started.subscribe();
+        if timeout(START_LIMIT, has_started.wait_for(|it| *it)).await.is_err() {
+            tracing::info!("S3: the catalog is not available yet");
+        }
+    }
+
+    /// While it is starting, a gateway answers S3 requests and readiness checks with 503.
+    pub fn set_starting(&self, is_starting: bool) {
+        self.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
+    }
+
+    /// Creates a private bucket unless one with this name exists. The name must pass [`crate::api::check_bucket_name`].
+    pub async fn ensure_bucket(&self, name: &str) -> Result<(), Problem> {
+        let store = self.store();
+        let owner = self.identities.administrator(store).await?;
+        let bucket =
+            Bucket { created_ms: store.now().await?.latest_ms(), owner, ..Bucket::default() };
+        match buckets::create(store, name, &bucket).await {
+            Ok(_) | Err(Error::BucketAlreadyExists | Error::BucketAlreadyOwned) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn store(&self) -> &Store {
+        &self.storage.store
+    }
+}

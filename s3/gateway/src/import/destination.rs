@@ -1,0 +1,116 @@
+//! Creates the local bucket, or decides that an existing one may receive the source's.
+
+use std::sync::Arc;
+
+use dulse_catalog::FeatureLevel;
+use dulse_s3_store::{
+    auth::identities::{Identities, find_user},
+    error::Error,
+    metadata::{
+        buckets,
+        encryption::bucket_default,
+        keys::Table,
+        rows::{Bucket, Object},
+    },
+};
+
+use super::{
+    failure::{Failure, Outcome},
+    job::Job,
+    parts,
+    report::Subject,
+    settings::SourceSettings,
+};
+use crate::api::check_bucket_name;
+
+/// Afterwards the job reaches only this bucket, and no later one with its name.
+pub(super) async fn prepare(job: &mut Job<'_>, identities: &Identities) -> Outcome<()> {
+    check_bucket_name(job.bucket).map_err(Failure::Refused)?;
+    let settings = job.retry(async |_| SourceSettings::fetch(job).await).await?;
+    let bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
+    job.is_same_source |= bucket.accepted_source_ms == Some(job.created_ms);
+    let confined = job.store().confined_to(job.bucket, &bucket, None);
+    job.storage = Arc::new(job.storage.with_store(confined));
+
+    let bucket = job.retry(async |_| configure(job, &settings).await).await?;
+    for warning in settings.differences(&bucket) {
+        job.warn(Subject::Bucket, warning);
+    }
+    if let Some(default) = bucket_default::of(&bucket)? {
+        default.wrapping_key(&job.store().keyring)?;
+        job.has_default_encryption = true;
+    }
+    job.source_has_acls = settings.has_acls;
+    job.retry(async |_| parts::abort_interrupted(job).await).await
+}
+
+async fn find_or_create(
+    job: &Job<'_>,
+    identities: &Identities,
+    settings: &SourceSettings,
+) -> Outcome<Bucket> {
+    let store = job.store();
+    if buckets::find(store, job.bucket).await == Err(Error::NoSuchBucket) {
+        let owner = match &job.options.owner {
+            Some(owner) => owner.clone(),
+            None => identities.administrator(store).await?,
+        };
+        let owner_generation = find_user(store, &owner).await?.map_or(0, |user| user.generation);
+        let mut bucket = Bucket {
+            created_ms: store.now().await?.latest_ms(),
+            owner,
+            owner_generation,
+            ..Bucket::default()
+        };
+        settings.check_essentials(&bucket)?;
+        settings.apply(&mut bucket);
+        buckets::create(store, job.bucket, &bucket).await?;
+    }
+    let bucket = buckets::find(store, job.bucket).await?;
+    check_owner(job, &bucket.owner).await?;
+    if bucket.accepted_source_ms != Some(job.created_ms) {
+        check_earlier_source(job).await?;
+    }
+    settings.check_essentials(&bucket)?;
+    Ok(bucket)
+}
+
+async fn configure(job: &Job<'_>, settings: &SourceSettings) -> Outcome<Bucket> {
+    let change = |bucket: &mut Bucket| {
+        settings.apply(bucket);
+        if job.is_same_source && job.store().has_level(FeatureLevel::VERIFIED_COPIES) {
+            bucket.accepted_source_ms = Some(job.created_ms);
+        }
+        Ok(())
+    };
+    buckets::edit(job.store(), job.bucket, change).await?;
+    Ok(buckets::find(job.store(), job.bucket).await?)
+}
+
+/// Otherwise a tenant who took the name first would get the objects.
+async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
+    let is_meant = match &job.options.owner {
+        Some(meant) => meant == owner,
+        // A gateway's configured key has no user row.
+        None => find_user(job.store(), owner).await?.is_none_or(|user| user.is_administrator()),
+    };
+    match is_meant {
+        true => Ok(()),
+        false => Err(Failure::Refused(format!(
+            "the bucket exists here and belongs to {owner:?}: name that user with --owner to import into it"
+        ))),
+    }
+}
+
+/// Looks at the first imported version, before anything is changed. Each key is checked again.
+async fn check_earlier_source(job: &Job<'_>) -> Outcome<()> {
+    for table in [Table::Objects, Table::Versions] {
+        let mut walk = job.store().walk(table.in_bucket(job.bucket));
+        while let Some(row) = walk.next::<Object>().await? {
+            if let Some(origin) = &row.value.origin {
+                return job.check_source(origin);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! Why a step of an import failed, and its repetition.
+
+use std::time::Duration;
+
+use dulse_s3_store::{error::Error, remote::error::RemoteError};
+use dulse_shared::backoff::Backoff;
+use http::StatusCode;
+
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) type Outcome<T> = Result<T, Failure>;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("the source: {0}")]
+    Source(#[from] RemoteError),
+    #[error(transparent)]
+    Local(#[from] Error),
+    #[error("it was listed, but the source has deleted or replaced it since")]
+    Changed,
+    #[error("{0}")]
+    Refused(String),
+    /// A transient failure that has outlasted its retries, so that enclosing steps do not repeat it.
+    #[error(transparent)]
+    Lasting(Box<Failure>),
+}
+
+impl Failure {
+    /// For the read of a version that the source has listed.
+    pub(super) fn of_read(error: RemoteError) -> Self {
+        match error.status() {
+            Some(StatusCode::PRECONDITION_FAILED | StatusCode::METHOD_NOT_ALLOWED) => Self::Changed,
+            _ if error.is_absence() => Self::Changed,
+            Some(StatusCode::BAD_REQUEST) if !error.is_transient() => Self::Refused(format!(
+                "the source refuses to serve it, as for a customer's key (SSE-C): {error}"
+            )),
+            _ => error.into(),
+        }
+    }
+
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Source(error) => error.is_transient(),
+            Self::Local(error @ Error::Cluster(_)) => !error.is_corruption(),
+            Self::Local(error) => matches!(
+                error,
+                Error::OutcomeUnknown(_)
+                    | Error::Contention
+                    | Error::BatchSealed
+                    | Error::QueueFull
+                    | Error::NoSuchUpload
+            ),
+            Self::Changed | Self::Refused(_) | Self::Lasting(_) => false,
+        }
+    }
+
+    /// Whether the bucket's other versions would fail too.
+    pub(super) fn ends_bucket(&self) -> bool {
+        match self {
+            Self::Source(error) => error.has_code("NoSuchBucket"),
+            Self::Local(error) => {
+                matches!(error, Error::QuotaExceeded(_) | Error::NoSuchBucket | Error::QueueFull)
+            }
+            Self::Lasting(failure) => failure.ends_bucket(),
+            Self::Changed | Self::Refused(_) => false,
+        }
+    }
+}
+
+/// Repeats a step after transient failures. The step learns whether it is being repeated.
+pub(super) async fn retry<T>(
+    retries: u16,
+    mut step: impl AsyncFnMut(bool) -> Outcome<T>,
+) -> Outcome<T> {
+    let mut backoff = Backoff::exponential(retries.into(), FIRST_PAUSE, MAX_PAUSE);
+    let mut is_repeated = false;
+    loop {
+        // Boxed, because steps nest and their futures are large.
+        match Box::pin(step(is_repeated)).await {
+            Err(failure) if failure.is_transient() => {
+                tracing::debug!("a step of the import failed: {failure}");
+                if !backoff.pause().await {
+                    return Err(Failure::Lasting(Box::new(failure)));
+                }
+            }
+            outcome => return outcome,
+        }
+        is_repeated = true;
+    }
+}

@@ -1,0 +1,117 @@
+//! What all steps of one bucket's import share.
+
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+};
+
+use axum::body::Body;
+use dulse_s3_store::{
+    data::{ingest::Payload, storage::Storage},
+    error::{Error, Result},
+    metadata::{keys::ObjectPath, rows::Origin, store::Store},
+    remote::{client::Remote, response::Response},
+};
+use futures_util::TryStreamExt;
+
+use super::{
+    failure::{Failure, Outcome, retry},
+    options::ImportOptions,
+    report::{Report, Subject},
+};
+
+pub(super) struct Job<'a> {
+    pub(super) source: &'a Remote,
+    pub(super) options: &'a ImportOptions,
+    pub(super) report: &'a Report,
+    pub(super) storage: Arc<Storage>,
+    pub(super) bucket: &'a str,
+    /// When the source's bucket was created.
+    pub(super) created_ms: u64,
+    /// Whether an operator has said so, now or for the same date before.
+    pub(super) is_same_source: bool,
+    pub(super) has_default_encryption: bool,
+    /// MinIO has none, which saves a request for each version.
+    pub(super) source_has_acls: bool,
+}
+
+impl Job<'_> {
+    pub(super) fn store(&self) -> &Store {
+        &self.storage.store
+    }
+
+    pub(super) fn path<'a>(&'a self, key: &'a str) -> ObjectPath<'a> {
+        ObjectPath { bucket: self.bucket, key }
+    }
+
+    pub(super) async fn retry<T>(&self, step: impl AsyncFnMut(bool) -> Outcome<T>) -> Outcome<T> {
+        retry(self.options.retries, step).await
+    }
+
+    pub(super) fn check_source(&self, origin: &Origin) -> Outcome<()> {
+        if origin.bucket_created_ms == self.created_ms || self.is_same_source {
+            return Ok(());
+        }
+        let text = "it was imported from a bucket with another creation date: check the URL, and pass \
+                    --same-source only if the source still has the same data";
+        Err(Failure::Refused(text.to_owned()))
+    }
+
+    pub(super) fn warn(&self, subject: Subject<'_>, message: impl ToString) {
+        self.report.add(false, self.bucket, subject, message);
+    }
+
+    pub(super) fn fail(&self, subject: Subject<'_>, message: impl ToString) {
+        self.report.add(true, self.bucket, subject, message);
+    }
+
+    /// For a difference that is normal while the source takes writes, and a failure only under `--verify`.
+    pub(super) fn differ(&self, subject: Subject<'_>, message: impl ToString) {
+        self.report.add(self.options.verifies, self.bucket, subject, message);
+    }
+
+    /// Reports a failure that concerns only its subject, and returns any other.
+    pub(super) async fn tolerate(&self, subject: Subject<'_>, failure: Failure) -> Outcome<()> {
+        if failure.ends_bucket() || self.is_outage(&failure).await {
+            return Err(failure);
+        }
+        match failure {
+            Failure::Changed => self.differ(subject, failure),
+            Failure::Local(Error::BadDigest { .. }) => {
+                let advice =
+                    "it may be damaged in the source; --ignore-checksums copies it as it is";
+                self.fail(subject, format!("{failure}: {advice}"));
+            }
+            _ => self.fail(subject, failure),
+        }
+        Ok(())
+    }
+
+    /// Whether the cluster is full, or either end is down. A source can also fail for one damaged version.
+    pub(super) async fn is_outage(&self, failure: &Failure) -> bool {
+        let Failure::Lasting(failure) = failure else { return false };
+        match **failure {
+            Failure::Source(_) => self.source.list_buckets().await.is_err(),
+            Failure::Local(Error::Cluster(_) | Error::OutcomeUnknown(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Passes a response's body to `write`. If the body breaks off, the failure is the source's.
+    pub(super) async fn receive<T>(
+        &self,
+        response: Response,
+        size: u64,
+        write: impl AsyncFnOnce(Payload) -> Result<T>,
+    ) -> Outcome<T> {
+        let broken = Arc::new(OnceLock::new());
+        let (counts, cause) = (self.report.counts.clone(), broken.clone());
+        let body = response
+            .into_stream()
+            .inspect_ok(move |bytes| counts.lock().read_bytes += bytes.len() as u64)
+            .map_err(move |error| io::Error::other(cause.get_or_init(|| error).clone()));
+        let written = Box::pin(write(Payload::new(Body::from_stream(body), size))).await;
+        written
+            .map_err(|error| broken.get().cloned().map_or(Failure::Local(error), Failure::Source))
+    }
+}

@@ -1,0 +1,108 @@
+//! Brings one key up to date, oldest version first.
+
+use dulse_s3_store::{metadata::rows::NULL_VERSION, remote::listing::Listed};
+
+use super::{
+    copy,
+    failure::{Failure, Outcome},
+    histories::local_versions,
+    job::Job,
+    plan::{Local, Plan},
+    removal::{self, PendingDeletes},
+    report::Subject,
+    verify,
+};
+use crate::api::foreign::check_key;
+
+/// What both ends have under one key.
+pub(super) struct Pair {
+    pub(super) key: String,
+    pub(super) listed: Vec<Listed>,
+    /// None if they were not read yet.
+    pub(super) local: Option<Vec<Local>>,
+}
+
+impl Pair {
+    pub(super) fn unlisted(key: String, local: Vec<Local>) -> Self {
+        Self { key, listed: Vec::new(), local: Some(local) }
+    }
+}
+
+/// Fails only if the bucket's import cannot go on.
+pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes> {
+    let Pair { key, listed, local } = pair;
+    job.report.counts.lock().listed += listed.len() as u64;
+    if listed.is_empty() && local.iter().flatten().all(|version| version.origin.is_none()) {
+        return Ok(PendingDeletes::default());
+    }
+    let planned = match (check_key(&key), local) {
+        (Err(cause), _) => Err(Failure::Refused(cause)),
+        (Ok(()), Some(local)) => plan(job, &listed, local),
+        (Ok(()), None) => {
+            job.retry(async |_| plan(job, &listed, local_versions(job, &key).await?)).await
+        }
+    };
+    let mut plan = match planned {
+        Ok(plan) => plan,
+        Err(failure) => {
+            job.tolerate(Subject::Key(&key), failure).await?;
+            return Ok(PendingDeletes::default());
+        }
+    };
+    let imported_before = (plan.copies.iter().flatten().count() + plan.unlisted.len()) as u64;
+    for (index, version) in listed.iter().enumerate() {
+        let step = async |is_repeated| import_version(job, &mut plan, index, is_repeated).await;
+        if let Err(failure) = job.retry(step).await {
+            job.tolerate(Subject::Version(&key, &version.version_id), failure).await?;
+        }
+    }
+    if !plan.is_in_order() {
+        job.differ(
+            Subject::Key(&key),
+            "the source has reordered its versions: delete them here, and repeat the import",
+        );
+    }
+    let gone = removal::confirm(job, &key, plan).await?;
+    Ok(PendingDeletes { key, gone, imported_before })
+}
+
+/// Refuses a key that has any version from elsewhere.
+fn plan<'a>(job: &Job<'_>, listed: &'a [Listed], local: Vec<Local>) -> Outcome<Plan<'a>> {
+    for version in &local {
+        let text = "it was also written here, and is left as it is";
+        job.check_source(
+            version.origin.as_ref().ok_or_else(|| Failure::Refused(text.to_owned()))?,
+        )?;
+    }
+    Ok(Plan::new(listed, local))
+}
+
+async fn import_version(
+    job: &Job<'_>,
+    current: &mut Plan<'_>,
+    index: usize,
+    is_repeated: bool,
+) -> Outcome<()> {
+    let version = &current.listed[index];
+    if is_repeated {
+        // The failed attempt may have been committed, or have met another writer.
+        *current = plan(job, current.listed, local_versions(job, &version.key).await?)?;
+    }
+    let local = match &current.copies[index] {
+        Some(local) => local.clone(),
+        None => copy::copy(job, current, index).await?,
+    };
+    if !job.options.verifies || verify::verify(job, version, &local).await? {
+        return Ok(());
+    }
+    // It can be replaced in a way that no listing shows.
+    if version.version_id == NULL_VERSION {
+        let local = copy::copy(job, current, index).await?;
+        if verify::verify(job, version, &local).await? {
+            return Ok(());
+        }
+    }
+    let text = "its bytes differ from the source's, or are missing here: if the source is right, delete \
+                the copy and repeat the import";
+    Err(Failure::Refused(text.to_owned()))
+}

@@ -1,0 +1,24 @@
+//! Copies buckets from another S3 store.
+//!
+//! Each imported row records its origin, so a run needs no other state: it walks the source's listing and
+//! the catalog side by side, and brings each key up to date.
+
+mod bucket;
+mod copy;
+mod destination;
+mod failure;
+mod histories;
+mod job;
+mod key;
+mod options;
+mod parts;
+mod plan;
+mod removal;
+mod report;
+mod run;
+mod settings;
+mod verify;
+
+pub use options::{ImportOptions, ImportSource};
+pub use report::{ImportCounts, ImportFinding};
+pub use run::Import;

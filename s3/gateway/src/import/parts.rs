@@ -1,0 +1,216 @@
+//! Copies a version in parts. With the source's boundaries, its ETag and checksums can be verified and stay.
+
+use std::ops::Range;
+
+use dulse_s3_store::{
+    data::{
+        arrival::Imported,
+        checksums::verify_one,
+        completion,
+        completion::{Completion, Expected, ListedPart},
+        write::put_part,
+    },
+    error::Error,
+    metadata::{
+        encryption::envelope::Sse,
+        history::Preconditions,
+        keys,
+        keys::{ObjectPath, Table},
+        rows::{Object, Part, Upload},
+        uploads,
+        uploads::Parts,
+    },
+    remote::{
+        description::{Description, part_count},
+        error::RemoteError,
+        listing::Listed,
+        request::Request,
+    },
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::Method;
+
+use super::{
+    failure::{Failure, Outcome},
+    job::Job,
+    report::Subject,
+};
+
+pub(super) const MAX_PART_BYTES: u64 = 5 << 30;
+const MAX_PARTS: u32 = 10_000;
+/// For a version whose own boundaries are unknown or invalid here.
+const USUAL_PART_BYTES: u64 = 64 << 20;
+const CONCURRENT_PARTS: usize = 4;
+/// No user's name has a space.
+const INITIATOR: &str = "dulse s3 import";
+
+/// One version on its way into an upload.
+struct Transfer<'a> {
+    job: &'a Job<'a>,
+    version: &'a Listed,
+    found: &'a Description,
+}
+
+pub(super) async fn copy(
+    job: &Job<'_>,
+    version: &Listed,
+    found: &Description,
+    sse: Option<Sse>,
+    imported: &Imported,
+) -> Outcome<Object> {
+    let (transfer, path) = (Transfer { job, version, found }, job.path(&version.key));
+    let sizes = transfer.original_sizes().await?;
+    let is_original = sizes.is_some();
+    let sizes = sizes.map_or_else(|| even_sizes(found.size), Ok)?;
+    // An upload has at most one algorithm.
+    let checksum = found
+        .checksums
+        .clone()
+        .into_iter()
+        .find(|(_, sum)| is_original || part_count(sum).is_none());
+    let upload = Upload {
+        initiator: INITIATOR.to_owned(),
+        checksum: checksum.clone().map(|(algorithm, sum)| (algorithm, part_count(&sum).is_some())),
+        ..Upload::default()
+    };
+    let (upload_id, _) = uploads::create(job.store(), path, upload, sse.as_ref()).await?;
+    let completed = async {
+        let parts = transfer.copy_parts(&upload_id, sizes).await?;
+        if is_original && !found.is_encrypted && !job.options.ignores_checksums {
+            verify_one("ETag", &found.etag, &completion::describe(&upload_id, &parts).etag)?;
+        }
+        let listed = |(number, part): (u32, Part)| ListedPart {
+            number,
+            etag: Some(part.etag),
+            ..ListedPart::default()
+        };
+        let request = Completion {
+            path,
+            upload_id: &upload_id,
+            parts: parts.into_iter().map(listed).collect(),
+            preconditions: Preconditions::default(),
+            expected: Expected {
+                checksums: checksum.into_iter().collect(),
+                is_composite: None,
+                size: Some(found.size),
+            },
+            customer_key: None,
+        };
+        Ok(completion::complete_as(&job.storage, &request, Some(imported)).await?)
+    };
+    let completed = completed.await;
+    if completed.is_err() {
+        if let Err(error) = abort(job, path, &upload_id).await {
+            tracing::warn!("the next import will abort the unfinished upload of {path}: {error}");
+        }
+    } else if !is_original {
+        let subject = Subject::Version(&version.key, &version.version_id);
+        job.warn(subject, "it was copied with other part boundaries, so its ETag has changed");
+    }
+    completed
+}
+
+impl Transfer<'_> {
+    fn request(&self, method: Method) -> Request {
+        let Listed { key, version_id, .. } = self.version;
+        Request::object(method, self.job.path(key), Some(version_id))
+            .header("if-match", format_args!("\"{}\"", self.found.etag))
+    }
+
+    /// None if the source does not tell them, or if an upload cannot have them.
+    async fn original_sizes(&self) -> Outcome<Option<Vec<u64>>> {
+        let sizes: Vec<Option<u64>> = match part_count(&self.found.etag) {
+            Some(1) => vec![Some(self.found.size)],
+            Some(count @ 2..=MAX_PARTS) => {
+                let size = |number| self.job.retry(async move |_| self.size_of(number).await);
+                stream::iter(1..=count).map(size).buffered(CONCURRENT_PARTS).try_collect().await?
+            }
+            _ => return Ok(None),
+        };
+        let is_valid = |sizes: &Vec<u64>| {
+            sizes.iter().all(|size| *size <= MAX_PART_BYTES)
+                && sizes
+                    .iter()
+                    .rev()
+                    .skip(1)
+                    .all(|size| *size >= self.job.storage.sizes.min_part_bytes)
+                && sizes.iter().sum::<u64>() == self.found.size
+        };
+        Ok(sizes.into_iter().collect::<Option<_>>().filter(is_valid))
+    }
+
+    async fn size_of(&self, number: u32) -> Outcome<Option<u64>> {
+        match self.job.source.send(self.request(Method::HEAD).query("partNumber", number)).await {
+            Ok(response) => {
+                Ok(response.header("content-length").and_then(|size| size.parse().ok()))
+            }
+            Err(error) if error.is_transient() => Err(error.into()),
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn copy_parts(&self, upload_id: &str, sizes: Vec<u64>) -> Outcome<Parts> {
+        let ranges = sizes.into_iter().scan(0, |end, size| {
+            *end += size;
+            Some(*end - size..*end)
+        });
+        let copy = async |(number, range): (u32, Range<u64>)| {
+            let step = async |_| self.copy_part(upload_id, number, &range).await;
+            Ok((number, self.job.retry(step).await?))
+        };
+        stream::iter((1..).zip(ranges))
+            .map(copy)
+            .buffer_unordered(CONCURRENT_PARTS)
+            .try_collect()
+            .await
+    }
+
+    async fn copy_part(&self, upload_id: &str, number: u32, range: &Range<u64>) -> Outcome<Part> {
+        let job = self.job;
+        let response = match range.is_empty() {
+            // No range is empty, but the body of a HEAD is.
+            true => job.source.send(self.request(Method::HEAD)).await.map_err(Failure::of_read)?,
+            false => {
+                let bytes = format!("{}-{}", range.start, range.end - 1);
+                let request = self.request(Method::GET).header("range", format!("bytes={bytes}"));
+                let response = job.source.send(request).await.map_err(Failure::of_read)?;
+                if response.header("content-range")
+                    != Some(&format!("bytes {bytes}/{}", self.found.size))
+                {
+                    return Err(RemoteError::invalid_response("not the requested range").into());
+                }
+                response
+            }
+        };
+        let write = async |payload| {
+            put_part(&job.storage, job.path(&self.version.key), upload_id, number, payload).await
+        };
+        job.receive(response, range.end - range.start, write).await
+    }
+}
+
+fn even_sizes(size: u64) -> Outcome<Vec<u64>> {
+    let each = USUAL_PART_BYTES.max(size.div_ceil(MAX_PARTS.into()));
+    if each > MAX_PART_BYTES {
+        return Err(Failure::Refused(format!("it exceeds {MAX_PARTS} parts of 5 GiB")));
+    }
+    Ok((0..size.div_ceil(each).max(1)).map(|index| each.min(size - index * each)).collect())
+}
+
+/// Frees the parts of the versions that an earlier run was copying when it stopped.
+pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
+    let mut walk = job.store().walk(Table::Uploads.in_bucket(job.bucket));
+    while let Some(upload) = walk.next::<Upload>().await? {
+        if upload.value.initiator == INITIATOR {
+            abort(job, ObjectPath::of_row(&upload.key), keys::upload_id_of(&upload.key)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn abort(job: &Job<'_>, path: ObjectPath<'_>, upload_id: &str) -> Outcome<()> {
+    match uploads::abort(job.store(), path, upload_id).await {
+        Ok(()) | Err(Error::NoSuchUpload) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,139 @@
+//! Deletes the imported versions that the source no longer has.
+//!
+//! A listing alone proves nothing: MinIO omits some keys, and pages shift under writes. So the source must
+//! also deny each version, and nothing is deleted before the whole bucket was listed.
+
+use dulse_s3_store::{
+    metadata::{object_lock::Governance, objects, objects::Deleter},
+    remote::request::Request,
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::{Method, StatusCode};
+
+use super::{
+    failure::{Failure, Outcome},
+    histories::row_of,
+    job::Job,
+    plan::{Local, Plan},
+    report::Subject,
+};
+
+/// Bounds the memory. Further versions are left to the next run.
+const MAX_PENDING: u64 = 200_000;
+
+/// The imported versions of one key that the source no longer has.
+#[derive(Default)]
+pub(super) struct PendingDeletes {
+    pub(super) key: String,
+    /// Oldest first, so that none becomes current on its way out.
+    pub(super) gone: Vec<Local>,
+    /// How many versions earlier runs have left under the key.
+    pub(super) imported_before: u64,
+}
+
+/// Those of a key's unlisted versions that are gone from the source, or that two runs have both copied.
+pub(super) async fn confirm(job: &Job<'_>, key: &str, plan: Plan<'_>) -> Outcome<Vec<Local>> {
+    let mut gone = Vec::new();
+    for local in plan.unlisted {
+        let id = local.source_id();
+        match job.retry(async |_| is_gone(job, key, id).await).await {
+            Ok(false) if plan.copies.iter().flatten().all(|copy| copy.source_id() != id) => {
+                let text = "the source serves it but does not list it, so changes of its key are not copied";
+                job.differ(Subject::Version(key, id), text);
+            }
+            Ok(_) => gone.push(local),
+            Err(failure) => job.tolerate(Subject::Version(key, id), failure).await?,
+        }
+    }
+    Ok(gone)
+}
+
+/// By GET, because the 404 of a HEAD could be a proxy's, or be about the bucket.
+async fn is_gone(job: &Job<'_>, key: &str, version_id: &str) -> Outcome<bool> {
+    match job.source.send(Request::object(Method::GET, job.path(key), Some(version_id))).await {
+        Ok(_) => Ok(false),
+        Err(error) if error.has_code("NoSuchKey") || error.has_code("NoSuchVersion") => Ok(true),
+        // A delete marker.
+        Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Removals {
+    pending: Vec<PendingDeletes>,
+    gone: u64,
+    postponed: u64,
+    imported_before: u64,
+}
+
+impl Removals {
+    pub(super) fn add(&mut self, deletes: PendingDeletes) {
+        let count = deletes.gone.len() as u64;
+        self.imported_before += deletes.imported_before;
+        if self.gone >= MAX_PENDING {
+            self.postponed += count;
+        } else if count > 0 {
+            self.pending.push(deletes);
+        }
+        self.gone += count;
+    }
+
+    pub(super) async fn apply(self, job: &Job<'_>) -> Outcome<()> {
+        let Self { pending, gone, postponed, imported_before } = self;
+        if gone == 0 {
+            return Ok(());
+        }
+        let finding =
+            format!("the source no longer has {gone} of {imported_before} imported versions");
+        if !job.options.deletes {
+            job.differ(Subject::Bucket, format!("{finding}: --delete removes them"));
+            return Ok(());
+        }
+        if gone > job.options.max_delete.unwrap_or(imported_before / 2) {
+            return Err(Failure::Refused(format!(
+                "{finding}, so none is deleted: if it has not lost data, pass --max-delete {gone}"
+            )));
+        }
+        let concurrency = usize::from(job.options.concurrency.max(1));
+        stream::iter(&pending)
+            .map(Ok)
+            .try_for_each_concurrent(concurrency, |it| remove_all(job, it))
+            .await?;
+        if postponed > 0 {
+            job.fail(
+                Subject::Bucket,
+                format!("{postponed} more versions await deletion: repeat the import"),
+            );
+        }
+        Ok(())
+    }
+}
+
+async fn remove_all(
+    job: &Job<'_>,
+    PendingDeletes { key, gone, .. }: &PendingDeletes,
+) -> Outcome<()> {
+    for local in gone {
+        if let Err(failure) = job.retry(async |_| remove(job, key, local).await).await {
+            job.tolerate(Subject::Version(key, local.source_id()), failure).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn remove(job: &Job<'_>, key: &str, local: &Local) -> Outcome<()> {
+    let store = job.store();
+    // An older version may become current, and so escape a lifecycle rule.
+    let mut txn = store.begin().anchored();
+    while let Some(row) = row_of(job, key, local).await? {
+        let now = store.now().await?;
+        objects::stage_removal(store, &mut txn, &row, Governance::Enforce, Deleter::Client, now)
+            .await?;
+        if txn.commit().await? {
+            job.report.counts.lock().deleted += 1;
+            break;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! One run of an import: its buckets in turn, beside the upkeep that a gateway's workers would do.
+
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+
+use dulse_catalog::FeatureLevel;
+use dulse_s3_store::{
+    auth::registry::missing,
+    error::{Error, Result},
+    metadata::{encryption::activation, identity::IdentityKind, outdated, restore},
+};
+
+use super::{
+    bucket, destination,
+    failure::{Failure, Outcome},
+    job::Job,
+    options::{ImportOptions, ImportSource},
+    report::{ImportCounts, ImportFinding, Report, Subject},
+};
+use crate::gateway::Gateway;
+
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Copies buckets from another store. It is safe while gateways run, and can be stopped at any moment.
+pub struct Import {
+    gateway: Gateway,
+    source: ImportSource,
+    options: ImportOptions,
+    report: Report,
+}
+
+impl Import {
+    /// Works through a gateway of its own, which needs no workers.
+    pub fn new(
+        gateway: Gateway,
+        source: ImportSource,
+        options: ImportOptions,
+        on_finding: impl Fn(&ImportFinding) + Send + Sync + 'static,
+    ) -> Self {
+        let report = Report { counts: Arc::default(), on_finding: Box::new(on_finding) };
+        Self { gateway, source, options, report }
+    }
+
+    /// The progress so far.
+    pub fn counts(&self) -> ImportCounts {
+        *self.report.counts.lock()
+    }
+
+    /// Imports these buckets, or all if none is named. An error means that it stopped early.
+    pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
+        self.check_cluster().await.map_err(|error| error.to_string())?;
+        let outcome = tokio::select! {
+            outcome = Box::pin(self.import(buckets)) => outcome,
+            never = self.keep_up() => match never {},
+        };
+        if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
+            tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
+        }
+        outcome.map_err(|failure| failure.to_string())
+    }
+
+    async fn check_cluster(&self) -> Result<()> {
+        let store = self.gateway.store();
+        store.now().await?;
+        if !store.has_level(FeatureLevel::CONVERGENCE) {
+            return Err(Error::InvalidRequest(
+                "an import needs feature level 3: upgrade every server, then run `dulse cluster \
+                 finalize-upgrade`",
+            ));
+        }
+        restore::require_finished(&mut store.begin()).await?;
+        if !outdated::is_current(store.catalog()).await? {
+            return Err(Error::InvalidRequest(outdated::MESSAGE));
+        }
+        if let Some(owner) = &self.options.owner
+            && !self.gateway.identities.user_exists(store, owner).await?
+        {
+            return Err(missing(IdentityKind::User, owner));
+        }
+        self.follow_master_keys().await
+    }
+
+    async fn import(&self, named: &[String]) -> Outcome<()> {
+        let mut buckets = self.source.0.list_buckets().await?;
+        let named: BTreeSet<&String> = named.iter().collect();
+        if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
+            return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
+        }
+        if buckets.is_empty() && !self.options.accepts_empty_source {
+            return Err(Failure::Refused(
+                "the source lists no bucket for this access key".to_owned(),
+            ));
+        }
+        buckets.retain(|name, _| named.is_empty() || named.contains(name));
+        for (name, created_ms) in buckets {
+            self.import_bucket(&name, created_ms).await?;
+        }
+        Ok(())
+    }
+
+    async fn import_bucket(&self, name: &str, created_ms: u64) -> Outcome<()> {
+        let mut job = Job {
+            source: &self.source.0,
+            options: &self.options,
+            report: &self.report,
+            storage: self.gateway.storage.clone(),
+            bucket: name,
+            created_ms,
+            is_same_source: self.options.is_same_source,
+            has_default_encryption: false,
+            source_has_acls: false,
+        };
+        let imported = async {
+            destination::prepare(&mut job, &self.gateway.identities).await?;
+            bucket::import(&job).await
+        };
+        let Err(failure) = imported.await else { return Ok(()) };
+        job.fail(Subject::Bucket, &failure);
+        match job.is_outage(&failure).await {
+            true => Err(Failure::Refused(format!(
+                "the import has stopped, and resumes when it is repeated: {failure}"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    async fn keep_up(&self) -> Infallible {
+        let storage = &self.gateway.storage;
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            let maintained = storage.fids.maintain(&storage.store).await;
+            if let Err(error) = maintained.and(self.follow_master_keys().await) {
+                tracing::warn!("cannot reach the catalog, will retry: {error}");
+            }
+        }
+    }
+
+    /// It does not register as a gateway, whose lack of a key file would hold up a rotation.
+    async fn follow_master_keys(&self) -> Result<()> {
+        let store = self.gateway.store();
+        let (activations, _) = activation::read(store.catalog()).await?;
+        store.keyring.set_active(activations.active);
+        Ok(())
+    }
+}

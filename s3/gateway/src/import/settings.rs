@@ -1,0 +1,226 @@
+//! The settings of the source's bucket: which are copied, and which are only reported.
+
+use std::collections::BTreeMap;
+
+use dulse_s3_store::metadata::{
+    encryption::bucket_default,
+    lifecycle, object_lock,
+    rows::{Bucket, Versioning},
+    xml::Element,
+};
+
+use super::{
+    failure::{Failure, Outcome},
+    job::Job,
+};
+use crate::api::foreign::admit_setting;
+
+/// Each subresource that is copied, and its root element.
+const COPIED: [(&str, &str); 5] = [
+    ("object-lock", object_lock::SETTING),
+    ("encryption", bucket_default::SETTING),
+    ("lifecycle", lifecycle::SETTING),
+    ("cors", "CORSConfiguration"),
+    ("tagging", "Tagging"),
+];
+/// These name the source's users, targets or features.
+const REPORTED: [&str; 15] = [
+    "acl",
+    "policy",
+    "publicAccessBlock",
+    "ownershipControls",
+    "notification",
+    "replication",
+    "website",
+    "logging",
+    "accelerate",
+    "requestPayment",
+    "analytics",
+    "intelligent-tiering",
+    "inventory",
+    "metrics",
+    "uploads",
+];
+/// The members of an encryption rule that dulse has. AWS adds others to every new bucket.
+const ENCRYPTION_OPTIONS: [&str; 2] = ["ApplyServerSideEncryptionByDefault", "BucketKeyEnabled"];
+/// Without these, objects would be less protected than in the source.
+const ESSENTIAL: [&str; 2] = [object_lock::SETTING, bucket_default::SETTING];
+/// An operator adapts these, so a repeated run leaves them alone.
+const COPIED_ONCE: [&str; 3] = [object_lock::SETTING, bucket_default::SETTING, lifecycle::SETTING];
+
+#[derive(Default)]
+pub(super) struct SourceSettings {
+    versioning: Option<Versioning>,
+    /// By root element: the XML to store, or why there is none.
+    documents: BTreeMap<&'static str, Result<String, String>>,
+    warnings: Vec<String>,
+    pub(super) has_acls: bool,
+}
+
+impl SourceSettings {
+    pub(super) async fn fetch(job: &Job<'_>) -> Outcome<Self> {
+        let mut settings = Self::default();
+        let versioning =
+            job.source.setting(job.bucket, "versioning", "VersioningConfiguration").await?;
+        settings.set_versioning(&versioning.unwrap_or_default());
+        for (name, root) in COPIED {
+            let admitted = match job.source.setting(job.bucket, name, root).await {
+                Ok(Some(mut document)) => {
+                    if root == bucket_default::SETTING {
+                        settings.drop_encryption_options(&mut document);
+                    }
+                    if document.children.is_empty() {
+                        continue;
+                    }
+                    admit_setting(job.store(), adapted(document))
+                }
+                Ok(None) => continue,
+                Err(error) if error.is_transient() => return Err(error.into()),
+                Err(error) => Err(Failure::from(error).to_string()),
+            };
+            settings.documents.insert(root, admitted);
+        }
+        for name in REPORTED {
+            match job.source.subresource(job.bucket, name).await {
+                Ok(Some(response)) => settings.note(name, &response.bytes().await?),
+                Ok(None) => {}
+                Err(error) if error.is_transient() => return Err(error.into()),
+                Err(error) => settings
+                    .warnings
+                    .push(format!("cannot read the source's {name} setting: {error}")),
+            }
+        }
+        Ok(settings)
+    }
+
+    fn set_versioning(&mut self, document: &Element) {
+        self.versioning = match document.text_of("Status") {
+            Some("Enabled") => Some(Versioning::Enabled),
+            Some("Suspended") => Some(Versioning::Suspended),
+            _ => None,
+        };
+        let is_off =
+            |it: &Element| it.name == "Status" || ["false", "Disabled"].contains(&it.text.as_str());
+        if let Some(option) = document.children.iter().find(|it| !is_off(it)) {
+            self.warnings.push(format!("the versioning option {} is not copied", option.name));
+        }
+    }
+
+    /// None of them changes how the objects are stored.
+    fn drop_encryption_options(&mut self, document: &mut Element) {
+        for rule in &mut document.children {
+            for option in
+                rule.children.extract_if(.., |it| !ENCRYPTION_OPTIONS.contains(&&*it.name))
+            {
+                self.warnings.push(format!("the encryption option {} is not copied", option.name));
+            }
+        }
+        document.children.retain(|rule| rule.child(ENCRYPTION_OPTIONS[0]).is_some());
+    }
+
+    fn note(&mut self, name: &str, body: &[u8]) {
+        let is_set = match Element::parse(body) {
+            Ok(acl) if name == "acl" => {
+                self.has_acls = !owner_of(&acl).is_empty();
+                grants_to_others(&acl)
+            }
+            Ok(document) => is_set(name, &document),
+            Err(_) => !body.is_empty(),
+        };
+        if is_set && name == "uploads" {
+            self.warnings.push("unfinished multipart uploads are not copied".to_owned());
+        } else if is_set {
+            self.warnings.push(format!("the {name} setting is not copied"));
+        }
+    }
+
+    pub(super) fn check_essentials(&self, bucket: &Bucket) -> Outcome<()> {
+        for root in ESSENTIAL.into_iter().filter(|root| !bucket.settings.contains_key(*root)) {
+            if let Some(Err(cause)) = self.documents.get(root) {
+                return Err(Failure::Refused(format!("cannot copy the {root}: {cause}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// It never removes a setting, nor suspends versioning, on which local writers and replication may rely.
+    pub(super) fn apply(&self, bucket: &mut Bucket) {
+        for (root, document) in &self.documents {
+            if let Ok(xml) = document
+                && !(COPIED_ONCE.contains(root) && bucket.settings.contains_key(*root))
+            {
+                bucket.settings.insert((*root).to_owned(), xml.clone());
+            }
+        }
+        let is_enabled = bucket.versioning == Some(Versioning::Enabled);
+        bucket.versioning = match is_enabled || object_lock::is_enabled(bucket) {
+            true => Some(Versioning::Enabled),
+            false => self.versioning.or(bucket.versioning),
+        };
+    }
+
+    /// How the bucket differs from the source's after [`Self::apply`].
+    pub(super) fn differences(&self, bucket: &Bucket) -> Vec<String> {
+        let mut found = self.warnings.clone();
+        if bucket.versioning != self.versioning {
+            found.push("the versioning state differs from the source's, and is kept".to_owned());
+        }
+        for (name, root) in COPIED {
+            found.push(match (self.documents.get(root), bucket.settings.get(root)) {
+                (Some(Err(cause)), _) => format!("the {name} setting is not copied: {cause}"),
+                (Some(Ok(theirs)), Some(ours)) if theirs == ours => match root {
+                    lifecycle::SETTING => {
+                        "the lifecycle rules are disabled: enable them after the cut-over"
+                            .to_owned()
+                    }
+                    _ => continue,
+                },
+                (None, None) => continue,
+                _ => format!("the {name} setting differs from the source's, and is kept"),
+            });
+        }
+        found
+    }
+}
+
+/// Whether a subresource differs from that of a new bucket.
+fn is_set(name: &str, document: &Element) -> bool {
+    match name {
+        // A store that does not know the subresource may list the bucket.
+        _ if document.name == "ListBucketResult" => false,
+        "accelerate" => document.text_of("Status") == Some("Enabled"),
+        "requestPayment" => document.text_of("Payer") == Some("Requester"),
+        "uploads" => document.child("Upload").is_some(),
+        _ => document.children.iter().any(|child| child.name != "IsTruncated"),
+    }
+}
+
+/// Lifecycle rules are disabled, because they would delete what the next run copies again.
+fn adapted(mut element: Element) -> Element {
+    match element.name.as_str() {
+        "Status" => "Disabled".clone_into(&mut element.text),
+        "KMSMasterKeyID" => element.text = master_key_name(&element.text).to_owned(),
+        _ => {}
+    }
+    // MinIO's own bookkeeping.
+    element.children.retain(|child| child.name != "ExpiryUpdatedAt");
+    element.children = element.children.into_iter().map(adapted).collect();
+    element
+}
+
+/// The last field of a KMS key's ARN.
+pub(super) fn master_key_name(key_id: &str) -> &str {
+    key_id.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()).unwrap_or(key_id)
+}
+
+/// Whether an `AccessControlPolicy` names anyone but its owner.
+pub(super) fn grants_to_others(acl: &Element) -> bool {
+    let grants = acl.child("AccessControlList").into_iter().flat_map(|list| &list.children);
+    grants.filter_map(|grant| grant.child("Grantee")).any(|grantee| {
+        grantee.child("URI").is_some() || grantee.text_of("ID").unwrap_or_default() != owner_of(acl)
+    })
+}
+
+fn owner_of(acl: &Element) -> &str {
+    acl.child("Owner").and_then(|owner| owner.text_of("ID")).unwrap_or_default()
+}

@@ -1,0 +1,137 @@
+//! Compares a copy with its source byte by byte, and updates what can change without a new version.
+
+use bytes::Bytes;
+use dulse_s3_store::{
+    data::{encryption::read::read_plaintext, http_needles::is_absent},
+    error::{Error, Result},
+    metadata::{
+        buckets, encryption::envelope, events::kind::Kind, object_lock, object_lock::Governance,
+        objects, rows::Object,
+    },
+    remote::{
+        description::{Description, Difference},
+        listing::Listed,
+        request::Request,
+        response::Response,
+    },
+};
+use futures_util::TryStreamExt;
+use http::Method;
+
+use super::{
+    copy::open,
+    failure::{Failure, Outcome},
+    histories::row_of,
+    job::Job,
+    plan::Local,
+    report::Subject,
+    settings::grants_to_others,
+};
+
+/// Returns whether the bytes are equal. If so, the rest is equal afterwards.
+pub(super) async fn verify(job: &Job<'_>, version: &Listed, local: &Local) -> Outcome<bool> {
+    if !version.is_marker {
+        let copy = row_of(job, &version.key, local).await?.ok_or(Error::Contention)?.value;
+        let (found, response) = open(job, Method::GET, version).await?;
+        if found.size != copy.size || !has_same_bytes(job, &version.key, &copy, response).await? {
+            return Ok(false);
+        }
+        Box::pin(update(job, &version.key, copy, &found)).await?;
+        if job.source_has_acls {
+            report_acl(job, version).await?;
+        }
+    }
+    job.report.counts.lock().verified += 1;
+    Ok(true)
+}
+
+async fn has_same_bytes(
+    job: &Job<'_>,
+    key: &str,
+    copy: &Object,
+    response: Response,
+) -> Outcome<bool> {
+    let path = job.path(key);
+    let data_key = envelope::unlock(&job.store().keyring, path, copy.encryption.as_deref(), None)?;
+    let ours = read_plaintext(&job.storage, path, copy, data_key.as_ref(), 0..copy.size).await;
+    let ours = match ours {
+        Err(Error::Cluster(problem)) if is_absent(&problem) => return Ok(false),
+        ours => ours?,
+    };
+    let (mut ours, mut theirs) = (ours.into_data_stream(), response.into_stream());
+    let (mut pending, mut compared) = (Bytes::new(), 0);
+    while let Some(mut expected) = theirs.try_next().await? {
+        job.report.counts.lock().read_bytes += expected.len() as u64;
+        while !expected.is_empty() {
+            if pending.is_empty() {
+                let unreadable = |cause| Failure::Refused(format!("cannot read the copy: {cause}"));
+                let Some(next) = ours.try_next().await.map_err(unreadable)? else {
+                    return Ok(false);
+                };
+                pending = next;
+            }
+            let len = pending.len().min(expected.len());
+            if pending.split_to(len) != expected.split_to(len) {
+                return Ok(false);
+            }
+            compared += len as u64;
+        }
+    }
+    Ok(compared == copy.size)
+}
+
+/// One edit for each aspect, so that each has its event.
+async fn update(job: &Job<'_>, key: &str, mut copy: Object, found: &Description) -> Result<()> {
+    let (store, wanted, mut is_updated) = (job.store(), &found.metadata, false);
+    for difference in Description::of_object(&copy).differences(found) {
+        let kind = match difference {
+            Difference::Metadata => Kind::Copy,
+            Difference::Tags if wanted.tags.is_empty() => Kind::DeleteTags,
+            Difference::Tags => Kind::PutTags,
+            Difference::Retention => Kind::Retention,
+            Difference::LegalHold => Kind::LegalHold,
+            // The bytes are equal.
+            Difference::Size | Difference::Etag | Difference::Checksum => continue,
+        };
+        if object_lock::is_used_by(wanted) {
+            object_lock::require_enabled(&buckets::find(store, job.bucket).await?)?;
+        }
+        let now = store.now().await?;
+        let change = |object: &mut Object| {
+            if object.stamp != copy.stamp {
+                return Err(Error::Contention);
+            }
+            let metadata = &mut object.metadata;
+            match difference {
+                Difference::Tags => metadata.tags.clone_from(&wanted.tags),
+                Difference::LegalHold => metadata.has_legal_hold = wanted.has_legal_hold,
+                Difference::Retention => {
+                    object_lock::set_retention(metadata, wanted.retention, Governance::Bypass, now)?
+                }
+                _ => {
+                    metadata.headers.clone_from(&wanted.headers);
+                    metadata.user_defined.clone_from(&wanted.user_defined);
+                }
+            }
+            Ok(())
+        };
+        copy = objects::edit_row(store, job.path(key), Some(&copy.version()), kind, change).await?;
+        is_updated = true;
+    }
+    job.report.counts.lock().updated += u64::from(is_updated);
+    Ok(())
+}
+
+async fn report_acl(job: &Job<'_>, version: &Listed) -> Outcome<()> {
+    let Listed { key, version_id, .. } = version;
+    let request = Request::object(Method::GET, job.path(key), Some(version_id)).query("acl", "");
+    let acl = async { job.source.send(request).await?.document("AccessControlPolicy").await };
+    let subject = Subject::Version(key, version_id);
+    match acl.await {
+        Ok(acl) if grants_to_others(&acl) => job.warn(subject, "its ACL is not copied"),
+        Ok(_) => {}
+        Err(error) if error.is_transient() => return Err(error.into()),
+        Err(error) => job.warn(subject, format!("cannot read its ACL: {error}")),
+    }
+    Ok(())
+}

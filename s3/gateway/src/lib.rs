@@ -1,0 +1,21 @@
+//! The S3 protocol, and the work on all objects. Internal: it has no stable API.
+//!
+//! The layers, top first. Each imports only those below it.
+//!
+//! - `compat`: earlier public interfaces.
+//! - `admin`: the operator's interface to check, quarantine and rebuild.
+//! - `import`: copies buckets from another store.
+//! - `api`: the path of a request, and the operations.
+//! - `gateway`: what requests and workers share.
+//! - `workers`: garbage collection, lifecycle, events and replication.
+
+pub mod admin;
+pub mod api;
+pub mod compat;
+#[cfg(test)]
+mod encryption_tests;
+pub mod gateway;
+pub mod import;
+#[cfg(test)]
+mod simulation;
+pub mod workers;

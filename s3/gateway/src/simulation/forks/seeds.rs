@@ -1,0 +1,45 @@
+//! The seeded runs with a fork, and the proof that they find known defects.
+
+use std::ops::Range;
+
+use dulse_s3_store::flaw::Flaw;
+
+use super::run::Forks;
+use crate::simulation::runs::{Coverage, assert_covered, assert_found_among, assert_no_violation};
+
+/// Any change to the code reshuffles the runs, so the search for a defect has a margin.
+const DEFECT_SEEDS: Range<u64> = 0..10_000;
+
+fn with_a_fork(seed: u64) -> Coverage {
+    Forks::new(seed).run()
+}
+
+#[test]
+fn no_seed_violates_an_invariant() {
+    assert_no_violation(" with a fork", &[with_a_fork]);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_seeds_cover_every_event_without_a_violation() {
+    assert_covered(" with a fork", &[with_a_fork], 5);
+}
+
+fn assert_found(flaw: Flaw, symptom: &str) {
+    assert_found_among(DEFECT_SEEDS, with_a_fork, flaw, symptom);
+}
+
+#[test]
+fn a_clone_that_shares_the_database_is_found() {
+    assert_found(Flaw::DatabaseAdmitsClones, "on the word of a clone");
+}
+
+#[test]
+fn an_unnoticed_rollback_of_the_disks_is_found() {
+    assert_found(Flaw::OnlyCatalogsRollBack, "the only surviving version");
+}
+
+#[test]
+fn a_rule_whose_removal_is_not_anchored_is_found() {
+    assert_found(Flaw::AcknowledgeBeforeAnchor, "expired despite NoRule");
+}

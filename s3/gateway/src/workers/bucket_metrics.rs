@@ -1,0 +1,134 @@
+//! Every bucket's usage and quota, for the command line, the metrics and the cluster page.
+
+use std::collections::HashMap;
+
+use dulse_s3_store::{
+    error::Result,
+    metadata::{
+        keys,
+        keys::Table,
+        rows::{Bucket, Quota},
+        store::Store,
+        usage,
+        usage::Usage,
+    },
+};
+use dulse_shared::{net::metrics::Metrics, wire::S3Totals};
+use parking_lot::Mutex;
+use prometheus_client::metrics::{family::Family, gauge::Gauge};
+
+/// Buckets beyond this, in the order of their names, have no series.
+const MAX_BUCKETS: usize = 1_000;
+/// The totals stop here, so that counting does not load the catalog.
+const MAX_COUNTED: usize = 10_000;
+
+/// What a bucket holds. The numbers are absent while it is being counted.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BucketUsage {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The size of its current and noncurrent versions.
+    pub bytes: Option<u64>,
+    /// Its current versions.
+    pub objects: Option<u64>,
+    /// Its current and noncurrent versions, without delete markers.
+    pub versions: Option<u64>,
+    /// Its limits.
+    pub quota: Quota,
+}
+
+impl BucketUsage {
+    #[doc(hidden)]
+    pub fn new(name: &str, bucket: &Bucket, usage: Option<Usage>) -> Self {
+        let field = |of: fn(Usage) -> i64| usage.map(|usage| of(usage).max(0).unsigned_abs());
+        Self {
+            bucket: name.to_owned(),
+            bytes: field(|usage| usage.bytes),
+            objects: field(|usage| usage.objects),
+            versions: field(|usage| usage.versions),
+            quota: bucket.quota.unwrap_or_default(),
+        }
+    }
+}
+
+/// The first `limit` buckets.
+pub async fn list(store: &Store, limit: usize) -> Result<Vec<BucketUsage>> {
+    let (mut walk, mut listed) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    while listed.len() < limit {
+        let buckets = walk.take::<Bucket>(200.min(limit - listed.len())).await?;
+        if buckets.is_empty() {
+            break;
+        }
+        let names = buckets.iter().map(|bucket| keys::name_of(&bucket.key));
+        let keys: Vec<String> = names.clone().map(|name| Table::Usage.key(name)).collect();
+        let counters = store.catalog().get(&keys).await?;
+        for ((name, bucket), counter) in names.zip(&buckets).zip(counters) {
+            let usage = usage::exact(&bucket.value, counter.as_ref());
+            listed.push(BucketUsage::new(name, &bucket.value, usage));
+        }
+    }
+    Ok(listed)
+}
+
+/// Sums up the buckets' counters for this gateway's reports. After a failure it reports none.
+pub(crate) async fn count_totals(store: &Store) -> Result<()> {
+    let counted = list(store, MAX_COUNTED).await.map(|listed| {
+        let mut totals = S3Totals::default();
+        totals.buckets = listed.len() as u64;
+        totals.objects = listed.iter().filter_map(|it| it.objects).fold(0, u64::saturating_add);
+        totals.is_partial =
+            listed.len() == MAX_COUNTED || listed.iter().any(|it| it.objects.is_none());
+        totals
+    });
+    *store.progress.totals.lock() = counted.as_ref().ok().copied();
+    counted.map(drop)
+}
+
+/// Bucket names need no escaping.
+type Labels = [(&'static str, String); 1];
+type Field = fn(&BucketUsage) -> Option<u64>;
+
+const SERIES: [(&str, &str, Field); 5] = [
+    ("s3_bucket_bytes", "Size of a bucket's current and noncurrent versions", |it| it.bytes),
+    ("s3_bucket_objects", "Current versions in a bucket", |it| it.objects),
+    ("s3_bucket_versions", "Current and noncurrent versions in a bucket", |it| it.versions),
+    ("s3_bucket_quota_bytes", "A bucket's quota of bytes", |it| it.quota.max_bytes),
+    ("s3_bucket_quota_versions", "A bucket's quota of versions", |it| it.quota.max_versions),
+];
+
+pub(crate) struct BucketMetrics {
+    families: [Family<Labels, Gauge>; SERIES.len()],
+    /// The buckets that have series.
+    shown: Mutex<Vec<String>>,
+}
+
+impl BucketMetrics {
+    pub(crate) fn register(metrics: &Metrics) -> Self {
+        let families = SERIES.map(|(name, help, _)| metrics.add(name, help, Family::default()));
+        Self { families, shown: Mutex::default() }
+    }
+
+    /// Updates series in place, so that no scrape misses one.
+    pub(crate) async fn refresh(&self, store: &Store) -> Result<()> {
+        let listed = list(store, MAX_BUCKETS).await?;
+        let mut usages: HashMap<String, Option<&BucketUsage>> = HashMap::new();
+        let names = listed.iter().map(|usage| usage.bucket.clone()).collect();
+        usages.extend(
+            std::mem::replace(&mut *self.shown.lock(), names).into_iter().map(|name| (name, None)),
+        );
+        usages.extend(listed.iter().map(|usage| (usage.bucket.clone(), Some(usage))));
+        for (name, usage) in usages {
+            let labels = [("bucket", name)];
+            for (family, (.., field)) in self.families.iter().zip(SERIES) {
+                match usage.and_then(field) {
+                    Some(value) => drop(
+                        family.get_or_create(&labels).set(value.try_into().unwrap_or(i64::MAX)),
+                    ),
+                    None => drop(family.remove(&labels)),
+                }
+            }
+        }
+        Ok(())
+    }
+}

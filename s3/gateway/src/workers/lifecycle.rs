@@ -1,0 +1,279 @@
+//! Applies lifecycle rules: expires objects, noncurrent versions, delete markers and multipart uploads.
+//!
+//! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
+//! left to the next pass. Different keys are handled concurrently, so that their commits share round trips.
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use dulse_catalog::Row;
+use dulse_s3_store::{
+    error::{Error, Result},
+    metadata::{
+        codec,
+        codec::Stored,
+        history::StoredVersion,
+        keys,
+        keys::{ObjectPath, Table},
+        lifecycle,
+        lifecycle::Rule,
+        object_lock::Governance,
+        objects,
+        objects::{Deleter, Purpose},
+        outdated,
+        rows::{Bucket, Object, ReplicationStatus, Upload},
+        store::Store,
+        transaction::Transaction,
+        uploads,
+        walk::Walk,
+    },
+};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+
+/// Keys in progress. Clients wait behind their calls for a database connection.
+const CONCURRENT_KEYS: usize = 64;
+/// Rows that are held in memory.
+const CHUNK_ROWS: usize = 400;
+
+type Rows = Vec<(Arc<str>, Row)>;
+/// The surviving newer versions of a key, nearest first.
+type Newer = VecDeque<StoredVersion>;
+
+/// One pass over all buckets. A bucket or row that fails does not hold up the others.
+pub async fn expire(store: &Store) -> Result<()> {
+    let (mut buckets, mut result) = (store.walk(Table::Buckets.prefix()), Ok(()));
+    while let Some((key, row)) = buckets.next_row().await? {
+        let expired = async {
+            let bucket = Stored::<Bucket>::decode(&key, &row)?;
+            let revision = AtomicU64::new(bucket.revision);
+            let pass = Pass { store, revision, rules: lifecycle::rules(&bucket.value)?, bucket };
+            pass.expire_current()
+                .await
+                .and(pass.expire_noncurrent().await)
+                .and(pass.abort_uploads().await)
+        };
+        if let Err(error) = expired.await {
+            result = Err(Error::internal(format!("bucket {}: {error}", keys::name_of(&key))));
+        }
+    }
+    result
+}
+
+struct Pass<'a> {
+    store: &'a Store,
+    bucket: Stored<Bucket>,
+    /// The latest revision of the bucket's row that differs from `bucket` only in its listeners.
+    revision: AtomicU64,
+    rules: Vec<Rule>,
+}
+
+impl Pass<'_> {
+    /// The rows that the rules with some action could match.
+    fn walk(&self, table: Table, has_action: fn(&Rule) -> bool) -> Option<Walk<'_>> {
+        let prefix = self
+            .rules
+            .iter()
+            .filter(|rule| has_action(rule))
+            .map(Rule::prefix)
+            .reduce(common_prefix)?;
+        Some(self.store.walk(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix))
+    }
+
+    /// Empty at the end. An error is left to the next call, so that the rows before it are handled.
+    async fn next_chunk(&self, walk: &mut Walk<'_>) -> Result<Rows> {
+        let mut rows = Rows::new();
+        while rows.len() < CHUNK_ROWS {
+            match walk.next_row().await {
+                Ok(Some(row)) => rows.push(row),
+                Err(error) if rows.is_empty() => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        self.store.progress.lifecycle_rows.inc_by(rows.len() as u64);
+        Ok(rows)
+    }
+
+    fn begin(&self) -> Transaction<'_> {
+        let mut txn = self.store.begin();
+        let revision = self.revision.load(Ordering::Relaxed);
+        txn.require(&Stored { key: self.bucket.key.clone(), revision, value: () });
+        outdated::require_current(&mut txn);
+        txn
+    }
+
+    /// Listeners rewrite the bucket's row as they come and go, which must not void the rest of the pass.
+    async fn commit(&self, mut txn: Transaction<'_>) -> Result<bool> {
+        if txn.commit().await? {
+            return Ok(true);
+        }
+        let known = &self.bucket;
+        if let Some(mut current) =
+            codec::get::<Bucket>(self.store.catalog(), known.key.clone()).await?
+        {
+            current.value.listeners.clone_from(&known.value.listeners);
+            if current.value == known.value {
+                self.revision.store(current.revision, Ordering::Relaxed);
+            }
+        }
+        Ok(false)
+    }
+
+    fn find_rule(&self, version: &StoredVersion, applies: impl Fn(&Rule) -> bool) -> Option<&Rule> {
+        let key = ObjectPath::of_row(&version.key).key;
+        self.rules.iter().find(|rule| applies(rule) && rule.matches(key, &version.value))
+    }
+
+    async fn expire_current(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Objects, Rule::acts_on_current) else {
+            return Ok(());
+        };
+        let mut result = Ok(());
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let jobs = rows.iter().map(|(key, row)| self.expire_object(key, row)).collect();
+            result = result.and(concurrently(jobs).await);
+        }
+        result
+    }
+
+    async fn expire_object(&self, key: &str, row: &Row) -> Result<()> {
+        let current = &StoredVersion::decode(key, row)?;
+        let now = self.store.now().await?;
+        let is_due = |rule: &Rule| rule.expires_current(&current.value, now.earliest_ms());
+        if self.find_rule(current, is_due).is_none() {
+            return Ok(());
+        }
+        let (mut txn, path) = (self.begin(), ObjectPath::of_row(&current.key));
+        txn.require(current);
+        let history = objects::read_history(&mut txn, path, Purpose::Put).await?;
+        match objects::stage_delete(self.store, &mut txn, &history, Deleter::Lifecycle, now).await {
+            Ok(_) => self.commit(txn).await.map(drop),
+            Err(Error::Locked | Error::QueueFull) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn expire_noncurrent(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Versions, Rule::acts_on_noncurrent) else {
+            return Ok(());
+        };
+        let (mut unfinished, mut result) = (Newer::new(), Ok(()));
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let keys: Vec<_> = rows
+                .chunk_by(|one, other| ObjectPath::of_row(&one.0) == ObjectPath::of_row(&other.0))
+                .collect();
+            // The first key may have begun in the previous chunk.
+            let mut newer = vec![unfinished];
+            newer.resize_with(keys.len(), Newer::new);
+            let jobs = keys.into_iter().zip(&mut newer);
+            let jobs = jobs.map(|(rows, newer)| self.expire_versions(rows, newer)).collect();
+            result = result.and(concurrently(jobs).await);
+            unfinished = newer.pop().unwrap_or_default();
+        }
+        result
+    }
+
+    /// Consecutive versions of one key, newest first.
+    async fn expire_versions(&self, rows: &[(Arc<str>, Row)], newer: &mut Newer) -> Result<()> {
+        let most_kept =
+            self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
+        let mut result = Ok(());
+        for (key, row) in rows {
+            // A version that fails is not counted as newer, which only keeps the older ones longer.
+            let expired = async {
+                let version = StoredVersion::decode(key, row)?;
+                let path = ObjectPath::of_row(&version.key);
+                if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
+                    let current = codec::get(self.store.catalog(), keys::object(path)).await?;
+                    *newer = current.into_iter().collect();
+                }
+                if !self.expire_version(&version, newer).await? {
+                    newer.truncate(most_kept);
+                    newer.push_front(version);
+                }
+                Ok(())
+            };
+            result = result.and(expired.await);
+        }
+        result
+    }
+
+    /// Returns whether the version was deleted.
+    async fn expire_version(&self, version: &StoredVersion, newer: &Newer) -> Result<bool> {
+        let key = ObjectPath::of_row(&version.key).key;
+        let status = self.bucket.value.replication_status(key, &version.value);
+        if status == Some(ReplicationStatus::Pending) {
+            return Ok(false);
+        }
+        let (mut txn, now) = (self.begin(), self.store.now().await?);
+        if let Some(successor) = newer.front() {
+            let since_ms = successor.value.stored_ms();
+            let is_due =
+                |rule: &Rule| rule.expires_noncurrent(since_ms, newer.len() - 1, now.earliest_ms());
+            let Some(rule) = self.find_rule(version, is_due) else { return Ok(false) };
+            newer.iter().take(rule.newer_noncurrent_versions + 1).for_each(|row| txn.require(row));
+        } else {
+            let path = ObjectPath::of_row(&version.key);
+            txn.require_absent(keys::object(path));
+            let is_expired_marker = version.value.is_marker
+                && self.find_rule(version, |rule| rule.removes_expired_markers).is_some()
+                && txn.first::<Object>(keys::versions(path), 2).await?.len() == 1;
+            if !is_expired_marker {
+                return Ok(false);
+            }
+        }
+        let (governance, deleter) = (Governance::Enforce, Deleter::Lifecycle);
+        match objects::stage_removal(self.store, &mut txn, version, governance, deleter, now).await
+        {
+            Ok(()) => self.commit(txn).await,
+            Err(Error::Locked | Error::QueueFull) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn abort_uploads(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Uploads, Rule::acts_on_uploads) else {
+            return Ok(());
+        };
+        let mut result = Ok(());
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let jobs = rows.iter().map(|(key, row)| self.abort_upload(key, row)).collect();
+            result = result.and(concurrently(jobs).await);
+        }
+        result
+    }
+
+    async fn abort_upload(&self, key: &str, row: &Row) -> Result<()> {
+        let upload = &Stored::<Upload>::decode(key, row)?;
+        let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
+        let is_due =
+            |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
+        if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due) {
+            let mut txn = self.begin();
+            uploads::stage_abort(self.store, &mut txn, upload, now).await?;
+            self.commit(txn).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs all jobs, and returns the first error.
+async fn concurrently(jobs: Vec<impl Future<Output = Result<()>>>) -> Result<()> {
+    let (mut jobs, mut running, mut result) = (jobs.into_iter(), FuturesUnordered::new(), Ok(()));
+    loop {
+        running.extend(jobs.by_ref().take(CONCURRENT_KEYS - running.len()));
+        match running.next().await {
+            Some(finished) => result = result.and(finished),
+            None => return result,
+        }
+    }
+}
+
+fn common_prefix<'a>(one: &'a str, other: &str) -> &'a str {
+    let same = one.chars().zip(other.chars()).take_while(|(one, other)| one == other);
+    one.get(..same.map(|(char, _)| char.len_utf8()).sum()).unwrap_or_default()
+}

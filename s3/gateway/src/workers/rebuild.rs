@@ -1,0 +1,292 @@
+//! Rebuilds catalog rows from the records of quarantined needles. It never has a needle deleted.
+//!
+//! A needle's record does not say whether its upload was acknowledged. So a candidate that would displace an
+//! existing version stays in quarantine unless the operator asks for it. Whatever a rebuild finds to be
+//! garbage it retains as such, so that repeating it changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_s3_store::{
+    data::{needles::Needle, record::Record, storage::Storage},
+    error::{Error, Result},
+    metadata::{
+        codec,
+        codec::Stored,
+        events::targets,
+        garbage::{Garbage, QUEUES},
+        keys,
+        keys::Table,
+        outdated,
+        outdated::Marker,
+        restore,
+        store::Store,
+    },
+};
+
+pub use super::rebuild_adoption::OnConflict;
+use super::{
+    quarantine::{self, Confirmed, Quarantined},
+    rebuild_adoption::{self, Candidate, Choices, Outcome},
+    rebuild_buckets::{self, Needs},
+    rebuild_outdated, recount,
+    references::filter_map,
+    retained,
+};
+
+/// The most conflicts, and the most failures, that a report names.
+const MAX_NAMED: usize = 10_000;
+
+/// The result of a rebuild.
+#[derive(Default, Debug)]
+#[non_exhaustive]
+pub struct RebuildReport {
+    /// Object versions that are back in the catalog.
+    pub adopted: u64,
+    /// The first 10,000 candidates that [`OnConflict::Replace`] would adopt.
+    pub conflicts: Vec<String>,
+    /// The number of further ones.
+    pub more_conflicts: u64,
+    /// Candidates that are incomplete or were overwritten. They stay in quarantine.
+    pub skipped: u64,
+    /// Those of them that were overwritten.
+    pub overwritten: u64,
+    /// The first 10,000 candidates that could not be adopted, and why.
+    pub failures: Vec<String>,
+    /// The number of further ones.
+    pub more_failures: u64,
+    /// How many candidates stay in quarantine because another bucket now has their bucket's name.
+    pub bucket_conflicts: BTreeMap<String, u64>,
+    /// Buckets that were recreated, without their owner and settings.
+    pub created_buckets: BTreeSet<String>,
+    /// Buckets whose lifecycle rules were disabled because the catalog was outdated.
+    pub disabled_lifecycles: Vec<String>,
+    /// Deleted, overwritten or rejected uploads that an outdated catalog had released. They stay in
+    /// quarantine, and no rebuild restores them unless they are undeleted.
+    pub quarantined_garbage: u64,
+    /// Deleted or overwritten uploads that the `undelete` option made candidates again.
+    pub undeleted: u64,
+    /// Candidates that [`RebuildRun::restores_nothing`] left in quarantine as if they were deleted.
+    pub declined: u64,
+    /// Whether recent uploads were left out because the cluster is at feature level 1.
+    pub skipped_open_batches: bool,
+    /// Whether the catalog was marked as outdated.
+    pub was_outdated: bool,
+    /// Whether it still is.
+    pub is_outdated: bool,
+    /// Whether a candidate failed for a reason that may pass.
+    has_transient_failure: bool,
+}
+
+impl RebuildReport {
+    /// Whether another rebuild could restore more. Until then a purge must not run.
+    fn has_left_objects(&self) -> bool {
+        !self.conflicts.is_empty()
+            || !self.bucket_conflicts.is_empty()
+            || self.has_transient_failure
+    }
+
+    fn record(&mut self, name: String, outcome: Result<Outcome>) {
+        self.has_transient_failure |= outcome.as_ref().is_err_and(|error| {
+            matches!(error, Error::Contention | Error::OutcomeUnknown(_) | Error::Cluster(_))
+                && !error.is_corruption()
+        });
+        match outcome {
+            Ok(Outcome::Adopted) => self.adopted += 1,
+            Ok(Outcome::Conflict) if self.conflicts.len() >= MAX_NAMED => self.more_conflicts += 1,
+            Ok(Outcome::Conflict) => self.conflicts.push(name),
+            Ok(Outcome::BucketConflict(bucket)) => {
+                *self.bucket_conflicts.entry(bucket).or_default() += 1
+            }
+            Ok(Outcome::Incomplete) => self.skipped += 1,
+            Ok(Outcome::Superseded) => {
+                self.skipped += 1;
+                self.overwritten += 1;
+            }
+            Ok(Outcome::Declined) => self.declined += 1,
+            Err(_) if self.failures.len() >= MAX_NAMED => self.more_failures += 1,
+            Err(error) => self.failures.push(format!("{name}: {error}")),
+        }
+    }
+}
+
+/// One rebuild. It begins before the volumes are scanned.
+#[derive(Debug)]
+pub struct RebuildRun {
+    /// What to do with candidates that compete with the catalog's version.
+    pub on_conflict: OnConflict,
+    /// Buckets that may receive the objects of another bucket with their name.
+    pub into_buckets: Vec<String>,
+    /// Whether the scan missed a volume. An outdated catalog then stays paused.
+    pub is_partial: bool,
+    /// Buckets and key prefixes whose deleted and overwritten uploads in quarantine are candidates again.
+    pub undelete: Vec<(String, String)>,
+    /// Whether all candidates stay in quarantine as if they were deleted. That ends a pause too.
+    pub restores_nothing: bool,
+    marker: Option<Stored<Marker>>,
+    skips_open_batches: bool,
+}
+
+impl RebuildRun {
+    #[doc(hidden)]
+    pub async fn begin(store: &Store, on_conflict: OnConflict) -> Result<Self> {
+        Ok(Self {
+            on_conflict,
+            into_buckets: Vec::new(),
+            is_partial: false,
+            undelete: Vec::new(),
+            restores_nothing: false,
+            marker: outdated::marker(store.catalog()).await?,
+            skips_open_batches: !quarantine::are_seals_enforced(store).await?
+                && store.walk(Table::OpenBatches.prefix()).peek().await?.is_some(),
+        })
+    }
+
+    #[doc(hidden)]
+    pub async fn finish(&self, storage: &Storage) -> Result<RebuildReport> {
+        let store = &storage.store;
+        restore::require_finished(&mut store.begin()).await?;
+        let mut report = RebuildReport {
+            created_buckets: rebuild_buckets::restore_lost(store).await?,
+            skipped_open_batches: self.skips_open_batches,
+            was_outdated: self.marker.is_some(),
+            ..RebuildReport::default()
+        };
+        let rescued = match &self.marker {
+            Some(marker) => rebuild_outdated::rescue_parts(storage, marker).await,
+            None => quarantine::add_aborted_parts(storage).await,
+        };
+        match rescued {
+            // Garbage may lie on the missing volumes. A pause goes on, and the next run repeats this.
+            Err(error @ Error::Cluster(_)) if self.is_partial => {
+                report.failures.push(format!("parts of multipart uploads: {error}"))
+            }
+            result => result?,
+        }
+        report.undeleted = self.undelete(storage).await?;
+        let mut confirmed = Confirmed::new(storage);
+        while let Some(rows) = confirmed.next_page().await? {
+            self.decide_page(storage, rows, &mut report).await?;
+        }
+        if let Some(marker) = &self.marker {
+            report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
+            if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
+                #[cfg(test)]
+                if dulse_s3_store::flaw::Flaw::RestorableGarbage.is_active() {
+                    rebuild_outdated::rescue_garbage(
+                        storage,
+                        &QUEUES.map(Table::prefix),
+                        |_, _| true,
+                    )
+                    .await?;
+                }
+                report.quarantined_garbage = retained::retain_queued(storage).await?;
+                rebuild_outdated::remove_marker(store, marker).await?;
+            }
+        }
+        // A salvage may have dropped rows that the counters include.
+        recount::mark(store, |_| true).await?;
+        report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
+        #[cfg(test)]
+        if dulse_s3_store::flaw::Flaw::RebuildBypassesReplication.is_active() {
+            return Ok(report);
+        }
+        targets::restart_scans(store).await?;
+        Ok(report)
+    }
+
+    fn choices(&self) -> Choices<'_> {
+        Choices {
+            on_conflict: self.on_conflict,
+            into_buckets: &self.into_buckets,
+            restores_nothing: self.restores_nothing,
+        }
+    }
+
+    async fn undelete(&self, storage: &Storage) -> Result<u64> {
+        if self.undelete.is_empty() {
+            return Ok(0);
+        }
+        let is_named = |Needle { record, .. }: &Needle| {
+            let mut named = self.undelete.iter();
+            named.any(|(bucket, prefix)| record.bucket == *bucket && record.key.starts_with(prefix))
+        };
+        // Unless it is paused, the collector may be deleting the other garbage.
+        let prefixes = match self.marker {
+            Some(_) => QUEUES.map(Table::prefix).to_vec(),
+            None => vec![keys::retained_garbage()],
+        };
+        let matches = |_: &Garbage, needles: &[Needle]| needles.iter().any(is_named);
+        rebuild_outdated::rescue_garbage(storage, &prefixes, matches).await
+    }
+
+    async fn decide_page(
+        &self,
+        storage: &Storage,
+        rows: Vec<Quarantined>,
+        report: &mut RebuildReport,
+    ) -> Result<()> {
+        let mut by_key: BTreeMap<String, Vec<Quarantined>> = BTreeMap::new();
+        for row in rows {
+            by_key.entry(keys::object(row.value.record.path())).or_default().push(row);
+        }
+        let mut keys: Vec<Vec<Candidate<'_>>> =
+            by_key.values().map(|rows| Candidate::newest_first(rows)).collect();
+        if !self.restores_nothing {
+            keys = filter_map(keys, |key| rebuild_adoption::assemble_key(storage, key)).await?;
+            let complete = keys.iter().flatten().filter_map(Candidate::record_if_complete);
+            let created = self.prepare_buckets(&storage.store, complete.collect()).await?;
+            report.created_buckets.extend(created);
+        }
+        let outcomes =
+            filter_map(keys, |key| rebuild_adoption::decide_key(storage, key, self.choices()));
+        for (name, outcome) in outcomes.await?.into_iter().flatten() {
+            report.record(name, outcome);
+        }
+        Ok(())
+    }
+
+    /// Runs before the adoptions, with which a change of their bucket would conflict.
+    async fn prepare_buckets(&self, store: &Store, records: Vec<&Record>) -> Result<Vec<String>> {
+        let mut by_bucket: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
+        for record in records {
+            by_bucket.entry(&record.bucket).or_default().push(record);
+        }
+        let mut created = Vec::new();
+        for (name, mut records) in by_bucket {
+            if let Some(bucket) = codec::get(store.catalog(), keys::bucket(name)).await? {
+                records.retain(|record| self.choices().may_enter(&bucket.value, record));
+            }
+            if let Some(needs) = records.iter().map(|record| Needs::of(&record.object)).max()
+                && rebuild_buckets::ensure(store, name, needs).await?
+            {
+                created.push(name.to_owned());
+            }
+        }
+        Ok(created)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failure_that_may_pass_calls_for_another_rebuild() {
+        let mut report = RebuildReport::default();
+        report.record(String::new(), Err(Error::Corrupt(String::new())));
+        assert!(!report.has_left_objects());
+        report.record(String::new(), Err(Error::Contention));
+        assert!(report.has_left_objects());
+    }
+
+    #[test]
+    fn a_report_counts_what_it_has_no_room_to_name() {
+        let mut report = RebuildReport::default();
+        for n in 0..MAX_NAMED + 3 {
+            report.record(n.to_string(), Ok(Outcome::Conflict));
+            report.record(n.to_string(), Err(Error::Contention));
+        }
+        assert_eq!((report.conflicts.len(), report.more_conflicts), (MAX_NAMED, 3));
+        assert_eq!((report.failures.len(), report.more_failures), (MAX_NAMED, 3));
+    }
+}

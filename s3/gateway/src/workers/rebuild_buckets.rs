@@ -1,0 +1,112 @@
+//! The buckets that a rebuild adopts objects into. Versioning and object lock follow from their objects.
+
+use std::collections::BTreeSet;
+
+use dulse_catalog::FeatureLevel;
+use dulse_s3_store::{
+    error::Result,
+    metadata::{
+        acl::PublicAccessBlock,
+        bucket_policies, keys,
+        keys::{ObjectPath, Table},
+        object_lock,
+        rows::{Bucket, Object, Versioning},
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+/// The settings that an object needs of its bucket. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Needs {
+    Nothing,
+    Versioning,
+    ObjectLock,
+}
+
+impl Needs {
+    pub(super) fn of(object: &Object) -> Self {
+        match object.is_versioned {
+            _ if object_lock::is_used_by(&object.metadata) => Self::ObjectLock,
+            true => Self::Versioning,
+            false => Self::Nothing,
+        }
+    }
+}
+
+/// Returns whether it created the bucket. That has no owner, so only keys with a permission can use it.
+pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bool> {
+    let created_ms = store.now().await?.latest_ms();
+    let mut txn = store.begin();
+    loop {
+        let existing = txn.get::<Bucket>(keys::bucket(name)).await?.map(|row| row.value);
+        let (mut bucket, needs) = match existing.clone() {
+            Some(bucket) => (bucket, needs),
+            None => (
+                Bucket { created_ms, ..protections(store, &mut txn, name).await? },
+                needs.max(needs_of_rows(store, name).await?),
+            ),
+        };
+        if needs >= Needs::Versioning {
+            bucket.versioning.get_or_insert(Versioning::Enabled);
+        }
+        if needs == Needs::ObjectLock && !object_lock::is_enabled(&bucket) {
+            object_lock::enable(&mut bucket);
+        }
+        txn.writes.put(keys::bucket(name), &bucket)?;
+        if existing == Some(bucket) || txn.commit().await? {
+            return Ok(existing.is_none());
+        }
+    }
+}
+
+/// A bucket that is no more open than the lost one, as far as its surviving rows tell. Their ACLs may have
+/// been overridden by settings that are gone.
+async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<Bucket> {
+    let policy_digest = bucket_policies::surviving(txn, name).await?;
+    let mut has_survivors = policy_digest.is_some();
+    for table in [Table::Objects, Table::Versions] {
+        has_survivors |= store.walk(table.in_bucket(name)).page_size(1).peek().await?.is_some();
+    }
+    let block = PublicAccessBlock {
+        ignore_public_acls: true,
+        restrict_public_buckets: true,
+        ..PublicAccessBlock::default()
+    };
+    let is_blocked = has_survivors && store.has_level(FeatureLevel::ACCESS_CONTROL);
+    Ok(Bucket {
+        policy_digest,
+        public_access_block: is_blocked.then_some(block),
+        ..Bucket::default()
+    })
+}
+
+/// Of the rows that outlived their bucket's row.
+async fn needs_of_rows(store: &Store, name: &str) -> Result<Needs> {
+    let mut needs = Needs::Nothing;
+    for (table, least) in [(Table::Objects, Needs::Nothing), (Table::Versions, Needs::Versioning)] {
+        let mut walk = store.walk(table.in_bucket(name));
+        while needs < Needs::ObjectLock
+            && let Some(row) = walk.next::<Object>().await?
+        {
+            needs = needs.max(least).max(Needs::of(&row.value));
+        }
+    }
+    Ok(needs)
+}
+
+/// Creates the buckets that object rows name but whose own rows were lost, and returns their names.
+pub(super) async fn restore_lost(store: &Store) -> Result<BTreeSet<String>> {
+    let mut created = BTreeSet::new();
+    for (table, needs) in [(Table::Objects, Needs::Nothing), (Table::Versions, Needs::Versioning)] {
+        let mut from = String::new();
+        while let Some((key, _)) =
+            store.walk(table.prefix()).starting_at(from).page_size(1).next_row().await?
+        {
+            let name = ObjectPath::of_row(&key).bucket;
+            created.extend(ensure(store, name, needs).await?.then(|| name.to_owned()));
+            from = dulse_shared::wire::behind_all(&table.in_bucket(name)).unwrap_or_default();
+        }
+    }
+    Ok(created)
+}

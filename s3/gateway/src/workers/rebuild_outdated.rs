@@ -1,0 +1,106 @@
+//! Removes what an outdated catalog could destroy data with: its stale uploads and lifecycle rules.
+//!
+//! Each step can be repeated, and touches only garbage that is retained or that the marker keeps from being
+//! collected.
+
+use dulse_s3_store::{
+    data::{needles::Needle, storage::Storage},
+    error::{Error, Result},
+    metadata::{
+        backup_series, buckets,
+        codec::Stored,
+        events::targets,
+        garbage::{Garbage, QUEUES},
+        keys,
+        keys::Table,
+        lifecycle,
+        outdated::Marker,
+        rows::Bucket,
+        store::Store,
+        uploads,
+    },
+};
+
+use super::{quarantine, rebuild_parts, references::PAGE_NEEDLES, retained};
+
+/// Moves the parts of uploads that may have been completed since into quarantine, beside their manifests.
+pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> Result<()> {
+    let store = &storage.store;
+    let mut quarantined = store.walk(Table::Quarantine.prefix());
+    while let Some(Stored { value: Needle { record, .. }, .. }) = quarantined.next().await? {
+        let Some(completed) = &record.object.upload else { continue };
+        let mut txn = store.begin();
+        if let Some(open) = txn.get(keys::upload(record.path(), &completed.id)).await? {
+            txn.require(marker);
+            uploads::stage_abort(store, &mut txn, &open, store.now().await?).await?;
+            rebuild_parts::commit_once(&mut txn).await?;
+        }
+    }
+    // Including those that clients have aborted or sent again.
+    let has_only_parts = |garbage: &Garbage, needles: &[Needle]| match needles.first() {
+        Some(needle) => needle.record.part.is_some(),
+        None => garbage.is_aborted_upload(),
+    };
+    rescue_garbage(storage, &QUEUES.map(Table::prefix), has_only_parts).await.map(drop)
+}
+
+/// Turns the garbage entries with these prefixes into orphans if they match, and returns how many.
+/// `matches` also gets the readable needles that an entry itself names.
+pub(super) async fn rescue_garbage(
+    storage: &Storage,
+    prefixes: &[String],
+    matches: impl Fn(&Garbage, &[Needle]) -> bool,
+) -> Result<u64> {
+    let (store, mut rescued) = (&storage.store, 0);
+    for prefix in prefixes {
+        let (mut entries, mut detached) = (store.walk(prefix.clone()), Vec::new());
+        while let Some(entry) = entries.next::<Garbage>().await? {
+            let needles = retained::readable(storage, entry.value.needles.clone()).await?;
+            if !matches(&entry.value, &needles) {
+                continue;
+            }
+            detached.extend(needles.iter().map(|needle| needle.fid));
+            detached.extend(retained::dissolve(store, &entry).await?);
+            rescued += 1;
+            // After an interruption they are unreferenced, and the next scan finds them.
+            if detached.len() >= PAGE_NEEDLES {
+                quarantine::add_detached(storage, std::mem::take(&mut detached)).await?;
+            }
+        }
+        quarantine::add_detached(storage, detached).await?;
+    }
+    Ok(rescued)
+}
+
+/// Disables all lifecycle rules, and returns the buckets that had enabled ones.
+pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
+    // Stored configurations are serialized by a gateway, so there is only one spelling.
+    const ENABLED: &str = "<Status>Enabled</Status>";
+    let disable = |bucket: &mut Bucket| {
+        if let Some(xml) = bucket.settings.get_mut(lifecycle::SETTING) {
+            *xml = xml.replace(ENABLED, "<Status>Disabled</Status>");
+        }
+        Ok(())
+    };
+    let (mut walk, mut changed) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    while let Some(Stored { key, value, .. }) = walk.next::<Bucket>().await? {
+        if value.settings.get(lifecycle::SETTING).is_some_and(|xml| xml.contains(ENABLED)) {
+            match buckets::edit(store, keys::name_of(&key), disable).await {
+                Ok(()) => changed.push(keys::name_of(&key).to_owned()),
+                Err(Error::NoSuchBucket) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(changed)
+}
+
+/// Removes the marker, unless it was written again since it was read.
+pub(super) async fn remove_marker(store: &Store, marker: &Stored<Marker>) -> Result<()> {
+    backup_series::begin_generation(store.catalog()).await?;
+    // No gateway may have been running to do so.
+    targets::pause_outdated(store).await?;
+    let mut txn = store.begin();
+    txn.claim(marker);
+    txn.commit().await.map(drop)
+}

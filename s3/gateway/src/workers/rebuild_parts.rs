@@ -1,0 +1,155 @@
+//! Rebuilds the part rows of a multipart object.
+//!
+//! They do not fit one commit, so they are restored under an upload row that is closed for the rebuild, as
+//! in a completion. An interrupted rebuild resumes from there.
+
+use std::collections::{BTreeMap, HashMap};
+
+use dulse_s3_store::{
+    data::{encryption::segments, storage::Storage},
+    error::{Error, Result},
+    metadata::{
+        codec,
+        codec::Stored,
+        encryption::envelope::Envelope,
+        garbage, keys,
+        keys::ObjectPath,
+        objects,
+        rows::{Object, Part, Piece, Upload, fids},
+        store::Store,
+        transaction::Transaction,
+        uploads,
+        uploads::{CLOSED_BY_REBUILD, Parts},
+    },
+};
+use dulse_shared::id::Fid;
+
+use super::quarantine::{self, Quarantined};
+
+pub(super) struct MultipartPlan<'a> {
+    path: ObjectPath<'a>,
+    upload_id: &'a str,
+    encryption: Option<Box<Envelope>>,
+    upload: Option<Stored<Upload>>,
+    existing: Parts,
+    /// Depends on the key's history, so that no upload claims the parts of an object adopted meanwhile.
+    closing: Transaction<'a>,
+    /// The parts that the manifests list, each with the quarantine rows that it still has to claim.
+    wanted: BTreeMap<u32, (Part, Vec<&'a Quarantined>)>,
+}
+
+/// Why a manifest cannot have its parts.
+pub(super) enum Obstacle {
+    /// Another completion of the same upload is a version.
+    Owned,
+    /// One is garbage, or is neither in quarantine nor in a part row.
+    Missing,
+}
+
+impl<'a> MultipartPlan<'a> {
+    pub(super) async fn new(
+        storage: &'a Storage,
+        path: ObjectPath<'a>,
+        upload_id: &'a str,
+        encryption: Option<Box<Envelope>>,
+        chunks: &[Piece],
+        quarantined: &'a [Quarantined],
+    ) -> Result<Result<Self, Obstacle>> {
+        let store = &storage.store;
+        let mut closing = store.begin();
+        objects::read_history(&mut closing, path, objects::Purpose::Put).await?;
+        // In the order in which parts change hands: upload, object, garbage.
+        let upload = codec::get(store.catalog(), keys::upload(path, upload_id)).await?;
+        let is_owner = |object: &Object| object.is_from_upload(upload_id);
+        if objects::search(store, path, 0, &is_owner).await?.is_some() {
+            return Ok(Err(Obstacle::Owned));
+        }
+        if garbage::has_upload(store, upload_id).await? {
+            return Ok(Err(Obstacle::Missing));
+        }
+        let existing = uploads::parts(store, upload_id).await?;
+        let mut sources: HashMap<Fid, (u32, Option<&Quarantined>)> = HashMap::new();
+        for row in quarantined {
+            if let Some((_, number)) =
+                row.value.record.part.as_ref().filter(|(id, _)| id == upload_id)
+            {
+                sources.insert(row.value.fid, (*number, Some(row)));
+            }
+        }
+        for (number, part) in &existing {
+            sources.extend(part.data.iter().map(|piece| (piece.fid, (*number, None))));
+        }
+        let mut wanted: BTreeMap<u32, (Part, Vec<&Quarantined>)> = BTreeMap::new();
+        for chunk in chunks {
+            let Some((number, row)) = sources.get(&chunk.fid) else {
+                return Ok(Err(Obstacle::Missing));
+            };
+            let (part, rows) = wanted.entry(*number).or_default();
+            part.size += if encryption.is_some() {
+                segments::plaintext_size(chunk.size)
+            } else {
+                chunk.size
+            };
+            part.data.push(*chunk);
+            rows.extend(row);
+        }
+        Ok(Ok(Self { path, upload_id, encryption, upload, existing, closing, wanted }))
+    }
+
+    /// Whether the catalog has the upload as a client's, which may still be using it.
+    pub(super) fn is_still_open(&self) -> bool {
+        self.upload.as_ref().is_some_and(|upload| upload.value.closed_by != CLOSED_BY_REBUILD)
+    }
+
+    /// Returns the closed upload's row, which the object's commit must claim. The needles of other parts
+    /// go into quarantine.
+    pub(super) async fn restore_parts(mut self, storage: &Storage) -> Result<Stored<Upload>> {
+        let store = &storage.store;
+        let closed = self.close(store).await?;
+        for (number, part) in &self.existing {
+            if !self.wanted.contains_key(number) {
+                let mut txn = store.begin();
+                txn.require(&closed);
+                txn.writes.delete(keys::part(self.upload_id, *number));
+                commit_once(&mut txn).await?;
+                quarantine::add_detached(storage, fids(&part.data)).await?;
+            }
+        }
+        for (number, (part, rows)) in &self.wanted {
+            if !rows.is_empty() {
+                let mut txn = store.begin();
+                txn.require(&closed);
+                rows.iter().for_each(|row| txn.claim(row));
+                txn.writes.put(keys::part(self.upload_id, *number), part)?;
+                commit_once(&mut txn).await?;
+            }
+        }
+        Ok(closed)
+    }
+
+    async fn close(&mut self, store: &Store) -> Result<Stored<Upload>> {
+        let (txn, key) = (&mut self.closing, keys::upload(self.path, self.upload_id));
+        let upload = match &self.upload {
+            Some(upload) => {
+                txn.require(upload);
+                upload.value.clone()
+            }
+            None => {
+                txn.require_absent(key.clone());
+                let (initiated_ms, encryption) =
+                    (store.now().await?.latest_ms(), self.encryption.clone());
+                Upload { initiated_ms, encryption, ..Upload::default() }
+            }
+        };
+        txn.writes.put(key, &Upload { closed_by: CLOSED_BY_REBUILD, ..upload })?;
+        commit_once(txn).await?;
+        let closed = uploads::find(store, self.path, self.upload_id).await?;
+        let is_as_planned = closed.value.closed_by == CLOSED_BY_REBUILD
+            && uploads::parts(store, self.upload_id).await? == self.existing;
+        if is_as_planned { Ok(closed) } else { Err(Error::Contention) }
+    }
+}
+
+pub(super) async fn commit_once(txn: &mut Transaction<'_>) -> Result<()> {
+    if txn.commit().await? { Ok(()) } else { Err(Error::Contention) }
+}

@@ -1,0 +1,116 @@
+//! Makes usage counters exact while requests go on: after an upgrade, after a rebuild, or on request.
+//!
+//! One export shows a counter and the rows that it should equal in the same state. Every later commit keeps
+//! their difference, so adding it once corrects the counter. The bucket's row makes that happen only once.
+
+use std::collections::{BTreeMap, HashMap};
+
+use dulse_catalog::{FeatureLevel, Row};
+use dulse_s3_store::{
+    error::{Error, Result},
+    metadata::{
+        buckets, codec,
+        codec::Stored,
+        keys,
+        keys::Table,
+        rows::{Bucket, Metering, Object},
+        store::Store,
+        usage::Usage,
+    },
+};
+use futures_util::TryStreamExt;
+
+/// Counts the buckets that have no exact counter.
+pub(crate) async fn start_metering(store: &Store) -> Result<()> {
+    mark(store, |bucket| bucket.metering == Metering::Off).await?;
+    finish(store).await
+}
+
+/// Marks buckets for [`finish`]. From then on their commits add to their counters.
+pub async fn mark(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<()> {
+    store.now().await?;
+    if !store.has_level(FeatureLevel::ACCESS_CONTROL) {
+        return Ok(());
+    }
+    let start = |bucket: &mut Bucket| {
+        if is_meant(bucket) {
+            bucket.metering = Metering::Counting;
+        }
+        Ok(())
+    };
+    for name in names(store, is_meant).await? {
+        match buckets::edit(store, &name, start).await {
+            Ok(()) | Err(Error::NoSuchBucket) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+async fn names(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<Vec<String>> {
+    let (mut walk, mut names) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    while let Some((key, row)) = walk.next_row().await? {
+        // The lifecycle worker reports an invalid bucket.
+        let is_listed = codec::decode(&key, &row.value).is_ok_and(|bucket| is_meant(&bucket));
+        names.extend(is_listed.then(|| keys::name_of(&key).to_owned()));
+    }
+    Ok(names)
+}
+
+/// Corrects the counters of the marked buckets. One whose settings change meanwhile stays marked, and so
+/// does one with an invalid row, which is reported after the others are done.
+pub async fn finish(store: &Store) -> Result<()> {
+    if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
+        return Ok(());
+    }
+    let (mut count, mut result) = (Count::default(), Ok(()));
+    let mut export = store.catalog().export().await?;
+    while let Some((key, row)) = export.try_next().await? {
+        result = count.add(&key, &row).and(result);
+    }
+    for (name, (stored, missing)) in count.marked {
+        let mut txn = store.begin();
+        txn.require(&stored);
+        let bucket = Bucket { metering: Metering::Exact, ..stored.value };
+        missing.record(&mut txn.writes, &name, &bucket);
+        txn.writes.put(stored.key, &bucket)?;
+        txn.commit().await?;
+    }
+    result
+}
+
+#[derive(Default)]
+struct Count {
+    counters: HashMap<String, Usage>,
+    /// Each marked bucket, and what its counter lacks.
+    marked: BTreeMap<String, (Stored<Bucket>, Usage)>,
+}
+
+impl Count {
+    /// Takes the next row of an export: counters sort first, then buckets, then their contents.
+    fn add(&mut self, key: &str, row: &Row) -> Result<()> {
+        let (name, is_current) = (keys::name_of(key), Table::Objects.contains(key));
+        if Table::Usage.contains(key) {
+            self.counters.insert(name.to_owned(), Usage::of_counter(Some(row)));
+        } else if Table::Buckets.contains(key) {
+            let bucket = Stored::<Bucket>::decode(key, row)?;
+            let missing = Usage::default().minus(self.counters.remove(name).unwrap_or_default());
+            if bucket.value.metering == Metering::Counting {
+                self.marked.insert(name.to_owned(), (bucket, missing));
+            }
+        } else if (is_current || Table::Versions.contains(key))
+            && let Some((_, missing)) = self.marked.get_mut(name)
+        {
+            let object = match codec::decode::<Object>(key, &row.value) {
+                Ok(object) => object,
+                Err(error) => {
+                    self.marked.remove(name);
+                    return Err(error);
+                }
+            };
+            *missing =
+                missing.plus(Usage { objects: is_current.into(), ..Usage::of_version(&object) });
+        }
+        Ok(())
+    }
+}

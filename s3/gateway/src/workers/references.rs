@@ -1,0 +1,168 @@
+//! Decides whether needles are unreferenced, while requests and the collector go on.
+//!
+//! A needle moves one way: referenced, queued as garbage, deleted. The checks follow that order, so one that
+//! moves meanwhile is still seen. The answer is final only for a needle whose batch is no longer open.
+//!
+//! The garbage queue has no index by fid, so one scan of it checks a batch of needles.
+
+use std::{
+    collections::{HashSet, VecDeque},
+    mem,
+};
+
+use dulse_s3_store::{
+    data::{needles::Needle, storage::Storage},
+    error::Result,
+    metadata::{
+        codec, garbage,
+        garbage::Garbage,
+        keys,
+        keys::ObjectPath,
+        objects,
+        rows::{Object, Part, Piece},
+        store::Store,
+    },
+};
+use dulse_shared::id::Fid;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+pub(crate) const CONCURRENT_LOOKUPS: usize = 32;
+
+/// The most needles that share one scan of the garbage queue. Each waits for it in a few dozen bytes.
+pub(crate) const NEEDLES_PER_SCAN: usize = 1_000_000;
+/// Needles that are held with their records.
+pub(crate) const PAGE_NEEDLES: usize = 1_000;
+
+/// Those of `needles` that still exist and that no row names. For more than a few pages, use [`Suspects`].
+pub(crate) async fn unreferenced(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
+    let mut suspects = without_row(storage, needles).await?;
+    let unqueued = unqueued(&storage.store, suspects.iter().map(|it| it.fid).collect()).await?;
+    suspects.retain(|needle| unqueued.contains(&needle.fid));
+    let existing = async |needle: Needle| Ok(exists(storage, needle.fid).await?.then_some(needle));
+    filter_map(suspects, existing).await
+}
+
+/// The first check: those of `needles` that no object or part has.
+pub(crate) async fn without_row(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
+    let check =
+        async |needle: Needle| Ok((!is_referenced(storage, &needle).await?).then_some(needle));
+    filter_map(needles, check).await
+}
+
+/// The second check: those of `fids` that no garbage entry names.
+pub(crate) async fn unqueued(store: &Store, mut fids: HashSet<Fid>) -> Result<HashSet<Fid>> {
+    if !fids.is_empty() {
+        let remove =
+            |garbage: &Garbage| garbage.needles.iter().for_each(|fid| _ = fids.remove(fid));
+        garbage::for_each(store, remove).await?;
+    }
+    Ok(fids)
+}
+
+/// The third check. A needle that cannot be read is there all the same.
+pub(crate) async fn exists(storage: &Storage, fid: Fid) -> Result<bool> {
+    match storage.needles.describe(fid).await {
+        Err(error) if error.is_corruption() => Ok(true),
+        found => Ok(found?.is_some()),
+    }
+}
+
+/// [`unreferenced`] for the needles of many pages, with one scan of the garbage queue.
+#[derive(Default)]
+pub(crate) struct Suspects {
+    without_row: Vec<Suspect>,
+    unqueued: VecDeque<Suspect>,
+}
+
+struct Suspect {
+    fid: Fid,
+    /// The record is kept only if it cannot be read again.
+    unreadable: Option<Box<Needle>>,
+}
+
+impl Suspects {
+    pub(crate) async fn add(&mut self, storage: &Storage, needles: Vec<Needle>) -> Result<()> {
+        let suspect = async |needle: Needle| {
+            let fid = needle.fid;
+            match storage.needles.describe(fid).await {
+                Err(error) if error.is_corruption() => {
+                    Ok(Some(Suspect { fid, unreadable: Some(Box::new(needle)) }))
+                }
+                found => Ok(found?.map(|_| Suspect { fid, unreadable: None })),
+            }
+        };
+        self.without_row.extend(filter_map(without_row(storage, needles).await?, suspect).await?);
+        Ok(())
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.without_row.len() >= NEEDLES_PER_SCAN
+    }
+
+    /// Takes out the next unreferenced needles. None once all that were added are decided.
+    pub(crate) async fn next_page(&mut self, storage: &Storage) -> Result<Option<Vec<Needle>>> {
+        let fids = self.without_row.iter().map(|suspect| suspect.fid).collect();
+        let unqueued = unqueued(&storage.store, fids).await?;
+        let suspects = mem::take(&mut self.without_row).into_iter();
+        self.unqueued.extend(suspects.filter(|suspect| unqueued.contains(&suspect.fid)));
+        let page: Vec<_> = self.unqueued.drain(..self.unqueued.len().min(PAGE_NEEDLES)).collect();
+        if page.is_empty() {
+            return Ok(None);
+        }
+        let existing = async |suspect: Suspect| match storage.needles.describe(suspect.fid).await {
+            Err(error) if error.is_corruption() => {
+                suspect.unreadable.map(|needle| Some(*needle)).ok_or(error)
+            }
+            found => found,
+        };
+        filter_map(page, existing).await.map(Some)
+    }
+}
+
+/// Maps items concurrently and in order, and keeps the results that are `Some`.
+pub(crate) async fn filter_map<T, U, F>(items: Vec<T>, map: impl FnMut(T) -> F) -> Result<Vec<U>>
+where
+    F: Future<Output = Result<Option<U>>>,
+{
+    let mut results = stream::iter(items).map(map).buffered(CONCURRENT_LOOKUPS);
+    let mut kept = Vec::new();
+    while let Some(result) = results.try_next().await? {
+        kept.extend(result);
+    }
+    Ok(kept)
+}
+
+async fn is_referenced(storage: &Storage, Needle { fid, record, .. }: &Needle) -> Result<bool> {
+    let store = &storage.store;
+    let is_in = |data: &[Piece]| data.iter().any(|piece| piece.fid == *fid);
+    if let Some((upload_id, number)) = &record.part {
+        let part = codec::get::<Part>(store.catalog(), keys::part(upload_id, *number)).await?;
+        return Ok(part.is_some_and(|part| is_in(&part.value.data))
+            || is_in_manifest(storage, record.path(), upload_id, *fid).await?);
+    }
+    let is_owner = |object: &Object| object.needles().any(|own| own == *fid);
+    Ok(objects::search(store, record.path(), record.object.stamp, &is_owner).await?.is_some())
+}
+
+/// An object is read through its manifests, so it needs a part's needles even if that part's row was lost.
+async fn is_in_manifest(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    upload_id: &str,
+    fid: Fid,
+) -> Result<bool> {
+    let owner =
+        objects::search(&storage.store, path, 0, &|object| object.is_from_upload(upload_id))
+            .await?;
+    for piece in owner.map(|owner| owner.value.data).unwrap_or_default() {
+        let manifest = match storage.needles.manifest(piece.fid).await {
+            // An outdated catalog has objects that were deleted and collected since.
+            Err(_) if !exists(storage, piece.fid).await? => continue,
+            manifest => manifest?,
+        };
+        if manifest.chunks.iter().flatten().any(|chunk| chunk.fid == fid) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

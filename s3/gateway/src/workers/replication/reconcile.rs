@@ -1,0 +1,68 @@
+//! Compares a key's newest version with the destination, and queues what makes the two ends read the same.
+//!
+//! It only reads the destination, so the scan can call it while the sender works on the same key.
+
+use dulse_s3_store::metadata::{
+    history::StoredVersion,
+    replication::progress::ReplicatedKey,
+    rows::ReplicationStatus::{Completed, Failed, Pending},
+};
+
+use super::{
+    comparison::{Comparison, compare},
+    destination::{CopyError, Destination},
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Outcome {
+    /// The ends agree, or will once the queue is empty.
+    Settled,
+    /// The destination has refused the version or an attribute before, and still lacks it.
+    Incomplete,
+    /// The version awaits a copy or an edit, and may have no entry.
+    Pending,
+    /// The version changed meanwhile.
+    Changed,
+    /// The target's access key may not read the destination.
+    Unreadable,
+}
+
+pub(super) async fn reconcile(
+    key: ReplicatedKey<'_>,
+    newest: &StoredVersion,
+    destination: &impl Destination,
+) -> Result<Outcome, CopyError> {
+    let (version, is_pending) = (&newest.value, key.is_pending(newest));
+    // One without any state may be at the destination already, as after a failback.
+    if is_pending && (key.replication.has_state(version) || version.needs_customer_key()) {
+        return Ok(Outcome::Pending);
+    }
+    if version.needs_customer_key() {
+        return Ok(Outcome::Incomplete);
+    }
+    let found = destination.find(key.path.key, None).await?;
+    let (recorded, now_ms) = (key.copy_of(newest), key.store.now().await?.latest_ms());
+    let status = key.replication.status(key.path.key, version);
+    let mut outcome = Outcome::Settled;
+    let is_unchanged = match compare(version, recorded, found, now_ms) {
+        // Once an older version has a copy, equal bytes may be those of that one.
+        Comparison::Copy { version_id, gap } if !is_pending || key.unsent().await?.1.is_none() => {
+            let is_reported = !gap.differences.is_empty() && status == Some(Failed);
+            if is_reported {
+                outcome = Outcome::Incomplete;
+            }
+            let next = match gap.edits.is_empty() {
+                true if gap.differences.is_empty() => Completed,
+                true if is_reported => Failed,
+                _ => Pending,
+            };
+            (status, recorded) == (Some(next), Some(&*version_id))
+                || key.set_state(newest, next, Some(&version_id)).await?
+        }
+        _ if is_pending => return Ok(Outcome::Pending),
+        Comparison::Stale(_) => key.set_state(newest, Pending, None).await?,
+        Comparison::Unknown => return Ok(Outcome::Unreadable),
+        Comparison::Copy { .. } | Comparison::Deleted => true,
+    };
+    Ok(if is_unchanged { outcome } else { Outcome::Changed })
+}

@@ -1,0 +1,211 @@
+//! Finds what no entry announces: versions from before their rule, and keys that differ at the destination.
+//! The target's row holds the position.
+//!
+//! It reads the current versions first. One that becomes noncurrent meanwhile is thus still ahead of it.
+
+use std::time::Duration;
+
+use dulse_catalog::FeatureLevel;
+use dulse_s3_store::{
+    error::{Error, Result},
+    metadata::{
+        codec,
+        codec::Stored,
+        events::{
+            queue::Counts,
+            targets::{Link, Scans, Target},
+        },
+        history::StoredVersion,
+        keys::{ObjectPath, Table},
+        replication::{
+            configuration,
+            progress::ReplicatedKey,
+            queueing::{COMPARISON, enqueue, enqueue_as},
+            rules::Replication,
+        },
+        restore,
+        store::Store,
+        transaction::Writes,
+    },
+};
+use futures_util::{StreamExt, stream};
+
+use super::{
+    destination::Destination,
+    reconcile::{Outcome, reconcile},
+};
+
+/// From the end of one scan to the start of the next.
+pub const INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+/// The scan waits at this backlog, so that new versions queue behind no more than these.
+const MAX_BACKLOG: u64 = 10_000;
+const ROWS_PER_STEP: usize = 1_000;
+/// With one more entry and the target's row, that fits a commit.
+const BYTES_PER_STEP: usize = 48 << 10;
+const CONCURRENT_ROWS: usize = 32;
+
+/// What a row needs.
+enum Need {
+    Nothing,
+    Copy,
+    Comparison,
+    ReadAccess,
+    Attention,
+    /// The destination, which is unavailable for this reason.
+    Destination(String),
+}
+
+struct Step<'a, D> {
+    store: &'a Store,
+    replication: &'a Replication,
+    destination: &'a D,
+    /// Otherwise pending versions are known to have entries, which may be stuck.
+    queues_pending: bool,
+}
+
+/// What a step has found.
+struct Progress {
+    writes: Writes,
+    scans: Scans,
+    /// Why it ended early.
+    outage: Option<String>,
+}
+
+/// Examines the next rows. Returns whether another step should follow at once: a periodic scan takes its time.
+pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> Result<bool> {
+    let Some(target) = codec::get::<Target>(store.catalog(), Table::Targets.key(name)).await?
+    else {
+        return Ok(false);
+    };
+    let Some((endpoint, link)) =
+        target.value.settings.endpoint.s3().zip(target.value.link.as_ref())
+    else {
+        return Ok(false);
+    };
+    let now_ms = store.now().await?.latest_ms();
+    let has_record = store.has_level(FeatureLevel::VERIFIED_COPIES);
+    let scans = link.scans.unwrap_or_default();
+    let (from, scans) = match link.scan.clone() {
+        Some(from) => (from, scans),
+        None if has_record && is_due(link, now_ms) => {
+            (Table::Objects.prefix(), Scans { ended_ms: scans.ended_ms, ..Scans::default() })
+        }
+        None => return Ok(false),
+    };
+    let (backlog, is_urgent) =
+        (Counts::read(store, name).await?.backlog(), scans.ended_ms.is_none());
+    if restore::is_unfinished(&mut store.begin()).await? || backlog >= MAX_BACKLOG {
+        return Ok(false);
+    }
+    let (mut progress, mut scan) =
+        (Progress { writes: Writes::default(), scans, outage: None }, None);
+    if let Some(replication) = &configuration::find(store, &endpoint.source_bucket, name).await? {
+        let step =
+            Step { store, replication, destination, queues_pending: is_urgent || backlog == 0 };
+        scan = step.run(&endpoint.source_bucket, from, &mut progress).await?;
+    }
+    let Progress { writes, mut scans, outage } = progress;
+    if scan.is_none() {
+        scans.ended_ms = Some(store.now().await?.latest_ms());
+    }
+    commit(store, &target, Link { scan, scans: has_record.then_some(scans), ..*link }, writes)
+        .await?;
+    outage.map_or(Ok(is_urgent), |cause| Err(Error::EventSetting(cause)))
+}
+
+/// Does nothing if the target has changed since it was `read`, as by new rules. Only its last error may.
+async fn commit(store: &Store, read: &Stored<Target>, link: Link, writes: Writes) -> Result<()> {
+    let mut txn = store.begin();
+    while let Some(Stored { key, value, .. }) = txn.get::<Target>(read.key.clone()).await?
+        && value == (Target { last_error: value.last_error.clone(), ..read.value.clone() })
+    {
+        txn.writes = writes.clone();
+        txn.writes.put(key, &Target { link: Some(link.clone()), ..value })?;
+        if txn.commit().await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn is_due(link: &Link, now_ms: u64) -> bool {
+    let ended_ms = link.scans.and_then(|scans| scans.ended_ms);
+    ended_ms.is_none_or(|ended_ms| Duration::from_millis(now_ms.abs_diff(ended_ms)) >= INTERVAL)
+}
+
+impl<D: Destination> Step<'_, D> {
+    /// Returns where the next step begins.
+    async fn run(
+        &self,
+        bucket: &str,
+        from: String,
+        progress: &mut Progress,
+    ) -> Result<Option<String>> {
+        let Progress { writes, scans, outage } = progress;
+        let Self { store, replication, .. } = *self;
+        let table = if Table::Versions.contains(&from) { Table::Versions } else { Table::Objects };
+        let (mut walk, mut rows) =
+            (store.walk(table.in_bucket(bucket)).starting_at(from), Vec::new());
+        while rows.len() <= ROWS_PER_STEP
+            && let Some((key, row)) = walk.next_row().await?
+        {
+            rows.push((StoredVersion::decode(&key, &row), key));
+        }
+        let jobs = rows.iter().take(ROWS_PER_STEP).flat_map(|(row, _)| row);
+        let jobs: Vec<_> = jobs.map(|version| self.examine(version)).collect();
+        let mut needs = stream::iter(jobs).buffered(CONCURRENT_ROWS);
+        for (index, (row, key)) in rows.iter().enumerate() {
+            if index == ROWS_PER_STEP || writes.bytes() >= BYTES_PER_STEP {
+                return Ok(Some(key.to_string()));
+            }
+            let path = ObjectPath::of_row(key);
+            let version = match row {
+                Ok(row) => &row.value,
+                Err(error) => {
+                    tracing::warn!("S3: cannot replicate {path}: {error}");
+                    Counts { dropped: 1, ..Counts::default() }.record(writes, &replication.target);
+                    continue;
+                }
+            };
+            match needs.next().await.transpose()? {
+                None | Some(Need::Nothing) => {}
+                Some(Need::Copy) => enqueue(store, writes, replication, path, version).await?,
+                Some(Need::Comparison) => {
+                    enqueue_as(store, writes, replication, path, version, COMPARISON).await?
+                }
+                Some(Need::ReadAccess) => scans.unreadable += 1,
+                Some(Need::Attention) => scans.incomplete += 1,
+                Some(Need::Destination(cause)) => {
+                    *outage = Some(cause);
+                    return Ok(Some(key.to_string()));
+                }
+            }
+        }
+        Ok((table == Table::Objects).then(|| Table::Versions.prefix()))
+    }
+
+    async fn examine(&self, row: &StoredVersion) -> Result<Need> {
+        let Self { store, replication, destination, .. } = *self;
+        let key = ReplicatedKey { store, replication, path: ObjectPath::of_row(&row.key) };
+        let is_pending = key.is_pending(row);
+        if is_pending && !self.queues_pending {
+            return Ok(Need::Nothing);
+        }
+        if !replication.covers(key.path.key, &row.value) || !key.is_newest(row).await? {
+            return Ok(if is_pending { Need::Copy } else { Need::Nothing });
+        }
+        Ok(match reconcile(key, row, destination).await {
+            Ok(Outcome::Settled) => Need::Nothing,
+            Ok(Outcome::Incomplete) => Need::Attention,
+            Ok(Outcome::Pending) => Need::Copy,
+            Ok(Outcome::Unreadable) => Need::ReadAccess,
+            Ok(Outcome::Changed) => Need::Comparison,
+            // The sender reports the error, and retries.
+            Err(error) if is_pending || error.is_rejection => Need::Comparison,
+            Err(_) => match destination.verify().await {
+                Ok(()) => Need::Comparison,
+                Err(error) => Need::Destination(error.cause),
+            },
+        })
+    }
+}

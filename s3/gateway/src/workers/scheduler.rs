@@ -1,0 +1,312 @@
+//! When each worker runs. Every worker has its own task, so that a slow one delays no other.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_s3_store::{
+    data::storage::Storage,
+    error::{Error, Result},
+    metadata::{access_keys, lease, outdated, restore, root_keys},
+};
+use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use tokio::{sync::watch, time::timeout};
+
+use super::{
+    bucket_metrics::{BucketMetrics, count_totals},
+    collector::Collector,
+    events::{
+        metrics::EventMetrics,
+        supervisor::{self, Supervisor},
+    },
+    lifecycle,
+    master_keys::{self, KeyWatcher},
+    metrics::WorkerMetrics,
+    recount, sealing, secret_keys, status,
+};
+
+/// A tick is an eighth of the grace period, but at most this.
+const MAX_TICK: Duration = Duration::from_secs(5);
+/// Between attempts to start, while the cluster is not there yet.
+const START_PAUSE: Duration = Duration::from_millis(200);
+/// After an outage or a leap of trusted time, gateways get this many ticks to renew their holds.
+const SETTLING_TICKS: u32 = 3;
+/// A pass that takes longer logs its progress at this interval.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// The name of the worker that follows the key file.
+const MASTER_KEYS: &str = "master_keys";
+/// The name of the worker that delivers events.
+const EVENTS: &str = "events";
+/// A gateway that cannot deregister within this time stops all the same.
+const DEREGISTER_LIMIT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Worker {
+    Lease,
+    Downloads,
+    Batches,
+    Collector,
+    Sealing,
+    Status,
+    Lifecycle,
+    Recount,
+    SecretKeys,
+    RootKey,
+    BucketMetrics,
+}
+
+/// Each worker, its name, and the ticks between two of its passes.
+const WORKERS: [(Worker, &str, u32); 11] = [
+    (Worker::Lease, "lease", 1),
+    (Worker::Downloads, "downloads", 1),
+    (Worker::Batches, "batches", 1),
+    (Worker::Collector, "collector", 1),
+    (Worker::Sealing, "sealing", 6),
+    (Worker::Status, "status", 3),
+    (Worker::Lifecycle, "lifecycle", 720),
+    (Worker::Recount, "recount", 12),
+    (Worker::SecretKeys, "secret_keys", 6),
+    (Worker::RootKey, "root_key", 6),
+    (Worker::BucketMetrics, "bucket_metrics", 2),
+];
+
+struct Scheduler {
+    storage: Arc<Storage>,
+    /// The access key of the gateway's own configuration.
+    root_key: Option<String>,
+    collector: Collector,
+    metrics: WorkerMetrics,
+    event_metrics: EventMetrics,
+    bucket_metrics: Option<BucketMetrics>,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    has_lease: bool,
+    is_restoring: bool,
+    last_tick_ms: u64,
+    steady_ticks: u32,
+}
+
+/// Starts all workers. They end when `tasks` stop. `has_started` is set once requests find the keys in place.
+pub(crate) fn spawn(
+    storage: Arc<Storage>,
+    root_key: Option<String>,
+    has_unique_name: bool,
+    bucket_metrics: Option<BucketMetrics>,
+    has_started: watch::Sender<bool>,
+    registry: &Metrics,
+    tasks: &Tasks,
+) {
+    let collector = Collector::default();
+    let metrics = WorkerMetrics::register(
+        registry,
+        collector.deleted_needles.clone(),
+        storage.store.progress.lifecycle_rows.clone(),
+    );
+    WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
+    drop(metrics.errors_of(MASTER_KEYS));
+    let scheduler = Arc::new(Scheduler {
+        storage,
+        root_key,
+        collector,
+        event_metrics: EventMetrics::register(registry, metrics.errors_of(EVENTS)),
+        metrics,
+        bucket_metrics,
+        state: Mutex::default(),
+    });
+    let inner = tasks.clone();
+    spawn_until_stopped(tasks, async move {
+        let mut keys = KeyWatcher::new(scheduler.storage.clone(), has_unique_name);
+        while let Err(error) = scheduler.start(has_unique_name, &mut keys).await {
+            tracing::debug!("S3: waiting for the catalog: {error}");
+            tokio::time::sleep(START_PAUSE).await;
+        }
+        has_started.send_replace(true);
+        inner.spawn("s3 worker", scheduler.clone().watch_keys(keys, inner.clone()));
+        spawn_until_stopped(&inner, scheduler.clone().deliver_events(inner.clone()));
+        for (worker, name, ticks) in WORKERS {
+            spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
+        }
+        std::future::pending().await
+    });
+}
+
+fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 'static) {
+    let inner = tasks.clone();
+    tasks.spawn("s3 worker", async move {
+        tokio::select! {
+            () = inner.stopped() => {}
+            () = work => {}
+        }
+    });
+}
+
+/// Runs a pass, and logs by how much it has raised `counter` if it takes long.
+async fn log_progress(
+    pass: impl Future<Output = Result<()>>,
+    counter: &Counter,
+    what: &str,
+) -> Result<()> {
+    let (mut pass, before, mut is_long) = (std::pin::pin!(pass), counter.get(), false);
+    loop {
+        let finished = timeout(PROGRESS_INTERVAL, &mut pass).await.ok();
+        is_long |= finished.is_none();
+        if is_long {
+            let state = if finished.is_some() { "has ended" } else { "goes on" };
+            tracing::info!("S3: {} {what} in this pass, which {state}", counter.get() - before);
+        }
+        if let Some(result) = finished {
+            return result;
+        }
+    }
+}
+
+impl Scheduler {
+    async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
+        self.renew_lease().await?;
+        keys.synchronize().await?;
+        access_keys::ensure_first(self.storage.store.catalog(), &self.storage.store.keyring)
+            .await?;
+        if has_unique_name {
+            sealing::seal_earlier_runs(&self.storage).await?;
+        }
+        Ok(())
+    }
+
+    async fn repeat(self: Arc<Self>, worker: Worker, name: &'static str, ticks: u32) {
+        let grace = self.storage.store.gc_grace;
+        let tick = MAX_TICK.min(grace / 8);
+        let mut last_error = None;
+        loop {
+            while !self.may_run(worker).await {
+                tokio::time::sleep(tick).await;
+            }
+            self.report(name, self.run(worker).await.err(), &mut last_error);
+            tokio::time::sleep((tick * ticks).min(grace * 4)).await;
+        }
+    }
+
+    async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
+        let mut last_error = None;
+        while tasks.pause(self.storage.store.clock.until_tick(master_keys::POLL_INTERVAL)).await {
+            let error = tokio::select! {
+                () = tasks.stopped() => break,
+                result = keys.poll() => result.err(),
+            };
+            self.report(MASTER_KEYS, error, &mut last_error);
+        }
+        if timeout(DEREGISTER_LIMIT, keys.deregister()).await != Ok(Ok(())) {
+            tracing::info!("S3: cannot deregister this gateway, so its registration will expire");
+        }
+    }
+
+    async fn deliver_events(self: Arc<Self>, tasks: Tasks) {
+        let (mut supervisor, mut last_error) = (Supervisor::default(), None);
+        while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
+            let state = *self.state.lock();
+            if !state.has_lease || state.is_restoring {
+                supervisor = Supervisor::default();
+                continue;
+            }
+            let error =
+                supervisor.reconcile(&self.storage, &self.event_metrics, &tasks).await.err();
+            self.report(EVENTS, error, &mut last_error);
+        }
+    }
+
+    /// Counts every failed pass, and logs an error unless the pass before had the same.
+    fn report(&self, name: &'static str, error: Option<Error>, last_error: &mut Option<Error>) {
+        if let Some(error) = &error {
+            self.metrics.errors_of(name).inc();
+            if last_error.as_ref() != Some(error) {
+                tracing::warn!("S3: the {name} worker failed and will retry: {error}");
+            }
+        }
+        *last_error = error;
+    }
+
+    async fn may_run(&self, worker: Worker) -> bool {
+        let state = *self.state.lock();
+        match worker {
+            Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
+            Worker::BucketMetrics => true,
+            Worker::RootKey => !state.is_restoring,
+            _ if !state.has_lease || state.is_restoring => false,
+            Worker::Sealing | Worker::Recount | Worker::SecretKeys => true,
+            Worker::Collector | Worker::Lifecycle => {
+                let is_current = outdated::is_current(self.storage.store.catalog()).await;
+                // Expected after an election. The lease worker reports a catalog that is unavailable.
+                is_current.inspect_err(|error| tracing::debug!("S3: deletions are paused: {error}"))
+                    == Ok(true)
+            }
+        }
+    }
+
+    async fn run(&self, worker: Worker) -> Result<()> {
+        let (storage, store, state) = (&*self.storage, &self.storage.store, *self.state.lock());
+        match worker {
+            Worker::Lease => self.renew_lease().await,
+            Worker::RootKey => match &self.root_key {
+                Some(access_key) => root_keys::record(store.catalog(), access_key).await,
+                None => Ok(()),
+            },
+            Worker::Downloads => storage.downloads.renew_hold(store, storage.fids.run).await,
+            Worker::Batches => storage.fids.maintain(store).await,
+            Worker::Collector => {
+                let now_ms = store.now().await?.trusted_ms;
+                if state.steady_ticks < SETTLING_TICKS || self.is_leap(state, now_ms) {
+                    return Ok(());
+                }
+                let (pass, needles) =
+                    (self.collector.collect(storage), &self.collector.deleted_needles);
+                log_progress(pass, needles, "needles deleted by garbage collection").await
+            }
+            Worker::Sealing => {
+                sealing::seal_abandoned(store).await?;
+                sealing::examine_sealed(storage).await
+            }
+            Worker::Status => {
+                // A failure to count must not hold back the findings.
+                let mut counted = Ok(());
+                if state.has_lease {
+                    counted = count_totals(store).await;
+                    status::publish(store).await?;
+                }
+                let published = status::read(store).await?;
+                self.metrics.show(&published.status);
+                self.event_metrics.show(&published.event_targets);
+                counted
+            }
+            Worker::SecretKeys => secret_keys::seal_all(store).await,
+            Worker::Lifecycle => {
+                let (pass, rows) = (lifecycle::expire(store), &store.progress.lifecycle_rows);
+                log_progress(pass, rows, "rows examined by lifecycle rules").await
+            }
+            Worker::Recount => recount::start_metering(store).await,
+            Worker::BucketMetrics => match &self.bucket_metrics {
+                Some(metrics) => metrics.refresh(store).await,
+                None => Ok(()),
+            },
+        }
+    }
+
+    async fn renew_lease(&self) -> Result<()> {
+        let store = &self.storage.store;
+        store.synchronize().await?;
+        let has_lease = lease::acquire(store, &self.storage.fids.gateway).await?;
+        let is_restoring = restore::is_unfinished(&mut store.begin()).await?;
+        let now_ms = store.now().await?.trusted_ms;
+        let mut state = self.state.lock();
+        let steady_ticks =
+            if self.is_leap(*state, now_ms) { 0 } else { state.steady_ticks.saturating_add(1) };
+        *state = State { has_lease, is_restoring, last_tick_ms: now_ms, steady_ticks };
+        Ok(())
+    }
+
+    /// Whether so much time passed since the last tick that a download may lack its hold.
+    fn is_leap(&self, state: State, now_ms: u64) -> bool {
+        Duration::from_millis(now_ms.abs_diff(state.last_tick_ms)) > self.storage.store.gc_grace / 2
+    }
+}

@@ -1,0 +1,129 @@
+//! Measures the garbage backlog, the quarantine and the clock, and publishes them for the masters to show.
+
+use dulse_s3_store::{
+    error::Result,
+    metadata::{
+        codec, codec::RowValue, garbage::Garbage, holds::Hold, keys, keys::Table, outdated,
+        restore, store::Store,
+    },
+};
+use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
+use serde::{Deserialize, Serialize};
+
+use super::{events, master_keys};
+
+/// Counting stops here, so that a large backlog or quarantine does not load the catalog.
+const MAX_COUNTED: u64 = 100_000;
+/// A backlog older than this many grace periods is a finding.
+const STALLED_GRACE_PERIODS: u64 = 4;
+/// A wall clock further than this from trusted time is a finding.
+const MAX_CLOCK_GAP_MS: u64 = 10 * 60_000;
+
+/// The row. Older readers ignore the targets.
+#[derive(PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Published {
+    #[serde(flatten)]
+    pub(crate) status: S3Status,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) event_targets: Vec<EventTargetStatus>,
+}
+
+impl RowValue for Published {}
+
+pub(crate) async fn read(store: &Store) -> Result<Published> {
+    Ok(codec::get(store.catalog(), Table::Status.prefix())
+        .await?
+        .map(|row| row.value)
+        .unwrap_or_default())
+}
+
+pub(crate) async fn publish(store: &Store) -> Result<()> {
+    let (mut status, began) = (S3Status::default(), store.clock.boot());
+    measure_backlog(store, &mut status).await?;
+    let mut quarantine = store.walk(Table::Quarantine.prefix()).heads_only().page_size(usize::MAX);
+    while status.quarantined_needles < MAX_COUNTED
+        && let Some((_, size)) = quarantine.next_row().await?
+    {
+        status.quarantined_needles += 1;
+        status.quarantined_bytes += size.value.parse().unwrap_or(0);
+    }
+    let mut retained = store.walk(keys::retained_garbage());
+    while status.quarantined_needles < MAX_COUNTED
+        && let Some((key, _)) = retained.next_row().await?
+    {
+        let (needles, bytes) = keys::extent_of(&key);
+        status.quarantined_needles += needles;
+        status.quarantined_bytes += bytes;
+    }
+    status.findings = findings(store, &status).await?;
+    let status = Published { status, event_targets: events::status::measure_all(store).await? };
+    if status != read(store).await? {
+        let mut txn = store.begin();
+        txn.writes.put(Table::Status.prefix(), &status)?;
+        txn.commit().await?;
+    }
+    *store.progress.status_measured_at.lock() = Some(began);
+    Ok(())
+}
+
+/// Entries that a backup or a download holds are not late, so they do not count.
+async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<()> {
+    let now_ms = store.now().await?.trusted_ms;
+    let holds = store.walk(Table::Holds.prefix()).all::<Hold>().await?;
+    let due = store.walk(Table::Garbage.prefix()).ending_before(keys::garbage(
+        Table::Garbage,
+        now_ms,
+        "",
+    ));
+    for mut walk in [due, store.walk(Table::GarbageRetries.prefix())] {
+        for _ in 0..MAX_COUNTED {
+            let Some((key, row)) = walk.next_row().await? else { break };
+            // The collector reports an invalid entry; here it only counts.
+            let entry: Garbage = codec::decode(&key, &row.value).unwrap_or_default();
+            let due_ms = entry.retry.map_or(keys::due_ms_of(&key), |retry| retry.first_due_ms);
+            if due_ms <= now_ms && !holds.iter().any(|hold| hold.value.covers(&entry)) {
+                status.gc_backlog += 1;
+                status.gc_backlog_age_secs =
+                    status.gc_backlog_age_secs.max(now_ms.saturating_sub(due_ms) / 1_000);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// These are shown without authentication, so they name no bucket, key or fid.
+async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, String)>> {
+    let mut findings = Vec::new();
+    let mut add = |code: FindingCode, message: &str| {
+        findings.push((code.as_str().to_owned(), message.to_owned()))
+    };
+    let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
+    if restore::is_unfinished(&mut store.begin()).await? {
+        add(FindingCode::S3RestoreUnfinished, restore::UNFINISHED);
+    } else if let Some(marker) = outdated::marker(store.catalog()).await? {
+        // After a recovery, operators wait for a healthy cluster before they rebuild its empty catalog.
+        if marker.value.is_urgent
+            || store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some()
+        {
+            add(FindingCode::S3CatalogOutdated, outdated::MESSAGE);
+        }
+    } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {
+        let message = format!(
+            "S3 garbage collection has a backlog of {gc_backlog} entries, the oldest due for \
+             {gc_backlog_age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
+        );
+        add(FindingCode::S3GcBacklog, &message);
+    }
+    let now = store.now().await?;
+    let gap_ms = now.latest_ms() - now.earliest_ms();
+    if gap_ms > MAX_CLOCK_GAP_MS && !store.is_clock_starting() {
+        let message = format!(
+            "a gateway's clock differs from S3's trusted time by {} minutes, which delays lifecycle rules and \
+             the end of retention: correct the clock, or run `dulse s3 confirm-clock` if it is right",
+            (gap_ms + 30_000) / 60_000
+        );
+        add(FindingCode::S3ClockUnconfirmed, &message);
+    }
+    findings.extend(master_keys::findings(store).await?);
+    Ok(findings)
+}

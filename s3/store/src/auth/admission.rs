@@ -1,0 +1,57 @@
+//! Accepts or refuses a new policy, whatever it will be attached to.
+
+use dulse_catalog::FeatureLevel;
+
+use super::policy::{
+    document::Policy,
+    validation::{needs_level_4, validate},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        bucket_policies::PolicyRow, generations::Bindings, identity::Dialect,
+        level::require_identities, rows::Bucket, store::Store,
+    },
+};
+
+/// An inline policy, or that of a session.
+pub async fn for_identity(store: &Store, text: &str) -> Result<Policy> {
+    in_dialect(store, text, Dialect::Aws).await
+}
+
+/// A managed policy, or that of an access key.
+pub(crate) async fn in_dialect(store: &Store, text: &str, dialect: Dialect) -> Result<Policy> {
+    admit(store, Policy::in_dialect(text, dialect).map_err(Error::MalformedPolicy)?).await
+}
+
+/// Also returns the row to store.
+pub async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<(Policy, PolicyRow)> {
+    let policy =
+        admit(store, Policy::for_bucket(text, bucket).map_err(Error::MalformedPolicy)?).await?;
+    let bindings = Bindings::read(store.catalog(), policy.principals()).await?;
+    Ok((policy, PolicyRow { text: text.to_owned(), bindings }))
+}
+
+pub fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()> {
+    match policy.is_public() && bucket.blocks().block_public_policy {
+        true => Err(Error::BlockedPublicAccess(
+            "access denied: the bucket's public access block forbids public policies",
+        )),
+        false => Ok(()),
+    }
+}
+
+async fn admit(store: &Store, policy: Policy) -> Result<Policy> {
+    if let Some(action) = validate(&policy).map_err(Error::MalformedPolicy)?
+        && store.catalog().feature_level().await? < FeatureLevel::CONVERGENCE
+    {
+        return Err(Error::MalformedPolicy(format!(
+            "older gateways cannot load a policy with the action {action:?}: omit it, or upgrade \
+             every server and run `dulse cluster finalize-upgrade`"
+        )));
+    }
+    if needs_level_4(&policy) {
+        require_identities(store.catalog()).await?;
+    }
+    Ok(policy)
+}

@@ -1,0 +1,135 @@
+//! Finds the role that a caller asks for, and asks its trust policy. The gateway and `can-i` both do so here.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use super::{
+    oidc::web_identity::WebIdentity,
+    policy::{
+        action::Action,
+        arn::{ACCOUNT, iam_arn, principal_name},
+        key::{Context, Key},
+        query::Query,
+        trust::Trust,
+        work::Work,
+    },
+    principals::Principal,
+    registry::names,
+    roles::trust_policy,
+};
+use crate::{
+    error::Result,
+    metadata::{
+        identity::{
+            self, Entity,
+            IdentityKind::{Provider, Role},
+        },
+        keys::Table,
+        store::Store,
+    },
+};
+
+/// What a `RoleArn` means.
+pub enum Requested {
+    Role(String, Box<Entity>),
+    /// As on MinIO, applications send any ARN for a session with their own permissions.
+    Placeholder,
+    /// The caller wants a role's permissions, which may be far fewer than its own.
+    Missing(String),
+}
+
+/// As on AWS, neither the case of a name nor a path before it matters.
+pub async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
+    let lowercase = arn.to_ascii_lowercase();
+    let Some((before, _)) = lowercase.split_once("role/") else {
+        return Ok(Requested::Placeholder);
+    };
+    let name = arn.trim().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+    if let Some(found) = exactly(store, name).await? {
+        return Ok(found);
+    }
+    let (roles, deleted) =
+        (names(store, Table::Roles).await?, names(store, Table::IdentityChanges).await?);
+    let is_meant = |known: &&String| known.eq_ignore_ascii_case(name);
+    let meant: Vec<_> = roles.iter().filter(is_meant).collect();
+    let was_deleted = deleted.iter().filter(is_meant).any(|it| !meant.contains(&it));
+    let cause = match meant[..] {
+        _ if was_deleted => "was deleted",
+        [only] => match exactly(store, only).await? {
+            Some(found) => return Ok(found),
+            None => "was deleted",
+        },
+        [] if roles.is_empty() || !before.contains(ACCOUNT) => return Ok(Requested::Placeholder),
+        [] => "does not exist",
+        _ => "could be one of several whose names differ only in case",
+    };
+    Ok(Requested::Missing(format!("the role {} {cause}", name.escape_debug())))
+}
+
+async fn exactly(store: &Store, name: &str) -> Result<Option<Requested>> {
+    let role = identity::find::<Entity>(store.catalog(), Role, name).await?;
+    Ok(role.map(|role| Requested::Role(name.to_owned(), Box::new(role))))
+}
+
+pub fn trust_in_key(
+    name: &str,
+    role: &Entity,
+    caller: &Principal,
+    request: &dyn Context,
+) -> Result<Trust> {
+    let arn = iam_arn(Role, name);
+    let query = Query {
+        user: caller.user_name(),
+        generation: caller.generation(),
+        service_account: caller.root_service_account(),
+        ..Query::anonymous(Action::AssumeRole, &arn, request)
+    };
+    Ok(trust_policy(name, role)?.decide(&query, &BTreeMap::new()))
+}
+
+/// Why the role does not admit the token. None if it does.
+pub fn refusal_of_token(
+    name: &str,
+    role: &Entity,
+    identity: &WebIdentity,
+    request: &dyn Context,
+) -> Result<Option<String>> {
+    let WebIdentity { provider_name, provider, token } = identity;
+    let (arn, caller) = (iam_arn(Role, name), principal_name(Provider, provider_name));
+    let request = WithClaims { request, claims: &token.claims };
+    let query = Query {
+        user: Some(&caller),
+        generation: provider.generation,
+        ..Query::anonymous(Action::AssumeRoleWithWebIdentity, &arn, &request)
+    };
+    let policy = trust_policy(name, role)?;
+    let cause = match policy.decide(&query, &token.unusable) {
+        Trust::Named => return Ok(None),
+        Trust::Account => "no statement names the provider".to_owned(),
+        Trust::Refused(cause) => cause,
+    };
+    let claims = policy.tested_claims(&token.claims);
+    Ok(Some(format!("its trust policy does not admit the claims {claims}: {cause}")))
+}
+
+struct WithClaims<'a> {
+    request: &'a dyn Context,
+    claims: &'a [(String, String)],
+}
+
+impl Context for WithClaims<'_> {
+    fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
+        self.request.value(key)
+    }
+
+    fn request_tags(&self) -> &[(String, String)] {
+        &[]
+    }
+
+    fn claims(&self) -> &[(String, String)] {
+        self.claims
+    }
+
+    fn work(&self) -> &Work {
+        self.request.work()
+    }
+}

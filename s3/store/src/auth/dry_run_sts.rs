@@ -1,0 +1,119 @@
+//! Decides whether a key or a token could assume a role, for `can-i`. Each result is whether it could, and why.
+
+use serde_json::{Map, Value};
+
+use super::{
+    assumption::{Requested, find_role, refusal_of_token, trust_in_key},
+    authorize::{Resource, authorize},
+    decision::Decision,
+    dry_run::Described,
+    oidc::{claims::Verified, web_identity::WebIdentity},
+    policy::{
+        action::Action,
+        arn::{iam_arn, split_principal},
+        trust::Trust,
+    },
+    principals::Principal,
+    providers,
+    registry::{self, invalid},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        identity::{
+            IdentityKind::{self, Role},
+            Provider,
+        },
+        store::Store,
+    },
+};
+
+/// `target` is an ARN, `role/NAME` or a name.
+async fn requested(store: &Store, target: &str) -> Result<Requested> {
+    match target.starts_with("arn:") {
+        true => find_role(store, target).await,
+        false => find_role(store, &iam_arn(Role, target)).await,
+    }
+}
+
+pub async fn by_key(
+    store: &Store,
+    caller: &Principal,
+    target: &str,
+    mut keys: Described,
+) -> Result<(bool, String)> {
+    let Some(user) = caller.user().filter(|user| !user.is_role() && !caller.is_session()) else {
+        return Ok((false, "denied: only an access key can call AssumeRole".to_owned()));
+    };
+    keys.assume_usual_keys(caller, store.clock.wall_secs())?;
+    let requested = requested(store, target).await?;
+    let (resource, trust, grant) = match &requested {
+        Requested::Missing(cause) => return Ok((false, format!("denied: {cause}"))),
+        Requested::Placeholder => (
+            Resource::user(&user.name),
+            Trust::Named,
+            "allowed: no role is meant, so the session has the caller's own permissions",
+        ),
+        Requested::Role(name, role) => (
+            Resource::identity(Role, name),
+            trust_in_key(name, role, caller, &keys)?,
+            "allowed by the trust policy",
+        ),
+    };
+    let (is_allowed, reason) = match (trust, authorize(caller, Action::AssumeRole, resource, &keys))
+    {
+        (Trust::Refused(cause), _) => (false, format!("denied by the trust policy: {cause}")),
+        (Trust::Named, Decision::NotAllowed | Decision::Allowed(_)) => (true, grant.to_owned()),
+        (_, decision) => (decision.is_allowed(), decision.to_string()),
+    };
+    Ok((is_allowed, format!("sts:AssumeRole on {} is {reason}", resource.arn())))
+}
+
+/// For an authentic token of `issuer` that has not expired. Its claims are the keys `jwt:NAME` of `context`.
+pub async fn by_token(
+    store: &Store,
+    issuer: &str,
+    target: &str,
+    context: &[(String, String)],
+) -> Result<(bool, String)> {
+    let provider_name = providers::name_of(issuer).unwrap_or(split_principal(issuer).1).to_owned();
+    let provider: Provider =
+        registry::require(store, IdentityKind::Provider, &provider_name).await?;
+    let pairs = context.iter().map(|(key, value)| (&**key, &**value));
+    let mut keys =
+        Described::parse(pairs.filter(|(key, _)| !key.starts_with("jwt:"))).map_err(invalid)?;
+    keys.assume_usual_keys(&Principal::Anonymous, store.clock.wall_secs())?;
+    let Requested::Role(name, role) = requested(store, target).await? else {
+        return Ok((false, format!("denied: the role {target:?} does not exist")));
+    };
+    let verdict = async {
+        let token = Verified::new("", &claims(context, &provider)?, &provider)?;
+        let identity = WebIdentity { provider_name, provider, token };
+        identity.session_claims()?;
+        if let Some(cause) = refusal_of_token(&name, &role, &identity, &keys)? {
+            return Ok((false, format!("denied by the role {name}: {cause}")));
+        }
+        let groups = identity.describe_groups(&role, &identity.groups(store, &role).await?);
+        Ok((true, format!("the token is allowed by the trust policy of role {name}{groups}")))
+    };
+    match verdict.await {
+        Err(Error::WebIdentity(_, cause)) => Ok((false, format!("denied: {cause}"))),
+        other => other,
+    }
+}
+
+/// A value is text, unless it is a list or an object in JSON.
+fn claims(context: &[(String, String)], provider: &Provider) -> Result<Map<String, Value>> {
+    let mut claims = Map::new();
+    for (key, text) in context {
+        let Some(name) = key.strip_prefix("jwt:") else { continue };
+        let json =
+            serde_json::from_str::<Value>(text).ok().filter(|it| it.is_array() || it.is_object());
+        if claims.insert(name.to_owned(), json.unwrap_or(text.clone().into())).is_some() {
+            return Err(invalid(format!("{key} is given twice: write a list in JSON")));
+        }
+    }
+    claims.entry("iss").or_insert(provider.url.clone().into());
+    claims.entry("aud").or_insert(provider.audiences.first().cloned().into());
+    Ok(claims)
+}

@@ -1,0 +1,120 @@
+//! Which groups the sessions of a role join, for the groups that their provider names. The role's tags say so.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_catalog::Catalog;
+
+use super::registry::{self, GROUPS_CLAIM_TAG, MAPPING_TAG, check_name};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        identity::{
+            Entity,
+            IdentityKind::{Group, Role},
+        },
+        level::has_bound_principals,
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+const DEFAULT_CLAIM: &str = "groups";
+
+/// From the provider's names to ours.
+pub fn of(role: &Entity) -> BTreeMap<&str, &str> {
+    role.tags
+        .iter()
+        .filter_map(|(key, group)| Some((key.strip_prefix(MAPPING_TAG)?, &**group)))
+        .collect()
+}
+
+pub fn replace(role: &mut Entity, mapping: &BTreeMap<String, String>) {
+    role.tags.retain(|key, _| !key.starts_with(MAPPING_TAG));
+    role.tags.extend(
+        mapping.iter().map(|(theirs, ours)| ([MAPPING_TAG, theirs].concat(), ours.clone())),
+    );
+    let has_claim = role.tags.contains_key(GROUPS_CLAIM_TAG);
+    role.role.iter_mut().for_each(|settings| settings.maps_groups |= has_claim);
+}
+
+/// A role from before feature level 5 does, until it gets a mapping.
+fn joins_namesakes(role: &Entity) -> bool {
+    role.tags.contains_key(GROUPS_CLAIM_TAG) && role.role.as_ref().is_some_and(|it| !it.maps_groups)
+}
+
+/// None if the role makes no use of groups.
+pub(crate) fn claim(role: &Entity) -> Option<&str> {
+    let named = role.tags.get(GROUPS_CLAIM_TAG).map(String::as_str);
+    named.or_else(|| (!of(role).is_empty()).then_some(DEFAULT_CLAIM))
+}
+
+pub(crate) fn joined<'a>(
+    role: &'a Entity,
+    claimed: impl Iterator<Item = &'a str>,
+) -> BTreeSet<&'a str> {
+    if joins_namesakes(role) {
+        // Keycloak sends paths by default.
+        let names = claimed.map(|name| name.strip_prefix('/').unwrap_or(name));
+        return names.filter(|name| check_name(Group, name).is_ok()).collect();
+    }
+    let mapping = of(role);
+    claimed.filter_map(|name| mapping.get(name).copied()).collect()
+}
+
+fn maps_to(role: &Entity, group: &str) -> bool {
+    of(role).into_values().any(|ours| ours == group)
+}
+
+/// Whether its sessions can join this group.
+pub(super) fn reaches(role: &Entity, group: &str) -> bool {
+    joins_namesakes(role) || maps_to(role, group)
+}
+
+/// Before a group is deleted: sessions would lose its Deny statements, and join a later group of its name.
+pub(super) async fn refuse_mapped(store: &Store, group: &str) -> Result<()> {
+    let roles = registry::all::<Entity>(store, Role).await?;
+    match roles.iter().find(|(_, role)| maps_to(role, group)) {
+        Some((role, _)) => Err(registry::in_use(format!(
+            "the role {role} maps a provider's group to {group}: remove that mapping first"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn notice(role: &Entity) -> Option<&'static str> {
+    if joins_namesakes(role) {
+        return Some(
+            "its sessions join any group that the provider names: limit them with `dulse s3 role set --map-group`",
+        );
+    }
+    (claim(role).is_some() && of(role).is_empty()).then_some(
+        "its sessions join no group, because it maps none: see `dulse s3 role set --map-group`",
+    )
+}
+
+pub async fn require_level(catalog: &dyn Catalog) -> Result<()> {
+    match has_bound_principals(catalog).await? {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "mapping groups needs feature level 5: upgrade every server, then run `dulse cluster finalize-upgrade`",
+        )),
+    }
+}
+
+/// Completes a role that is about to be stored. A misspelled group is refused: its Deny statements would not apply.
+pub(super) async fn stage(
+    txn: &mut Transaction<'_>,
+    before: &Entity,
+    role: &mut Entity,
+) -> Result<()> {
+    let [old, new] = [before, role].map(|it| BTreeSet::from_iter(of(it).into_values()));
+    for group in new.difference(&old) {
+        require_level(txn.catalog).await?;
+        registry::read::<Entity>(txn, Group, group).await?;
+    }
+    let is_kept = new.is_empty() && joins_namesakes(before);
+    if claim(role).is_some() && !is_kept && has_bound_principals(txn.catalog).await? {
+        role.role.iter_mut().for_each(|settings| settings.maps_groups = true);
+    }
+    Ok(())
+}

@@ -1,0 +1,150 @@
+//! Loads a user or a role with all the policies that apply to it.
+//!
+//! All rows come from one read, so no mixture of two states can grant what neither does. A policy that is missing
+//! or cannot be parsed is an error, because it may deny.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    built_in_policies, group_mapping,
+    policy::{arn::principal_name, document::Policy},
+    principals::{HeldPolicy, User},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        codec::{self, RowValue},
+        identity::{Dialect, Entity, IdentityKind, MAX_NAME_BYTES, ManagedPolicy},
+        store::Store,
+    },
+};
+
+/// Three reads suffice, unless the rows change in between.
+const MAX_READS: usize = 10;
+
+/// The groups that a session has joined, with the ids that they had.
+pub type Memberships = BTreeMap<String, u64>;
+
+/// None if it does not exist.
+pub(crate) async fn load(
+    store: &Store,
+    kind: IdentityKind,
+    name: &str,
+    joined: &Memberships,
+) -> Result<Option<User>> {
+    if name.len() > MAX_NAME_BYTES {
+        return Ok(None);
+    }
+    let mut keys = vec![kind.key(name)];
+    for _ in 0..MAX_READS {
+        let rows =
+            store.catalog().get(&keys).await?.into_iter().map(|row| row.map(|row| row.value));
+        let mut snapshot =
+            Snapshot { rows: keys.iter().cloned().zip(rows).collect(), unread: BTreeSet::new() };
+        let user = snapshot.flatten(kind, name, joined)?;
+        if snapshot.unread.is_empty() {
+            return user.map(Flattened::parse).transpose();
+        }
+        keys.extend(snapshot.unread);
+    }
+    Err(Error::Contention)
+}
+
+struct Snapshot {
+    rows: BTreeMap<String, Option<std::sync::Arc<str>>>,
+    /// The keys that were asked for, but were not part of the read.
+    unread: BTreeSet<String>,
+}
+
+/// A user whose policies are still text.
+struct Flattened {
+    user: User,
+    /// Each with its label, and whether it may grant.
+    documents: Vec<(String, String, Dialect, bool)>,
+}
+
+impl Snapshot {
+    fn get<T: RowValue>(&mut self, key: String) -> Result<Option<T>> {
+        match self.rows.get(&key) {
+            Some(row) => row.as_ref().map(|text| codec::decode(&key, text)).transpose(),
+            None => {
+                self.unread.insert(key);
+                Ok(None)
+            }
+        }
+    }
+
+    /// For a row that another refers to.
+    fn referenced<T: RowValue>(&mut self, kind: IdentityKind, name: &str) -> Result<Option<T>> {
+        match self.rows.get(&kind.key(name)) {
+            Some(None) => {
+                Err(Error::Corrupt(format!("the {kind} {name} is in use, but does not exist")))
+            }
+            _ => self.get(kind.key(name)),
+        }
+    }
+
+    /// Incomplete if keys are left unread.
+    fn flatten(
+        &mut self,
+        kind: IdentityKind,
+        name: &str,
+        joined: &Memberships,
+    ) -> Result<Option<Flattened>> {
+        let Some(own) = self.get::<Entity>(kind.key(name))? else { return Ok(None) };
+        let mut groups = Vec::new();
+        for group in &own.groups {
+            groups.extend(
+                self.referenced::<Entity>(IdentityKind::Group, group)?.map(|row| (group, row)),
+            );
+        }
+        for (group, id) in joined {
+            let row = self.get::<Entity>(IdentityKind::Group.key(group))?;
+            if let Some(mut row) = row.filter(|row| row.id == *id) {
+                row.is_disabled |= !group_mapping::reaches(&own, group);
+                groups.push((group, row));
+            }
+        }
+        let (mut documents, mut attached) = (Vec::new(), BTreeMap::<&str, bool>::new());
+        let of_groups = groups.iter().map(|(name, row)| (Some(*name), row, !row.is_disabled));
+        for (group, entity, may_grant) in [(None, &own, true)].into_iter().chain(of_groups) {
+            for (policy, text) in &entity.policies {
+                let label = match group {
+                    Some(group) => format!("the policy {policy} of group {group}"),
+                    None => format!("the {kind} policy {policy}"),
+                };
+                documents.push((label, text.clone(), Dialect::Aws, may_grant));
+            }
+            entity
+                .attached
+                .iter()
+                .for_each(|policy| *attached.entry(policy).or_default() |= may_grant);
+        }
+        for (policy, may_grant) in attached {
+            let row = match built_in_policies::find(policy) {
+                None => self.referenced::<ManagedPolicy>(IdentityKind::Policy, policy)?,
+                built_in => built_in,
+            };
+            let label = format!("the managed policy {policy}");
+            documents.extend(row.map(|row| (label, row.document, row.dialect, may_grant)));
+        }
+        let name = principal_name(kind, name);
+        let Entity { id, generation, rights, is_disabled, .. } = own;
+        Ok(Some(Flattened {
+            user: User { name, id, generation, rights, is_disabled, ..User::default() },
+            documents,
+        }))
+    }
+}
+
+impl Flattened {
+    fn parse(mut self) -> Result<User> {
+        for (label, text, dialect, may_grant) in self.documents {
+            let policy = Policy::in_dialect(&text, dialect).map_err(|cause| {
+                Error::Corrupt(format!("invalid policy of {}: {label}: {cause}", self.user.name))
+            })?;
+            self.user.policies.push(HeldPolicy { label, policy, may_grant });
+        }
+        Ok(self.user)
+    }
+}

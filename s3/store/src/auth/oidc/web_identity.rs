@@ -1,0 +1,109 @@
+//! From an identity token to what a role's session keeps of it.
+
+use std::collections::BTreeMap;
+
+use super::{
+    claims::{Verified, invalid},
+    key_cache::KeyCache,
+    token::Token,
+};
+use crate::{
+    auth::{
+        entities::MAX_GROUPS, group_mapping, loading::Memberships, policy::key::SESSION_CLAIMS,
+        providers,
+    },
+    error::Result,
+    metadata::{
+        codec,
+        identity::{self, Entity, IdentityKind, Provider},
+        store::Store,
+    },
+};
+
+/// OpenID Connect's limit for `sub`. These claims travel with every request.
+const MAX_CLAIM_BYTES: usize = 255;
+const GROUPS_PER_READ: usize = 200;
+
+pub struct WebIdentity {
+    pub provider_name: String,
+    pub provider: Provider,
+    pub token: Verified,
+}
+
+impl WebIdentity {
+    pub async fn verify(store: &Store, cache: &KeyCache, text: &str) -> Result<Self> {
+        let token = Token::parse(text)?;
+        let issuer = token.issuer()?;
+        let unknown = || {
+            invalid(
+                "iss is not exactly the URL of a registered provider: see `dulse s3 provider list`",
+            )
+        };
+        let provider_name = providers::name_of(issuer).map_err(|_| unknown())?.to_owned();
+        let provider =
+            identity::find::<Provider>(store.catalog(), IdentityKind::Provider, &provider_name)
+                .await?;
+        let provider = provider.filter(|provider| provider.url == issuer).ok_or_else(unknown)?;
+        let keys = cache.keys(&provider, &token, &store.clock).await?;
+        let token = token.verify(&provider, &keys, store.clock.wall_secs())?;
+        Ok(Self { provider_name, provider, token })
+    }
+
+    /// The values of the condition keys `jwt:NAME`.
+    pub fn session_claims(&self) -> Result<BTreeMap<String, String>> {
+        let mut claims = BTreeMap::new();
+        for name in
+            SESSION_CLAIMS.into_iter().filter(|name| !self.token.unusable.contains_key(*name))
+        {
+            let Some(value) = self.token.values(name).next().filter(|value| !value.is_empty())
+            else {
+                continue;
+            };
+            if value.len() > MAX_CLAIM_BYTES || value.contains(char::is_control) {
+                let rule = format!(
+                    "{name} can have at most {MAX_CLAIM_BYTES} bytes, and no control characters"
+                );
+                return Err(invalid(rule));
+            }
+            // As a variable in a resource, `alice/x` would reach into the prefix of `alice`.
+            if name == "sub" || !value.contains('/') {
+                claims.insert(name.to_owned(), value.to_owned());
+            }
+        }
+        Ok(claims)
+    }
+
+    /// For the log, where an administrator finds the names to map. Empty if the role makes no use of groups.
+    pub fn describe_groups(&self, role: &Entity, joined: &Memberships) -> String {
+        let Some(claim) = group_mapping::claim(role) else { return String::new() };
+        let (theirs, ours) =
+            (Vec::from_iter(self.token.values(claim)), Vec::from_iter(joined.keys()));
+        format!("; its claim {claim:?} has {theirs:?}, so it joins the groups {ours:?}")
+    }
+
+    /// The existing groups that the role maps the token's to.
+    pub async fn groups(&self, store: &Store, role: &Entity) -> Result<Memberships> {
+        let Some(claim) = group_mapping::claim(role) else { return Ok(Memberships::new()) };
+        // One of them may deny.
+        if let Some(cause) = self.token.unusable.get(claim) {
+            return Err(invalid(format_args!("the claim {claim:?} {cause}")));
+        }
+        let names = group_mapping::joined(role, self.token.values(claim));
+        let (names, mut groups) = (Vec::from_iter(names), Memberships::new());
+        for names in names.chunks(GROUPS_PER_READ) {
+            let keys: Vec<String> =
+                names.iter().map(|name| IdentityKind::Group.key(name)).collect();
+            let rows = store.catalog().get(&keys).await?;
+            for ((name, key), row) in names.iter().zip(&keys).zip(rows) {
+                let group = row.map(|row| codec::decode::<Entity>(key, &row.value)).transpose()?;
+                groups.extend(group.map(|group| ((*name).to_owned(), group.id)));
+            }
+        }
+        match groups.len() <= MAX_GROUPS {
+            true => Ok(groups),
+            false => {
+                Err(invalid(format_args!("{claim} names more than {MAX_GROUPS} existing groups")))
+            }
+        }
+    }
+}

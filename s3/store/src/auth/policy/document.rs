@@ -1,0 +1,277 @@
+//! A whole policy, and the rules that depend on what it is attached to.
+//!
+//! Stored policies are parsed here, so whatever a release has accepted must parse. See `validation` for new ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    action::Action,
+    action_set::{ActionSet, Expansions},
+    arn::S3_ARN,
+    json::{Json, Members, refuse_remaining},
+    minio_actions::{self, OnMinio},
+    minio_dialect,
+    pattern::Pattern,
+    prefix_index::PrefixIndex,
+    query::Query,
+    statement::{Effect, Statement, parse_principals},
+};
+use crate::metadata::{generations::Bindings, identity::Dialect};
+
+/// As for a bucket policy on AWS.
+pub const MAX_POLICY_BYTES: usize = 20 << 10;
+const VERSION: &str = "2012-10-17";
+/// It has no variables.
+const OLD_VERSION: &str = "2008-10-17";
+
+#[derive(Debug)]
+pub struct Policy {
+    pub(super) statements: Vec<Statement>,
+    /// The position of each statement with that of its resource, by the resource's literal start.
+    resources: PrefixIndex<(usize, usize)>,
+    /// Those that any statement covers.
+    actions: ActionSet,
+    pub dialect: Dialect,
+    /// Of its principals.
+    bindings: Bindings,
+}
+
+impl Policy {
+    /// The policy of a user, a group, a role or a session.
+    pub(crate) fn for_identity(text: &str) -> Result<Self, String> {
+        Self::in_dialect(text, Dialect::Aws)
+    }
+
+    /// The same for a managed policy, or that of an access key.
+    pub fn in_dialect(text: &str, dialect: Dialect) -> Result<Self, String> {
+        Self::parse(text, dialect, |members, position, expansions| {
+            let members = match dialect {
+                Dialect::Aws => Some(members),
+                Dialect::Minio => minio_dialect::translate(members)?,
+            };
+            let refuse = |_| Err("only a bucket policy has a Principal".to_owned());
+            members
+                .map(|members| Statement::parse(members, position, expansions, refuse))
+                .transpose()
+        })
+    }
+
+    pub fn for_bucket(text: &str, bucket: &str) -> Result<Self, String> {
+        let arn = format!("{S3_ARN}{bucket}");
+        let is_in_bucket = |pattern: &Pattern| match pattern.literal_start().strip_prefix(&arn) {
+            Some(rest) => rest.is_empty() || rest.starts_with('/'),
+            None => !pattern.is_fixed() && arn.starts_with(pattern.literal_start()),
+        };
+        Self::parse(text, Dialect::Aws, |members, position, expansions| {
+            let statement = Statement::parse(members, position, expansions, parse_principals)?;
+            if statement.principals.is_none() {
+                return Err("Principal is required".to_owned());
+            }
+            match statement.resources.items.iter().all(is_in_bucket) {
+                true => Ok(Some(statement)),
+                false => Err(format!("every resource must be {arn} or begin with {arn}/")),
+            }
+        })
+    }
+
+    /// `parse_statement` gets each statement with its position, and may find that it has no effect.
+    pub(super) fn parse(
+        text: &str,
+        dialect: Dialect,
+        parse_statement: impl Fn(Members, usize, &mut Expansions) -> Result<Option<Statement>, String>,
+    ) -> Result<Self, String> {
+        if text.len() > MAX_POLICY_BYTES {
+            return Err(format!("it has {} bytes; the limit is {MAX_POLICY_BYTES}", text.len()));
+        }
+        let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
+        let mut members = json.map_err(|error| error.to_string())?.into_object("a policy")?;
+        let version = members.remove("Version").map(|it| it.into_text("Version")).transpose()?;
+        match version.as_deref().unwrap_or(OLD_VERSION) {
+            VERSION => {}
+            "" | OLD_VERSION if dialect == Dialect::Minio => {}
+            OLD_VERSION if !text.contains("${") => {}
+            OLD_VERSION => return Err(format!("variables require \"Version\": \"{VERSION}\"")),
+            other => return Err(format!("Version must be {VERSION}, not {other:?}")),
+        }
+        // MinIO writes `ID`.
+        for name in ["Id", "ID"] {
+            members.remove(name).map(|id| id.into_text(name)).transpose()?;
+        }
+        let statements = members.remove("Statement");
+        refuse_remaining(&members)?;
+        let statements = statements.ok_or("Statement is required")?.into_list("Statement")?;
+        let mut expansions = Expansions::default();
+        let parse = |(json, position): (Json, usize)| {
+            let members = json.into_object("a statement");
+            let statement = members.and_then(|it| parse_statement(it, position, &mut expansions));
+            statement.map_err(|cause| format!("statement {position}: {cause}")).transpose()
+        };
+        let statements =
+            statements.into_iter().zip(1..).filter_map(parse).collect::<Result<_, _>>();
+        Ok(Self::new(statements?, dialect))
+    }
+
+    pub fn bound_to(self, bindings: Bindings) -> Self {
+        Self { bindings, ..self }
+    }
+
+    fn new(mut statements: Vec<Statement>, dialect: Dialect) -> Self {
+        statements.iter_mut().for_each(|statement| statement.dialect = dialect);
+        let mut by_prefix = BTreeMap::<_, Vec<_>>::new();
+        for (position, Statement { resources, .. }) in statements.iter().enumerate() {
+            if resources.is_negated {
+                by_prefix.entry("").or_default().push((position, 0));
+                continue;
+            }
+            for (index, pattern) in resources.items.iter().enumerate() {
+                by_prefix.entry(pattern.literal_start()).or_default().push((position, index));
+            }
+        }
+        let actions = statements.iter().fold(ActionSet::default(), |all, it| all.union(it.actions));
+        Self {
+            resources: PrefixIndex::new(by_prefix),
+            statements,
+            actions,
+            dialect,
+            bindings: Bindings::default(),
+        }
+    }
+
+    /// The first Deny statement that applies, or else the first Allow statement that does and may grant.
+    ///
+    /// The result means nothing if the query's work is aborted afterwards.
+    pub(crate) fn deciding(
+        &self,
+        query: &Query<'_>,
+        may_grant: impl Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        let may_decide = |it: &Statement| it.effect == Effect::Deny || may_grant(it);
+        if self.dialect == Dialect::Minio && query.action.is_s3() {
+            return self.deciding_as_minio(query, &may_decide);
+        }
+        self.first_applying(query.action, query, may_decide)
+    }
+
+    fn deciding_as_minio(
+        &self,
+        query: &Query<'_>,
+        may_decide: &dyn Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        if let OnMinio::AsksForeign(name) = query.on_minio {
+            let query = Query { arn: &query.on_minio.arn_for(query.action, query.arn), ..*query };
+            let applies = |it: &&Statement| {
+                may_decide(it)
+                    && query.work.spend(200 * it.action_names.items.len())
+                    && it.covers_foreign(name)
+                    && (0..it.resources.items.len()).any(|resource| it.applies_by(resource, &query))
+            };
+            return self.statements.iter().filter(applies).min_by_key(|it| it.effect);
+        }
+        let ask = |action: Action, counts: &dyn Fn(&Statement) -> bool| {
+            query.work.spend(20 + query.arn.len() / 8);
+            let arn = query.on_minio.arn_for(action, query.arn);
+            // Each action there has the condition keys of its variant for versions.
+            let keys_of = action.on_version(Some(""));
+            let counts = |it: &Statement| counts(it) && may_decide(it);
+            self.first_applying(action, &Query { action: keys_of, arn: &arn, ..*query }, counts)
+        };
+        let (action, denies) = (query.action, |it: &Statement| it.effect == Effect::Deny);
+        let by_counterpart = match query.on_minio.action_for(action) {
+            Some(asked) => ask(asked, &|_| true),
+            None => ask(Action::PutBucketPolicy, &denies).or_else(|| ask(action, &denies)),
+        };
+        let by_own_name = match action {
+            Action::ListBucketVersions => ask(action, &|_| true),
+            Action::DeleteObjectVersion => ask(action, &denies),
+            // MinIO refuses a policy that spells such an action out, so it was written for this store.
+            _ if minio_actions::substitute(action).is_some() => {
+                ask(action, &|it| it.spells_out(action))
+            }
+            _ => None,
+        };
+        by_counterpart.into_iter().chain(by_own_name).min_by_key(|statement| statement.effect)
+    }
+
+    /// Among the statements that cover `action` and count, with Deny statements first.
+    fn first_applying(
+        &self,
+        action: Action,
+        query: &Query<'_>,
+        counts: impl Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        if !(query.work.spend(4) && self.actions.contains(action)) {
+            return None;
+        }
+        let is_successor =
+            query.user.is_some_and(|name| self.bindings.is_successor(name, query.generation));
+        let candidates = self.resources.candidates(query.arn, query.work);
+        let mut found = None;
+        for &(position, resource) in candidates.take_while(|_| query.work.spend(4)) {
+            let statement = &self.statements[position];
+            let rank = (statement.effect, position);
+            if statement.actions.contains(action)
+                && found.is_none_or(|best| rank < best)
+                && counts(statement)
+                && statement.names_caller(query, is_successor)
+                && (statement.applies_by(resource, query)
+                    || statement.denies_service_account(resource, query))
+            {
+                found = Some(rank);
+            }
+        }
+        found.map(|(_, position)| &self.statements[position])
+    }
+
+    /// The users, roles and providers that it names.
+    pub(crate) fn principals(&self) -> Vec<&str> {
+        let names = self.statements.iter().flat_map(Statement::principal_names);
+        let names: BTreeSet<_> = names.filter(|name| *name != "*").collect();
+        names.into_iter().collect()
+    }
+
+    /// Whether it names a deleted principal whose name this one has now.
+    pub(crate) fn names_predecessor(&self, name: &str, generation: u64) -> bool {
+        self.bindings.is_successor(name, generation) && self.principals().contains(&name)
+    }
+
+    /// For an edit of `old`. A name whose statements stay as they were keeps meaning the same principal.
+    pub fn keep_bindings_of(&self, old: &Self, bindings: &mut Bindings) {
+        let about = |policy: &Self, name: &str| {
+            let names_it = |it: &&Statement| it.principal_names().any(|it| it == name);
+            policy
+                .statements
+                .iter()
+                .filter(names_it)
+                .map(Statement::meaning)
+                .collect::<BTreeSet<_>>()
+        };
+        bindings.revert_to(&old.bindings, |name| about(self, name).is_subset(&about(old, name)));
+    }
+
+    pub(crate) fn has_allow(&self) -> bool {
+        self.statements.iter().any(|it| it.effect == Effect::Allow)
+    }
+
+    /// Whether an Allow statement covers the action, on whatever resource.
+    pub fn may_allow(&self, action: Action) -> bool {
+        self.statements.iter().any(|it| it.effect == Effect::Allow && it.actions.contains(action))
+    }
+
+    /// The users and roles that its Deny statements name.
+    pub fn denied_users(&self) -> BTreeSet<&str> {
+        let denying = self.statements.iter().filter(|it| it.effect == Effect::Deny);
+        denying.flat_map(Statement::principal_names).filter(|name| *name != "*").collect()
+    }
+
+    /// Whether both have the same statements, in whatever order and spelling.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let meanings = |policy: &Self| {
+            policy.statements.iter().map(Statement::meaning).collect::<BTreeSet<_>>()
+        };
+        self.dialect == other.dialect && meanings(self) == meanings(other)
+    }
+
+    pub fn is_public(&self) -> bool {
+        self.statements.iter().any(|statement| statement.is_public)
+    }
+}

@@ -1,0 +1,92 @@
+//! Finds where a policy that is written for MinIO may refuse a request here that it allows there.
+
+use std::collections::BTreeSet;
+
+use super::{
+    action::Action::*,
+    condition::Condition,
+    document::Policy,
+    key::Key,
+    statement::{Effect, Statement},
+};
+
+/// Whatever the policy. Earlier releases of MinIO do not ask for the first, and none for the second unless a lock is in
+/// the way.
+pub const ALWAYS_STRICTER: &str = "uploads with a legal hold, which need s3:PutObjectLegalHold, and deletes of versions that ask to bypass governance, which need s3:BypassGovernanceRetention";
+
+const UPLOADS: &[&str] = &[
+    "AbortMultipartUpload",
+    "CompleteMultipartUpload",
+    "CopyObject",
+    "CreateMultipartUpload",
+    "ListParts",
+    "PostObject",
+    "PutObject",
+    "UploadPart",
+    "UploadPartCopy",
+];
+const ON_VERSIONS: &[&str] = &[
+    "CopyObject",
+    "DeleteObjectTagging",
+    "DeleteObjects",
+    "GetObject",
+    "GetObjectAttributes",
+    "GetObjectLegalHold",
+    "GetObjectRetention",
+    "GetObjectTagging",
+    "HeadObject",
+    "ListObjectVersions",
+    "ListObjectsV2",
+    "PutObjectLegalHold",
+    "PutObjectRetention",
+    "PutObjectTagging",
+    "UploadPartCopy",
+];
+
+/// By the names of the route table.
+pub fn stricter_operations(policy: &Policy) -> BTreeSet<&'static str> {
+    let conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
+    policy
+        .statements
+        .iter()
+        .flat_map(of_statement)
+        .chain(conditions.flat_map(of_condition))
+        .collect()
+}
+
+/// Those in which its key may have another value there.
+fn of_condition(condition: &Condition) -> Vec<&'static str> {
+    match condition.key {
+        Key::Parameter(_) => vec!["GetObjectAttributes", "ListObjectVersions", "ListObjectsV2"],
+        Key::VersionId if condition.tells_empty_from_absent() => {
+            vec!["every operation"]
+        }
+        Key::VersionId => {
+            vec!["CopyObject", "DeleteObjects", "ListObjectVersions", "UploadPartCopy"]
+        }
+        Key::ExistingTag(_) | Key::RequestTag(_) | Key::RequestTagKeys => {
+            [UPLOADS, ON_VERSIONS].concat()
+        }
+        Key::Header(_) => UPLOADS.to_vec(),
+        Key::LockMode | Key::LegalHold | Key::RetainUntil | Key::RemainingRetentionDays => {
+            [UPLOADS, &["PutObjectLegalHold"]].concat()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn of_statement(statement: &Statement) -> Vec<&'static str> {
+    let (covers, is_deny) =
+        (|action| statement.actions.contains(action), statement.effect == Effect::Deny);
+    // Where either of two actions suffices there, only the first does here.
+    let relies_on_other = |first: bool, other: bool| first != other && first == is_deny;
+    let cases: [(bool, &[&str]); 3] = [
+        (is_deny && covers(ListBucket) != covers(ListBucketVersions), &["ListObjectVersions"]),
+        (
+            relies_on_other(covers(ListBucket), statement.covers_foreign("s3:headbucket")),
+            &["HeadBucket"],
+        ),
+        (covers(PutObjectRetention) != covers(BypassGovernanceRetention), &["PutObjectRetention"]),
+    ];
+    cases.into_iter().filter(|(holds, _)| *holds).flat_map(|(_, names)| names).copied().collect()
+}

@@ -1,0 +1,189 @@
+//! What the rows of all identities share: names, tags, limits, and one order of changes.
+//!
+//! A change that can add a reference or a row depends on the row `I`, and rewrites it. So a deletion can scan for
+//! references, and a creation can count, without an index.
+
+use crate::{
+    error::{AccountFault, Error, Result},
+    metadata::{
+        codec::RowValue,
+        identity::{self, IdentityKind, LastChange},
+        keys::{self, Table},
+        level::require_identities,
+        rows::Tags,
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+/// The claim that lists a token's groups.
+pub const GROUPS_CLAIM_TAG: &str = "dulse:groups-claim";
+/// Followed by one of the provider's groups. The value is the group that its members join here.
+pub(crate) const MAPPING_TAG: &str = "dulse:group:";
+/// The console offers to sign in with a provider that has both.
+pub const CONSOLE_TAGS: [&str; 2] = ["dulse:console-client-id", "dulse:console-role"];
+/// Of groups, of roles and of managed policies.
+const MAX_OF_A_KIND: usize = 5_000;
+const MAX_TAGS: usize = 20;
+/// Besides the other tags.
+const MAX_MAPPINGS: usize = 50;
+const MAX_TAG_KEY_BYTES: usize = 128;
+const MAX_TAG_VALUE_BYTES: usize = 256;
+const MAX_DESCRIPTION_BYTES: usize = 1_000;
+
+pub fn invalid(message: String) -> Error {
+    Error::Account(AccountFault::InvalidInput, message)
+}
+
+pub(crate) fn over_limit(message: String) -> Error {
+    Error::Account(AccountFault::OverLimit, message)
+}
+
+pub(crate) fn in_use(message: String) -> Error {
+    Error::Account(AccountFault::InUse, message)
+}
+
+pub fn missing(kind: IdentityKind, name: &str) -> Error {
+    Error::Account(AccountFault::NotFound, format!("the {kind} {name:?} does not exist"))
+}
+
+pub fn taken(kind: IdentityKind, name: &str) -> Error {
+    Error::Account(AccountFault::Exists, format!("the {kind} {name} already exists"))
+}
+
+pub fn now_ms(store: &Store) -> u64 {
+    store.clock.wall_ns() / 1_000_000
+}
+
+/// With AWS's limits.
+pub fn check_name(kind: IdentityKind, name: &str) -> Result<()> {
+    let max_chars = if matches!(kind, IdentityKind::User | IdentityKind::Role) { 64 } else { 128 };
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
+    if (1..=max_chars).contains(&name.len()) && name.bytes().all(is_valid) {
+        return Ok(());
+    }
+    let rule = format!("use 1 to {max_chars} letters, digits and characters of +=,.@_-");
+    Err(invalid(format!("invalid {kind} name {name:?}: {rule}")))
+}
+
+pub(crate) fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()> {
+    let is_unprintable = |char: char| {
+        (char.is_control() && !"\t\n\r".contains(char)) || "\u{fffe}\u{ffff}".contains(char)
+    };
+    match text.len() <= max_bytes && !text.contains(is_unprintable) {
+        true => Ok(()),
+        false => Err(invalid(format!(
+            "{what} can have at most {max_bytes} bytes, and no control characters"
+        ))),
+    }
+}
+
+pub(crate) fn check_description(text: &str) -> Result<()> {
+    check_text("a description", text, MAX_DESCRIPTION_BYTES)
+}
+
+pub fn check_tags(kind: IdentityKind, tags: &Tags) -> Result<()> {
+    let (mappings, tags): (Vec<_>, Vec<_>) = tags.iter().partition(|(key, _)| {
+        kind == IdentityKind::Role && key.starts_with(MAPPING_TAG) && *key != MAPPING_TAG
+    });
+    if mappings.len() > MAX_MAPPINGS {
+        return Err(over_limit(format!("a role can map at most {MAX_MAPPINGS} groups")));
+    }
+    for (key, group) in mappings {
+        check_text("a provider's group", &key[MAPPING_TAG.len()..], identity::MAX_NAME_BYTES)?;
+        check_name(IdentityKind::Group, group)?;
+    }
+    if tags.len() > MAX_TAGS {
+        return Err(over_limit(format!("a {kind} can have at most {MAX_TAGS} tags")));
+    }
+    let settings: &[&str] = match kind {
+        IdentityKind::Role => &[GROUPS_CLAIM_TAG],
+        IdentityKind::Provider => &CONSOLE_TAGS,
+        _ => &[],
+    };
+    for (key, value) in tags {
+        check_text("a tag's key", key, MAX_TAG_KEY_BYTES)?;
+        check_text("a tag's value", value, MAX_TAG_VALUE_BYTES)?;
+        if key.is_empty()
+            || (key.to_ascii_lowercase().starts_with("dulse:") && !settings.contains(&&**key))
+        {
+            return Err(invalid(format!("the tag {key:?} is empty, or is no setting of a {kind}")));
+        }
+    }
+    Ok(())
+}
+
+/// Makes a commit conflict with every other that calls this. Call it before scanning.
+pub(crate) async fn serialize(txn: &mut Transaction<'_>) -> Result<()> {
+    require_identities(txn.catalog).await?;
+    txn.get::<LastChange>(Table::IdentityChanges.prefix()).await?;
+    txn.writes.put(Table::IdentityChanges.prefix(), &LastChange { nonce: rand::random() })
+}
+
+/// Remembers the name, which AssumeRole would otherwise take for a placeholder.
+pub(crate) fn mark_role_deleted(txn: &mut Transaction<'_>, name: &str) -> Result<()> {
+    txn.writes.put(Table::IdentityChanges.key(name), &LastChange { nonce: 0 })
+}
+
+/// The names of all rows of a table, in order.
+pub(super) async fn names(store: &Store, table: Table) -> Result<Vec<String>> {
+    let mut walk = store.walk(table.prefix()).heads_only().page_size(MAX_OF_A_KIND);
+    let mut names = Vec::new();
+    while let Some((key, _)) = walk.next_row().await? {
+        names.push(keys::name_of(&key).to_owned());
+    }
+    Ok(names)
+}
+
+/// Fails unless there is room for a group, role, policy or provider of this name.
+pub(crate) async fn reserve(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    kind: IdentityKind,
+    name: &str,
+) -> Result<()> {
+    serialize(txn).await?;
+    let limit = if kind == IdentityKind::Provider { 100 } else { MAX_OF_A_KIND };
+    let existing = names(store, kind.table()).await?;
+    if existing.iter().any(|other| other == name) {
+        return Err(taken(kind, name));
+    }
+    match existing.len() < limit {
+        true => Ok(()),
+        false => {
+            Err(over_limit(format!("cannot create the {kind}: a cluster can have at most {limit}")))
+        }
+    }
+}
+
+pub async fn require<T: RowValue>(store: &Store, kind: IdentityKind, name: &str) -> Result<T> {
+    identity::find(store.catalog(), kind, name).await?.ok_or_else(|| missing(kind, name))
+}
+
+/// Like [`require`], and makes a commit depend on the row.
+pub(crate) async fn read<T: RowValue>(
+    txn: &mut Transaction<'_>,
+    kind: IdentityKind,
+    name: &str,
+) -> Result<T> {
+    let row = match name.len() <= identity::MAX_NAME_BYTES {
+        true => txn.get(kind.key(name)).await?,
+        false => None,
+    };
+    row.map(|row| row.value).ok_or_else(|| missing(kind, name))
+}
+
+/// Up to `count` rows, in order, from the name `first` on.
+pub async fn list<T: RowValue>(
+    store: &Store,
+    kind: IdentityKind,
+    first: &str,
+    count: usize,
+) -> Result<Vec<(String, T)>> {
+    let rows = store.walk(kind.table().prefix()).starting_at(kind.key(first)).take(count).await?;
+    Ok(rows.into_iter().map(|row| (keys::name_of(&row.key).to_owned(), row.value)).collect())
+}
+
+pub async fn all<T: RowValue>(store: &Store, kind: IdentityKind) -> Result<Vec<(String, T)>> {
+    list(store, kind, "", usize::MAX).await
+}

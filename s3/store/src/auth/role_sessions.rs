@@ -1,0 +1,123 @@
+//! The sessions of roles. Like those of [users](super::sessions), they have no rows.
+//!
+//! The role's secret joins the parent's, if any. The token names the role, the provider and the groups with
+//! their ids, so that none of them is revived by creating another of the same name.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    loading::{self, Memberships},
+    policy::query::RoleSession,
+    principals::{Credential, Session},
+    registry::{self, over_limit},
+    roles::settings_of,
+    sessions::{self, MAX_TOKEN_BYTES, ParentId},
+};
+use crate::{
+    error::Result,
+    metadata::{
+        encryption::secret_keys::Owner,
+        identity::{self, Entity, IdentityKind, Provider},
+        session_salt,
+        store::Store,
+    },
+};
+
+/// The serialized names are a stored format, for as long as a session lasts.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RoleClaims {
+    pub role: String,
+    pub role_id: u64,
+    pub session_name: String,
+    pub access_key: String,
+    pub issued_ms: u64,
+    pub expires_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// The access key that asked for the session, if one did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent_id: Option<ParentId>,
+    /// Otherwise the name and the id of the provider whose token did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<(String, u64)>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: Memberships,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub claims: BTreeMap<String, String>,
+}
+
+/// As IAM shows it.
+pub fn role_id(id: u64) -> String {
+    format!("AROA{id:016X}")
+}
+
+impl RoleClaims {
+    /// Gives the session its access key, and returns it with its token.
+    pub async fn issue(
+        mut self,
+        store: &Store,
+        parent: Option<&Credential>,
+    ) -> Result<(Credential, String)> {
+        self.access_key = sessions::access_key(store.random());
+        let token = sessions::encode(&self, self.policy.as_deref())?;
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(over_limit(format!(
+                "the session token would exceed {MAX_TOKEN_BYTES} bytes: use a shorter policy, or fewer groups"
+            )));
+        }
+        session_salt::ensure(store).await?;
+        let gone = registry::missing(IdentityKind::Role, &self.role);
+        Ok((self.into_credential(store, &token, parent).await?.ok_or(gone)?, token))
+    }
+
+    /// None if the role or the provider is gone. The caller finds the parent, if the token names one.
+    pub(crate) async fn into_credential(
+        self,
+        store: &Store,
+        token: &str,
+        parent: Option<&Credential>,
+    ) -> Result<Option<Credential>> {
+        // The id is no secret of the session, but a stranger's token ends here.
+        let role =
+            identity::find::<Entity>(store.catalog(), IdentityKind::Role, &self.role).await?;
+        let Some(role) = role.filter(|role| role.id == self.role_id) else { return Ok(None) };
+        if let Some((name, id)) = &self.provider {
+            let provider =
+                identity::find::<Provider>(store.catalog(), IdentityKind::Provider, name).await?;
+            if provider.is_none_or(|provider| provider.id != *id) {
+                return Ok(None);
+            }
+        }
+        let user = loading::load(store, IdentityKind::Role, &self.role, &self.groups).await?;
+        let Some((user, salt)) =
+            user.filter(|it| it.id == role.id).zip(session_salt::find(store).await?)
+        else {
+            return Ok(None);
+        };
+        let Ok(policy) = sessions::parse_policy(self.policy.as_deref()) else { return Ok(None) };
+        let secret =
+            settings_of(&self.role, &role)?.secret.open(&store.keyring, Owner::Role(&self.role))?;
+        // So a new secret of the parent, or another key of its name, revokes the session.
+        let secret = secret + parent.map_or("", |parent| &parent.secret_key);
+        let session = RoleSession {
+            user_id: format!("{}:{}", role_id(role.id), self.session_name),
+            name: self.session_name,
+            issued_secs: self.issued_ms / 1_000,
+            claims: self.claims,
+        };
+        Ok(Some(Credential {
+            access_key: self.access_key,
+            secret_key: sessions::secret_key(&salt, &secret, token),
+            created_ms: None,
+            expires_ms: Some(self.expires_ms),
+            user: Arc::new(user),
+            key_policy: None,
+            session: Some(Session { policy, role: Some(session) }),
+        }))
+    }
+}

@@ -1,0 +1,221 @@
+//! Access keys as MinIO has them: with a chosen name and secret, and optionally with a policy that narrows them.
+//!
+//! A MinIO user is a user here together with the key of the same name. Its other keys are its service accounts.
+
+use std::ops::RangeInclusive;
+
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::{
+    accounts::{self, no_such_key},
+    admission, entities,
+    registry::{self, check_text, invalid},
+    sessions,
+};
+use crate::{
+    error::{AccountFault, Error, Result},
+    metadata::{
+        access_keys::{self, AccessKey, Identity, Keys},
+        identity::{Dialect, Entity, IdentityKind::User},
+        keys::Table,
+        store::Store,
+    },
+};
+
+const ACCESS_KEY_BYTES: RangeInclusive<usize> = 3..=64;
+const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
+/// These are MinIO's limits.
+const MAX_POLICY_BYTES: usize = 4 << 10;
+const MAX_NAME_BYTES: usize = 32;
+const MAX_DESCRIPTION_BYTES: usize = 256;
+
+pub fn check_access_key(access_key: &str) -> Result<()> {
+    // Others would be taken for separators in an Authorization header.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
+    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(is_plain) {
+        return Err(invalid(
+            "the access key must have 3 to 64 letters, digits and characters of ._-@+".to_owned(),
+        ));
+    }
+    match sessions::is_temporary(access_key) {
+        true => Err(invalid("the access key has the prefix of temporary credentials".to_owned())),
+        false => Ok(()),
+    }
+}
+
+fn check_secret_key(secret_key: &str) -> Result<()> {
+    match SECRET_KEY_BYTES.contains(&secret_key.len()) && !secret_key.contains(char::is_control) {
+        true => Ok(()),
+        false => Err(invalid(
+            "the secret key must have 8 to 128 bytes, and no control characters".to_owned(),
+        )),
+    }
+}
+
+async fn check_settings(store: &Store, key: &AccessKey) -> Result<()> {
+    check_text("a key's name", &key.name, MAX_NAME_BYTES)?;
+    check_text("a key's description", &key.description, MAX_DESCRIPTION_BYTES)?;
+    match &key.policy {
+        Some(text) if text.len() > MAX_POLICY_BYTES => Err(Error::MalformedPolicy(format!(
+            "a key's policy must not exceed {MAX_POLICY_BYTES} bytes"
+        ))),
+        Some(text) => admission::in_dialect(store, text, Dialect::Minio).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Whether a policy is MinIO's way to say that a key has none.
+pub fn is_empty_policy(policy: &serde_json::Value) -> bool {
+    let has_no_statement = |members: &serde_json::Map<_, _>| {
+        let statements = members.get("Statement").unwrap_or(&serde_json::Value::Null);
+        let has_version = members.get("Version").is_some_and(|version| version != "");
+        (statements.is_null() || statements.as_array().is_some_and(Vec::is_empty))
+            && !has_version
+            && members.keys().all(|name| ["ID", "Statement", "Version"].contains(&&**name))
+    };
+    policy.is_null() || policy.as_object().is_some_and(has_no_statement)
+}
+
+/// In milliseconds. MinIO writes a time up to the start of 1970 for a key that never expires.
+pub fn parse_expiration(text: &str) -> Result<Option<u64>> {
+    let time = OffsetDateTime::parse(text, &Rfc3339);
+    let time = time.map_err(|_| {
+        invalid("an expiration must be a time such as 2030-01-31T12:00:00Z".to_owned())
+    })?;
+    Ok(u64::try_from(time.unix_timestamp()).ok().filter(|secs| *secs > 0).map(|secs| secs * 1_000))
+}
+
+/// A key that is not stored yet, of a user or of the gateways' root key.
+pub fn draft(store: &Store, holder: &str, is_root: bool, secret_key: String) -> AccessKey {
+    let (holder, created_ms) = (Some(holder.to_owned()), Some(registry::now_ms(store)));
+    match is_root {
+        true => AccessKey { root: holder, created_ms, ..Identity::all(secret_key).into() },
+        false => AccessKey { user: holder, created_ms, secret_key, ..AccessKey::default() },
+    }
+}
+
+fn taken(access_key: &str) -> Error {
+    Error::Account(
+        AccountFault::Exists,
+        format!("a user or access key named {access_key} already exists"),
+    )
+}
+
+pub async fn create(store: &Store, access_key: &str, key: &AccessKey) -> Result<()> {
+    check_access_key(access_key)?;
+    check_secret_key(&key.secret_key)?;
+    check_settings(store, key).await?;
+    let mut txn = store.begin();
+    loop {
+        registry::serialize(&mut txn).await?;
+        let namesakes =
+            txn.lookup([Table::AccessKeys.key(access_key), User.key(access_key)]).await?;
+        if namesakes.iter().any(|found| found.row.is_some()) {
+            return Err(taken(access_key));
+        }
+        if let Some(user) = &key.user {
+            accounts::stage_member(store, &mut txn, user).await?;
+        }
+        access_keys::stage_with_secret(&mut txn, &store.keyring, access_key, key.clone()).await?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Changes a key, or with `None` deletes it, provided that it still is this holder's.
+pub async fn edit(
+    store: &Store,
+    (holder, access_key): (&str, &str),
+    secret_key: Option<&str>,
+    change: impl Fn(AccessKey) -> Option<AccessKey>,
+) -> Result<()> {
+    secret_key.map_or(Ok(()), check_secret_key)?;
+    let (mut txn, row_key) = (store.begin(), Table::AccessKeys.key(access_key));
+    loop {
+        registry::serialize(&mut txn).await?;
+        let found = txn.get::<AccessKey>(row_key.clone()).await?.map(|row| row.value);
+        let found = found
+            .filter(|key| key.holder(access_key) == holder)
+            .ok_or_else(|| no_such_key(access_key))?;
+        match change(found.clone()) {
+            None => access_keys::stage_deletion(&mut txn, access_key, &found).await?,
+            Some(key) => {
+                check_settings(store, &key).await?;
+                match secret_key.map(str::to_owned) {
+                    Some(secret_key) => {
+                        let key = AccessKey { secret_key, ..key };
+                        access_keys::stage_with_secret(&mut txn, &store.keyring, access_key, key)
+                            .await?;
+                    }
+                    None => txn.writes.put(row_key.clone(), &key)?,
+                }
+            }
+        }
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// What [`put_user`] does about a user that exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    Refuse,
+    Update,
+}
+
+/// A new secret makes a working key. The same one must not undo a revocation, because set-up scripts are repeated.
+fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> Result<AccessKey> {
+    let is_new = !key.secret(&store.keyring, name).is_ok_and(|old| old == secret_key);
+    let key = AccessKey { secret_key: secret_key.to_owned(), ..key };
+    if is_new {
+        return Ok(AccessKey { expires_ms: None, is_inactive: false, ..key });
+    }
+    match key.is_inactive || key.has_expired(registry::now_ms(store)) {
+        true => Err(invalid(format!(
+            "the access key {name} has expired or was deactivated: give it a new secret key"
+        ))),
+        false => Ok(key),
+    }
+}
+
+/// Creates or updates a user and the key of the same name, in one commit.
+pub async fn put_user(
+    store: &Store,
+    Keys { access_key: name, secret_key }: &Keys,
+    existing: Existing,
+    change: impl Fn(&mut Entity),
+) -> Result<()> {
+    check_access_key(name)?;
+    check_secret_key(secret_key)?;
+    let mut txn = store.begin();
+    loop {
+        registry::serialize(&mut txn).await?;
+        let [user, key] = txn.lookup([User.key(name), Table::AccessKeys.key(name)]).await?;
+        let (user, key) =
+            (user.decode::<Entity>()?, key.decode::<AccessKey>()?.map(|row| row.value));
+        let before = match user {
+            None => accounts::check_new_user(store, &mut txn, name)
+                .await
+                .map(|()| entities::blank(store))?,
+            Some(_) if existing == Existing::Refuse => return Err(taken(name)),
+            Some(_) if key.as_ref().is_some_and(|key| key.user.as_ref() != Some(name)) => {
+                return Err(taken(name));
+            }
+            Some(user) if key.is_some() => user.value,
+            Some(user) => {
+                accounts::stage_member(store, &mut txn, name).await.map(|_| user.value)?
+            }
+        };
+        let mut user = before.clone();
+        change(&mut user);
+        entities::stage(&mut txn, (User, name), &before, &user).await?;
+        let key = key.unwrap_or_else(|| draft(store, name, false, String::new()));
+        let key = with_secret(store, name, key, secret_key)?;
+        access_keys::stage_with_secret(&mut txn, &store.keyring, name, key).await?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}

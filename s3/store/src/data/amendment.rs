@@ -1,0 +1,137 @@
+//! Replacing an object's metadata without writing its bytes again.
+//!
+//! The row keeps its needles and gains an *amendment*: an empty needle whose record tells a rebuild the new
+//! stamp and metadata. Each attempt to commit writes its own, so their stamps are in the order of the commits.
+
+use bytes::Bytes;
+use dulse_catalog::FeatureLevel;
+
+use super::{
+    arrival::Arrival,
+    fids::make_incomplete,
+    ingest::{VersionHook, store_bytes},
+    record::Record,
+    storage::Storage,
+    write::release_on_error,
+};
+use crate::{
+    error::Result,
+    metadata::{
+        encryption::{
+            bucket_default,
+            envelope::{self, Sse},
+        },
+        events::{
+            kind::Kind,
+            outbox::{self, Change},
+        },
+        history::{History, Preconditions},
+        keys::ObjectPath,
+        object_lock,
+        objects::{Purpose, read_history},
+        rows::{Object, ObjectMetadata},
+        store::Store,
+        uploads,
+    },
+};
+
+/// A copy of an object onto itself.
+pub struct SelfCopy<'a> {
+    pub path: ObjectPath<'a>,
+    /// As the request has read it, with the digests that clients see.
+    pub source: &'a Object,
+    pub metadata: &'a ObjectMetadata,
+    pub preconditions: Preconditions,
+    /// None for the bucket's default.
+    pub sse: Option<&'a Sse>,
+    pub on_version: VersionHook,
+}
+
+/// Returns the amended version, with the digests that clients see. None if the bytes have to be copied.
+pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Object>> {
+    let (store, SelfCopy { path, source, .. }) = (&storage.store, &copy);
+    // If the earlier stamp or tags came back, a lifecycle rule could expire the only copy of the bytes.
+    let (mut txn, mut turn) = (store.begin().anchored(), None);
+    loop {
+        let history = read_history(&mut txn, *path, Purpose::Put).await?;
+        let now = store.now().await?;
+        let Some(current) = amendable(store, &history, &copy).await? else { return Ok(None) };
+        object_lock::require_future(copy.metadata.retention, now)?;
+        let arrival =
+            Arrival::Upload { metadata: copy.metadata, preconditions: &copy.preconditions };
+        let metadata = arrival.admit(store, &history, now)?.metadata;
+        let amended = Object { stamp: now.stamp(), metadata, origin: None, ..current };
+        let mut version = history.next_version(amended);
+        (copy.on_version)(&history.bucket, &version)?;
+
+        let record = Record::amending(*path, &version).in_bucket(&history.bucket);
+        let needle = store_bytes(storage, &record, Bytes::new()).await?;
+        version.amendment = Some(needle.fid);
+        let mut needles = vec![needle];
+        let commit = async {
+            let earlier = history.amend(&mut txn.writes, &version, now)?;
+            earlier.enqueue(&mut txn.writes, now.garbage_due_ms)?;
+            outbox::stage(store, &mut txn, Change::new(Kind::Copy, &history, &version)).await?;
+            let is_committed = storage.fids.commit(store, &mut txn, &mut needles).await?;
+            if !is_committed {
+                // The next attempt may reject the request, and then no rebuild must apply this one.
+                make_incomplete(store, &*storage.needles, &mut needles).await?;
+            }
+            Ok(is_committed)
+        };
+        if release_on_error(storage, commit.await, needles).await? {
+            let (etag, checksums) = (source.etag.clone(), source.checksums.clone());
+            return Ok(Some(Object { etag, checksums, ..version }));
+        }
+        store.turns.wait(*path, &mut turn).await;
+    }
+}
+
+/// The source as it is stored, if it is still current and a copy would gain nothing.
+async fn amendable(
+    store: &Store,
+    history: &History<'_>,
+    copy: &SelfCopy<'_>,
+) -> Result<Option<Object>> {
+    let Some(current) = history.current.as_ref().map(|row| &row.value) else { return Ok(None) };
+    let is_amendable = store.has_level(FeatureLevel::CONVERGENCE)
+        && history.bucket.versioning.is_none()
+        && current.id.is_some()
+        && current.data == copy.source.data
+        && keeps_encryption(store, history, current, copy.sse)?
+        && !needs_repair(store, current).await?;
+    Ok(is_amendable.then(|| current.clone()))
+}
+
+/// Whether a copy would get the same mode, and the same customer's key or version of a master key.
+fn keeps_encryption(
+    store: &Store,
+    history: &History<'_>,
+    current: &Object,
+    requested: Option<&Sse>,
+) -> Result<bool> {
+    let sse = match requested {
+        Some(requested) => Some(requested.clone()),
+        None => bucket_default::of(&history.bucket)?,
+    };
+    let keyring = &store.keyring;
+    Ok(match (current.encryption.as_deref(), sse) {
+        (None, None) => true,
+        (Some(stored), Some(sse)) => {
+            sse.wrapping_key(keyring)?.0 == stored.wrapped_by
+                && envelope::unlock(keyring, history.path, Some(stored), sse.customer_key()).is_ok()
+        }
+        (None, Some(_)) | (Some(_), None) => false,
+    })
+}
+
+/// A copy repairs a lost part row, and the ETag of an object that was rebuilt without its master key.
+async fn needs_repair(store: &Store, object: &Object) -> Result<bool> {
+    if let Some(upload) = &object.upload {
+        return Ok(uploads::parts(store, &upload.id).await?.len() != upload.count as usize);
+    }
+    Ok(object
+        .encryption
+        .as_ref()
+        .is_some_and(|it| it.master_key().is_some() && it.digests.is_none()))
+}

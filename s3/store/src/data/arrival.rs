@@ -1,0 +1,122 @@
+//! How a new version enters its key's history: as a client's upload, or with what it had in another store.
+
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        clock::Time,
+        garbage::Garbage,
+        history::{History, Preconditions},
+        keys,
+        object_lock::{self, Governance},
+        objects::Purpose,
+        rows::{NULL_VERSION, Object, ObjectMetadata, Origin},
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+#[derive(Clone, Copy)]
+pub enum Arrival<'a> {
+    /// It becomes the newest version, with the bucket's versioning state and default retention.
+    Upload {
+        metadata: &'a ObjectMetadata,
+        preconditions: &'a Preconditions,
+    },
+    Import(&'a Imported),
+}
+
+/// A version or delete marker whose position and locks its source has decided.
+pub struct Imported {
+    pub stamp: u64,
+    pub origin: Origin,
+    pub metadata: ObjectMetadata,
+    /// The stamp of the key's newest version when the import last looked. Any other is a conflict.
+    pub newest: Option<u64>,
+}
+
+impl Imported {
+    fn is_versioned(&self) -> bool {
+        self.origin.version != NULL_VERSION
+    }
+
+    fn check(&self, history: &History<'_>) -> Result<()> {
+        let is_replaceable = |null: &Object| null.origin.is_some() && null.stamp < self.stamp;
+        let replaced = history.null.as_ref().filter(|_| !self.is_versioned());
+        if history.newest().map(|newest| newest.value.stamp) != self.newest
+            || self.newest == Some(self.stamp)
+            || replaced.is_some_and(|null| !is_replaceable(&null.value))
+        {
+            return Err(Error::Contention);
+        }
+        if object_lock::is_used_by(&self.metadata) {
+            object_lock::require_enabled(&history.bucket)?;
+        }
+        Ok(())
+    }
+
+    fn insert(
+        &self,
+        txn: &mut Transaction<'_>,
+        history: &History<'_>,
+        object: Object,
+        now: Time,
+    ) -> Result<Object> {
+        if (object.is_versioned || object.is_marker) && history.bucket.versioning.is_none() {
+            return Err(Error::InvalidBucketState(
+                "the bucket has no versioning yet: repeat the import",
+            ));
+        }
+        let mut origin = Box::new(self.origin.clone());
+        if object.encryption.is_some() {
+            // It would confirm a guess at the plaintext.
+            origin.etag.clear();
+        }
+        let object = Object { origin: Some(origin), ..object };
+        txn.require_absent(keys::version(history.path, object.stamp));
+        if let Some(replaced) = history.insert(&mut txn.writes, &object)? {
+            object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
+            Garbage::of_object(replaced).enqueue(&mut txn.writes, now.garbage_due_ms)?;
+        }
+        Ok(object)
+    }
+}
+
+impl Arrival<'_> {
+    pub fn purpose(self) -> Purpose {
+        match self {
+            Self::Import(imported) if !imported.is_versioned() => Purpose::InsertNull,
+            Self::Import(_) | Self::Upload { .. } => Purpose::Put,
+        }
+    }
+
+    /// Checks that the version may join `history`, and returns it without content. It runs before the body
+    /// is read, and again for the state that the commit depends on.
+    pub fn admit(self, store: &Store, history: &History<'_>, now: Time) -> Result<Object> {
+        let (stamp, is_versioned, metadata) = match self {
+            Self::Upload { metadata, preconditions } => {
+                preconditions.check(history.current.as_ref(), &store.keyring)?;
+                let metadata = object_lock::apply_default(&history.bucket, metadata, now)?;
+                (now.stamp(), history.is_versioning_enabled(), metadata)
+            }
+            Self::Import(imported) => {
+                imported.check(history)?;
+                (imported.stamp, imported.is_versioned(), imported.metadata.clone())
+            }
+        };
+        Ok(Object { stamp, is_versioned, metadata, ..Object::default() })
+    }
+
+    /// Adds an admitted version to a transaction, and returns it as it is stored.
+    pub fn stage(
+        self,
+        txn: &mut Transaction<'_>,
+        history: &History<'_>,
+        object: Object,
+        now: Time,
+    ) -> Result<Object> {
+        match self {
+            Self::Upload { .. } => history.put(&mut txn.writes, object, now),
+            Self::Import(imported) => imported.insert(txn, history, object, now),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The steps that encryption adds to the completion of a multipart upload.
+//!
+//! Many clients send no SSE-C key with that request. `reveal_parts` says when it is required.
+
+use super::part_table::PartTable;
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        encryption::{
+            digests,
+            envelope::{self, DataKey, Envelope},
+            secret::Secret,
+        },
+        keys::ObjectPath,
+        rows::{Object, Part, Upload},
+        store::Store,
+        uploads::Parts,
+    },
+};
+
+/// None also for an SSE-C upload whose key was not sent.
+pub fn unlock(
+    store: &Store,
+    path: ObjectPath<'_>,
+    envelope: Option<&Envelope>,
+    customer_key: Option<&Secret>,
+) -> Result<Option<DataKey>> {
+    let envelope = envelope.filter(|it| it.master_key().is_some() || customer_key.is_some());
+    envelope::unlock(&store.keyring, path, envelope, customer_key)
+}
+
+/// The checksums are needed if the object's is computed from them, or if the request lists some.
+///
+/// Ceph requires the key for every SSE-C upload, and AWS only for one with a checksum algorithm. Clients rely
+/// on the latter when they upload all parts or copy all. A mixture, in which only some parts have a checksum,
+/// needs the key as on Ceph, whose test suite expects that.
+pub(crate) fn reveal_parts(
+    parts: &mut Parts,
+    key: Option<&DataKey>,
+    needs_checksums: bool,
+) -> Result<()> {
+    let is_sealed = |part: &&Part| part.encryption.as_ref().is_some_and(|it| it.digests.is_some());
+    let sealed = parts.values().filter(is_sealed).count();
+    if key.is_none() && sealed > 0 && (needs_checksums || sealed < parts.len()) {
+        return Err(Error::InvalidRequest(
+            "this SSE-C upload has a checksum algorithm, its parts are listed with checksums, or only \
+             some of them have one: send the customer key to complete it",
+        ));
+    }
+    for part in parts.values_mut() {
+        digests::reveal_part(part, key)?;
+    }
+    Ok(())
+}
+
+/// Gives the object its upload's data key, seals its digests, and returns the table for its first manifest.
+pub(crate) fn conceal(
+    object: &mut Object,
+    upload: &Upload,
+    parts: &Parts,
+    key: Option<&DataKey>,
+) -> Result<Option<PartTable>> {
+    let Some(mut envelope) = upload.encryption.clone() else { return Ok(None) };
+    let table = PartTable::of(parts)?;
+    envelope.part_table_tag = Some(table.tag(upload, key)?);
+    object.encryption = Some(envelope);
+    if let Some(key) = key {
+        digests::conceal_object(object, key)?;
+    }
+    Ok(Some(table))
+}

@@ -1,0 +1,168 @@
+//! Reading a range of an encrypted object. Only the segments that it touches are fetched, and no byte is
+//! returned before its segment is authenticated.
+
+use std::{collections::VecDeque, ops::Range};
+
+use axum::body::{Body, BodyDataStream};
+use bytes::{Buf, Bytes};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ring::aead::LessSafeKey;
+
+use super::{
+    part_table::PartTable,
+    segments::{self, BodyId, FRAME_SEGMENTS, SEGMENT_BYTES},
+};
+use crate::{
+    data::{read, storage::Storage},
+    error::{Error, Result},
+    metadata::{encryption::envelope::DataKey, keys::ObjectPath, rows::Object},
+};
+
+/// A range of an object's plaintext. `key` is None if it is not encrypted.
+pub async fn read_plaintext(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    key: Option<&DataKey>,
+    range: Range<u64>,
+) -> Result<Body> {
+    match key {
+        // Boxed, or the future of every read would be as large.
+        Some(key) => Box::pin(decrypt(storage, path, object, key, range)).await,
+        None => read::read(storage, path, object, range).await,
+    }
+}
+
+/// The first frame is decrypted at once, so that its failure can still be the response.
+async fn decrypt(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    key: &DataKey,
+    range: Range<u64>,
+) -> Result<Body> {
+    let bodies = bodies_of(storage, object, key).await?;
+    let bodies = bodies.ok_or_else(|| damaged(path, "its part table fails authentication"))?;
+    let stored_size: u64 = bodies.iter().map(|body| segments::stored_size(body.size)).sum();
+    if object.data.iter().map(|piece| piece.size).sum::<u64>() != stored_size {
+        return Err(damaged(path, "its needles do not have the size of its ciphertext"));
+    }
+    let (spans, stored) = plan(&bodies, &range);
+    let mut reader = Reader {
+        ciphertext: read::read_stored(storage, path, object, stored).await?.into_data_stream(),
+        received: Bytes::new(),
+        key: key.clone(),
+        cipher: None,
+        spans,
+        name: path.to_string(),
+    };
+    let first = reader.next_frame().await?.unwrap_or_default();
+    if reader.spans.is_empty() {
+        return Ok(first.into());
+    }
+    let rest = stream::try_unfold(reader, |mut reader| async move {
+        let frame = reader.next_frame().await;
+        // The response has begun, so the client sees only a broken connection.
+        let frame =
+            frame.inspect_err(|error| tracing::error!("S3: a read was aborted: {error}"))?;
+        Ok::<_, Error>(frame.map(|frame| (frame, reader)))
+    });
+    Ok(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
+}
+
+/// None if the part table is not authentic.
+async fn bodies_of(
+    storage: &Storage,
+    object: &Object,
+    key: &DataKey,
+) -> Result<Option<Vec<BodyId>>> {
+    if object.upload.is_none() {
+        return Ok(Some(vec![BodyId::single_part(object.size)]));
+    }
+    let tag = object.encryption.as_ref().and_then(|envelope| envelope.part_table_tag.as_ref());
+    let Some((tag, first)) = tag.zip(object.data.first()) else { return Ok(None) };
+    let parts = PartTable::verified(&storage.needles.manifest_json(first.fid).await?, key, tag);
+    Ok(parts.filter(|parts| parts.iter().map(|part| part.size).sum::<u64>() == object.size))
+}
+
+/// What remains to be read of one body.
+struct Span {
+    body: BodyId,
+    segments: Range<u64>,
+    /// Within the body's plaintext.
+    wanted: Range<u64>,
+}
+
+/// The spans of a range, and where their segments lie in the object's ciphertext.
+fn plan(bodies: &[BodyId], range: &Range<u64>) -> (VecDeque<Span>, Range<u64>) {
+    let (mut spans, mut stored) = (VecDeque::new(), 0..0);
+    let (mut offset, mut stored_offset) = (0, 0);
+    for &body in bodies {
+        let within = |position: u64| position.saturating_sub(offset).min(body.size);
+        let wanted = within(range.start)..within(range.end);
+        // The segment of an empty object is read too: it proves that nothing is missing.
+        if !wanted.is_empty() || (body.size == 0 && range.end == offset) {
+            let segments = wanted.start / SEGMENT_BYTES..segments::segment_count(wanted.end);
+            let Range { start, end } = segments::stored_range(body.size, &segments);
+            if spans.is_empty() {
+                stored.start = stored_offset + start;
+            }
+            stored.end = stored_offset + end;
+            spans.push_back(Span { body, segments, wanted });
+        }
+        offset += body.size;
+        stored_offset += segments::stored_size(body.size);
+    }
+    (spans, stored)
+}
+
+struct Reader {
+    ciphertext: BodyDataStream,
+    /// Ciphertext that is not yet in a frame.
+    received: Bytes,
+    key: DataKey,
+    /// That of the first span, once it is derived.
+    cipher: Option<LessSafeKey>,
+    spans: VecDeque<Span>,
+    name: String,
+}
+
+impl Reader {
+    async fn next_frame(&mut self) -> Result<Option<Bytes>> {
+        let Some(Span { body, segments, wanted }) = self.spans.pop_front() else { return Ok(None) };
+        let batch = segments.start..segments.end.min(segments.start + FRAME_SEGMENTS);
+        let stored = segments::stored_range(body.size, &batch);
+        let frame = self.receive((stored.end - stored.start) as usize).await?;
+        let cipher = self.cipher.take().map_or_else(|| body.cipher(&self.key), Ok)?;
+        let plaintext = segments::decrypt(&cipher, batch.start, frame);
+        let plaintext = plaintext.map_err(|cause| damaged(&self.name, cause))?;
+        let within = |position: u64| {
+            let position = position.saturating_sub(batch.start * SEGMENT_BYTES);
+            position.min(plaintext.len() as u64) as usize
+        };
+        let selected = plaintext.slice(within(wanted.start)..within(wanted.end));
+        if batch.end < segments.end {
+            self.cipher = Some(cipher);
+            self.spans.push_front(Span { body, segments: batch.end..segments.end, wanted });
+        }
+        Ok(Some(selected))
+    }
+
+    async fn receive(&mut self, len: usize) -> Result<Vec<u8>> {
+        let mut frame = Vec::with_capacity(len);
+        while frame.len() < len {
+            if self.received.is_empty() {
+                let next = self.ciphertext.try_next().await.map_err(Error::internal)?;
+                self.received = next.ok_or_else(|| damaged(&self.name, "it is truncated"))?;
+            }
+            let taken = self.received.len().min(len - frame.len());
+            frame.extend_from_slice(&self.received[..taken]);
+            self.received.advance(taken);
+        }
+        Ok(frame)
+    }
+}
+
+fn damaged(name: impl std::fmt::Display, cause: impl std::fmt::Display) -> Error {
+    Error::Corrupt(format!("cannot decrypt {name}: {cause}; restore it from a backup"))
+}

@@ -1,0 +1,352 @@
+//! Streams a request body into needles, several at a time, and verifies its length and checksums.
+//!
+//! The last bytes are held back until the body is verified, so a rebuild never finds all of an invalid one.
+
+use std::{
+    future::poll_fn,
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use axum::body::{Body, HttpBody, to_bytes};
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    stream::{BoxStream, FuturesOrdered},
+};
+use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{
+    checksums::{self, Hasher},
+    encryption::segments::{Encryptor, stored_size},
+    fids::{NewNeedle, SizeClass},
+    needles::BUFFERED_BYTES,
+    record::Record,
+    shared_md5::SharedMd5,
+    storage::Storage,
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        encryption::envelope::Sse,
+        rows::{Bucket, Checksums, Object, Piece},
+        upload_rows::UploadRows,
+    },
+};
+
+/// Needles in flight: one receives bytes while the others are synced.
+const CONCURRENT_PIECES: usize = 4;
+/// Volumes that are tried for one needle.
+const MAX_ATTEMPTS: usize = 8;
+
+/// A body, and what the client declared about it.
+pub struct Payload {
+    pub body: BoxStream<'static, io::Result<Bytes>>,
+    pub size: u64,
+    /// In base64.
+    pub md5: Option<String>,
+    pub checksums: Checksums,
+    /// Further checksums to compute.
+    pub algorithms: Vec<String>,
+    /// Returns the checksums that follow the body, once it was read.
+    pub trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
+    /// Sees the version that the body is to become: before it is read, and before each attempt to commit.
+    pub on_version: Option<VersionHook>,
+    /// The rows that the upload was authorized with. Reading them again would cost a round trip.
+    pub authorized_rows: Option<Box<UploadRows>>,
+    pub sse: Option<Sse>,
+}
+
+/// An error cancels the upload.
+pub type VersionHook = Box<dyn Fn(&Bucket, &Object) -> Result<()> + Send + Sync>;
+
+impl Payload {
+    pub fn new(body: Body, size: u64) -> Self {
+        let body = body.into_data_stream().map(|data| data.map_err(io::Error::other)).boxed();
+        Self {
+            body,
+            size,
+            md5: None,
+            checksums: Checksums::new(),
+            algorithms: Vec::new(),
+            trailer: None,
+            on_version: None,
+            authorized_rows: None,
+            sse: None,
+        }
+    }
+}
+
+/// A stored and verified body. Its needles are released unless they are committed.
+pub(crate) struct Ingested {
+    pub(crate) data: Vec<Piece>,
+    pub(crate) needles: Vec<NewNeedle>,
+    pub(crate) etag: String,
+    pub(crate) checksums: Checksums,
+}
+
+/// The body, which the pieces read in turn.
+struct Source {
+    plaintext: Plaintext,
+    encryptor: Option<Box<Encryptor>>,
+    /// How many bytes the pieces have taken.
+    position: u64,
+    /// How many they take in all.
+    size: u64,
+    /// The last bytes, while they await the verification.
+    held_back: Option<Bytes>,
+}
+
+/// The body as the client sent it, and its digests so far.
+struct Plaintext {
+    body: BoxStream<'static, io::Result<Bytes>>,
+    /// Received, but not yet taken.
+    pending: Bytes,
+    md5: SharedMd5,
+    hasher: Hasher,
+    declared: Declared,
+    /// None until the body has ended.
+    verified: Option<Result<Digests>>,
+}
+
+/// The digests that the client sent, as in [`Payload`].
+struct Declared {
+    md5: Option<String>,
+    checksums: Checksums,
+    trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
+}
+
+struct Digests {
+    etag: String,
+    checksums: Checksums,
+}
+
+/// The next bytes of the source, as the body of one needle.
+#[derive(Clone)]
+struct PieceBody {
+    source: Arc<Mutex<Source>>,
+    remaining: u64,
+    consumed: Arc<Notify>,
+}
+
+impl HttpBody for PieceBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if self.remaining == 0 {
+            return Poll::Ready(None);
+        }
+        let bytes = ready!(self.source.lock().poll_bytes(self.remaining, context))?;
+        let bytes = bytes
+            .ok_or_else(|| io::Error::other("the upload is shorter than its declared length"))?;
+        self.remaining -= bytes.len() as u64;
+        if self.remaining == 0 {
+            self.consumed.notify_one();
+        }
+        Poll::Ready(Some(Ok(Frame::data(bytes))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.remaining)
+    }
+}
+
+impl Source {
+    fn poll_bytes(
+        &mut self,
+        at_most: u64,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<Option<Bytes>>> {
+        if self.held_back.is_none() {
+            let mut plaintext = |at_most| self.plaintext.poll_bytes(at_most, context);
+            let bytes = ready!(match &mut self.encryptor {
+                Some(encryptor) => encryptor.poll_bytes(at_most, plaintext),
+                None => plaintext(at_most),
+            })?;
+            let end = self.position + bytes.as_ref().map_or(0, Bytes::len) as u64;
+            if end < self.size {
+                self.position = end;
+                return Poll::Ready(Ok(bytes));
+            }
+            self.held_back = bytes;
+        }
+        let verified = ready!(self.plaintext.poll_verified(context));
+        self.position = self.size;
+        Poll::Ready(verified.map(|()| self.held_back.take()).map_err(io::Error::other))
+    }
+}
+
+impl Plaintext {
+    fn poll_bytes(
+        &mut self,
+        at_most: u64,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<Option<Bytes>>> {
+        while self.pending.is_empty() {
+            match ready!(self.body.poll_next_unpin(context)) {
+                Some(bytes) => self.pending = bytes?,
+                None => return Poll::Ready(Ok(None)),
+            }
+        }
+        let len = usize::try_from(at_most).unwrap_or(usize::MAX).min(self.pending.len());
+        let bytes = self.pending.split_to(len);
+        self.md5.update(&bytes);
+        self.hasher.update(&bytes);
+        Poll::Ready(Ok(Some(bytes)))
+    }
+
+    /// Waits for the end of a body whose declared length was taken, and verifies it.
+    fn poll_verified(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let verified = match self.verified.take() {
+            Some(verified) => verified,
+            None => match ready!(self.poll_bytes(1, context)) {
+                Ok(None) => self.verify_digests(),
+                Ok(Some(_)) => Err(invalid_body("the upload is longer than its declared length")),
+                Err(error) => Err(invalid_body(error)),
+            },
+        };
+        Poll::Ready(self.verified.insert(verified).as_ref().map(drop).map_err(Error::clone))
+    }
+
+    fn verify_digests(&mut self) -> Result<Digests> {
+        let md5 = self.md5.finish();
+        let computed = std::mem::replace(&mut self.hasher, Hasher::new(|_| false)).finish();
+        if let Some(trailer) = self.declared.trailer.take() {
+            checksums::verify(&trailer()?, &computed)?;
+        }
+        if let Some(declared) = &self.declared.md5 {
+            checksums::verify_one("Content-MD5", declared, &BASE64.encode(md5))?;
+        }
+        checksums::verify(&self.declared.checksums, &computed)?;
+        Ok(Digests { etag: checksums::etag(md5), checksums: computed })
+    }
+}
+
+fn invalid_body(cause: impl ToString) -> Error {
+    Error::IncompleteBody(cause.to_string())
+}
+
+pub(crate) async fn ingest(
+    storage: &Storage,
+    payload: Payload,
+    encryptor: Option<Box<Encryptor>>,
+    record: &Record,
+) -> Result<Ingested> {
+    let Payload { body, size, md5, checksums, algorithms, trailer, .. } = payload;
+    let hasher = Hasher::new(|name| {
+        checksums.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
+    });
+    let mut plaintext = Plaintext {
+        body,
+        pending: Bytes::new(),
+        md5: SharedMd5::new(size),
+        hasher,
+        declared: Declared { md5, checksums, trailer },
+        verified: None,
+    };
+    if size == 0 {
+        poll_fn(|context| plaintext.poll_verified(context)).await?;
+    }
+    // The tags come on top, so that encryption does not add a needle.
+    let sizes = [size, storage.sizes.piece_bytes];
+    let [size, piece_bytes] = if encryptor.is_some() { sizes.map(stored_size) } else { sizes };
+    let source = Source { plaintext, encryptor, position: 0, size, held_back: None };
+    let source = Arc::new(Mutex::new(source));
+    let pieces = store_pieces(storage, &source, size, piece_bytes, record).await;
+    // A failed verification also fails the last piece, with an error that does not say why.
+    let digests = source.lock().plaintext.verified.take().transpose()?;
+    let (data, needles) = pieces?.into_iter().unzip();
+    let Digests { etag, checksums } =
+        digests.ok_or_else(|| Error::internal("an upload was stored before it was verified"))?;
+    Ok(Ingested { data, needles, etag, checksums })
+}
+
+/// Even an empty body gets a needle, so that a rebuild finds the object.
+async fn store_pieces(
+    storage: &Storage,
+    source: &Arc<Mutex<Source>>,
+    size: u64,
+    piece_bytes: u64,
+    record: &Record,
+) -> Result<Vec<(Piece, NewNeedle)>> {
+    let (mut stored, mut in_flight, mut offset) = (Vec::new(), FuturesOrdered::new(), 0);
+    loop {
+        let (remaining, consumed) = (piece_bytes.min(size - offset), Arc::new(Notify::new()));
+        let body = PieceBody { source: source.clone(), remaining, consumed: consumed.clone() };
+        in_flight.push_back(store_piece(storage, body, Record { offset, ..record.clone() }));
+        offset += remaining;
+        let may_remain = if offset == size { 0 } else { CONCURRENT_PIECES - 1 };
+        // The next piece begins where this one ends.
+        let mut is_consumed = false;
+        while !is_consumed || in_flight.len() > may_remain {
+            tokio::select! {
+                biased;
+                () = consumed.notified(), if !is_consumed => is_consumed = true,
+                Some(piece) = in_flight.next() => {
+                    stored.push(piece?);
+                    is_consumed |= in_flight.is_empty();
+                }
+            }
+        }
+        if offset == size {
+            return Ok(stored);
+        }
+    }
+}
+
+async fn store_piece(
+    storage: &Storage,
+    body: PieceBody,
+    record: Record,
+) -> Result<(Piece, NewNeedle)> {
+    let size = body.remaining;
+    let needle = if size <= BUFFERED_BYTES {
+        let bytes = to_bytes(Body::new(body), size as usize).await.map_err(invalid_body)?;
+        store_bytes(storage, &record, bytes).await?
+    } else {
+        let is_unread = || body.source.lock().position == record.offset;
+        store_needle(storage, &record, size, || Body::new(body.clone()), is_unread).await?
+    };
+    Ok((Piece { fid: needle.fid, size }, needle))
+}
+
+pub(crate) async fn store_bytes(
+    storage: &Storage,
+    record: &Record,
+    bytes: Bytes,
+) -> Result<NewNeedle> {
+    store_needle(storage, record, bytes.len() as u64, || bytes.clone().into(), || true).await
+}
+
+async fn store_needle(
+    storage: &Storage,
+    record: &Record,
+    size: u64,
+    body: impl Fn() -> Body,
+    can_retry: impl Fn() -> bool,
+) -> Result<NewNeedle> {
+    let class = if size <= storage.sizes.small_bytes { SizeClass::Small } else { SizeClass::Large };
+    let mut failed = Vec::new();
+    loop {
+        let mut needle = storage.fids.take(&storage.store, &*storage.needles, class, size).await?;
+        let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
+            needle.mark_written(failed);
+            return Ok(needle);
+        };
+        storage.fids.avoid(&needle);
+        failed.push(needle);
+        if failed.len() == MAX_ATTEMPTS || !can_retry() {
+            return Err(error);
+        }
+        storage.fids.pause_locality(storage.store.clock.boot());
+    }
+}

@@ -1,0 +1,19 @@
+//! Objects' bytes: fid batches, needle I/O and checksums, and the writes and reads made of them.
+
+pub mod amendment;
+pub mod arrival;
+pub mod checksums;
+pub mod completion;
+pub(crate) mod downloads;
+pub mod encryption;
+pub(crate) mod fids;
+pub mod http_needles;
+pub mod ingest;
+mod late_checksums;
+pub mod needles;
+pub mod read;
+pub mod record;
+mod shared_md5;
+pub mod spool;
+pub mod storage;
+pub mod write;

@@ -1,0 +1,157 @@
+//! Reading an object's bytes. A needle is served only if its own record says that it belongs there.
+
+use std::{ops::Range, sync::Arc};
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body_util::BodyExt;
+
+use super::{needles::NeedleStore, record::Record, storage::Storage};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        encryption::{digests, envelope::DataKey},
+        keys::ObjectPath,
+        rows::{Checksums, Object, Piece},
+        uploads,
+    },
+};
+
+/// Volume servers read a needle of this size whole, with its record.
+const SMALL_BYTES: u64 = 960 << 10;
+
+/// The requested bytes of one needle.
+struct Slice {
+    piece: Piece,
+    /// Where the needle begins in the object.
+    offset: u64,
+    range: Range<u64>,
+}
+
+/// A range of an object that is not encrypted.
+pub async fn read(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
+    if object.data.iter().map(|piece| piece.size).sum::<u64>() != object.size {
+        return Err(mismatch(path));
+    }
+    read_stored(storage, path, object, range).await
+}
+
+/// A range of the needles' bytes. The first needle is opened at once, so that its failure can still be the
+/// response.
+pub(super) async fn read_stored(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
+    if let Some(data) = read_small(&*storage.needles, path, object, &range).await {
+        return Ok(data.into());
+    }
+    // Boxed, or the future of every read would be as large.
+    Box::pin(stream(storage, path, object, range)).await
+}
+
+/// A range of an object that is one small needle. Any failure is left to [`stream`] to report.
+async fn read_small(
+    needles: &dyn NeedleStore,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: &Range<u64>,
+) -> Option<Bytes> {
+    let [piece] = object.data[..] else { return None };
+    if range.is_empty() || piece.size > SMALL_BYTES || object.upload.is_some() {
+        return None;
+    }
+    let (record, data) = needles.read_small(piece.fid, piece.size).await?;
+    let is_intact = record.belongs_to(path, object, 0) && data.len() as u64 == piece.size;
+    (is_intact && range.end <= piece.size)
+        .then(|| data.slice(range.start as usize..range.end as usize))
+}
+
+async fn stream(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
+    let mut slices = slices(object, &range).into_iter();
+    let Some(first) = slices.next() else { return Ok(Body::empty()) };
+    let download = storage.downloads.begin(object.data[0].fid, storage.store.clock.boot());
+    let mut body = open(&*storage.needles, path, object, first).await?;
+    if slices.len() > 0 {
+        let shared = Arc::new((storage.needles.clone(), Record::new(path, object.clone())));
+        let rest = stream::iter(slices).then(move |slice| {
+            let shared = shared.clone();
+            async move {
+                let (needles, owner) = &*shared;
+                open(&**needles, owner.path(), &owner.object, slice).await
+            }
+        });
+        let rest = rest.map_err(axum::Error::new).map_ok(Body::into_data_stream).try_flatten();
+        body = Body::from_stream(body.into_data_stream().chain(rest));
+    }
+    // The closure owns the registration for as long as the body lives.
+    Ok(Body::new(body.map_err(move |error| {
+        let _registered = &download;
+        error
+    })))
+}
+
+fn slices(object: &Object, wanted: &Range<u64>) -> Vec<Slice> {
+    let (mut slices, mut offset) = (Vec::new(), 0);
+    for piece in &object.data {
+        let within = |position: u64| position.saturating_sub(offset).min(piece.size);
+        let range = within(wanted.start)..within(wanted.end);
+        if !range.is_empty() {
+            slices.push(Slice { piece: *piece, offset, range });
+        }
+        offset += piece.size;
+    }
+    slices
+}
+
+async fn open(
+    needles: &dyn NeedleStore,
+    path: ObjectPath<'_>,
+    object: &Object,
+    slice: Slice,
+) -> Result<Body> {
+    let range = Some(slice.range).filter(|range| *range != (0..slice.piece.size));
+    let (record, body) = needles.read(slice.piece.fid, range).await?;
+    if record.belongs_to(path, object, slice.offset) { Ok(body) } else { Err(mismatch(path)) }
+}
+
+fn mismatch(path: ObjectPath<'_>) -> Error {
+    Error::Corrupt(format!(
+        "the catalog row of {path} does not match its needles: run `dulse s3 check`"
+    ))
+}
+
+/// Where a part lies in an object, and its checksums.
+pub async fn locate_part(
+    storage: &Storage,
+    object: &Object,
+    key: Option<&DataKey>,
+    number: u32,
+) -> Result<(Range<u64>, Checksums)> {
+    let missing = Error::InvalidPart { number, cause: "the object has no such part" };
+    let Some(upload) = &object.upload else {
+        return (number == 1).then(|| (0..object.size, object.checksums.clone())).ok_or(missing);
+    };
+    let mut parts = uploads::parts(&storage.store, &upload.id).await?;
+    if parts.len() != upload.count as usize {
+        return Err(Error::Corrupt(
+            "the catalog lacks a part of the object: run `dulse s3 check`".to_owned(),
+        ));
+    }
+    let start = parts.range(..number).map(|(_, part)| part.size).sum();
+    let mut part = parts.remove(&number).ok_or(missing)?;
+    digests::reveal_part(&mut part, key)?;
+    Ok((start..start + part.size, part.checksums))
+}

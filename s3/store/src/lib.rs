@@ -1,0 +1,19 @@
+//! S3's rows, needles and access decisions. Internal: it has no stable API.
+//!
+//! The layers, top first. Each imports only those below it.
+//!
+//! - `remote`: a client of another S3 store.
+//! - `auth`: identities, policies and the decision on a request.
+//! - `data`: objects as needles.
+//! - `metadata`: objects as rows of the catalog, and their transactions.
+//! - `protocol`: the encodings that the server and the client share.
+//! - `error`: the errors of all layers.
+
+pub mod auth;
+pub mod data;
+pub mod error;
+#[cfg(any(test, feature = "testing"))]
+pub mod flaw;
+pub mod metadata;
+pub mod protocol;
+pub mod remote;

@@ -1,0 +1,86 @@
+//! The row of a bucket's policy.
+//!
+//! Every request reads its bucket's row, so that has only the policy's digest. Both change in one commit.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{
+    codec::{self, RowValue},
+    generations::{self, Bindings},
+    keys::{self, Table},
+    rows::Bucket,
+    store::Store,
+    transaction::Transaction,
+};
+use crate::error::{Error, Result};
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PolicyRow {
+    /// As it was sent.
+    pub text: String,
+    /// Format 5.
+    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
+    pub bindings: Bindings,
+}
+
+impl RowValue for PolicyRow {
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
+
+    fn format(&self) -> u32 {
+        if self.bindings.is_empty() { 1 } else { generations::FORMAT }
+    }
+}
+
+fn digest(row: &PolicyRow) -> String {
+    let mut hash = Sha256::new_with_prefix(&row.text);
+    for (name, generation) in &row.bindings.0 {
+        hash.update(format!("\0{name}\0{generation}"));
+    }
+    hex_simd::encode_to_string(&hash.finalize()[..16], hex_simd::AsciiCase::Lower)
+}
+
+/// A bucket and its policy, from one state. A lost policy is an error: it may have denied requests.
+pub async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<PolicyRow>)> {
+    let keys = [keys::bucket(name), Table::BucketPolicies.key(name)];
+    let [bucket, policy] = codec::lookup(store.catalog(), keys).await?;
+    let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    let Some(expected) = &bucket.policy_digest else { return Ok((bucket, None)) };
+    match policy.decode::<PolicyRow>()?.map(|row| row.value) {
+        Some(row) if digest(&row) == *expected => Ok((bucket, Some(row))),
+        _ => Err(Error::Corrupt(format!(
+            "the policy of bucket {name} is lost: its owner must set it again, or delete it"
+        ))),
+    }
+}
+
+/// The digest of a policy whose row has outlived its bucket's.
+pub async fn surviving(txn: &mut Transaction<'_>, name: &str) -> Result<Option<String>> {
+    let row = txn.get::<PolicyRow>(Table::BucketPolicies.key(name)).await?;
+    Ok(row.map(|row| digest(&row.value)))
+}
+
+/// Replaces or deletes the policy, if `check` accepts the bucket.
+pub async fn set(
+    store: &Store,
+    name: &str,
+    policy: Option<&PolicyRow>,
+    check: impl Fn(&Bucket) -> Result<()>,
+) -> Result<()> {
+    let mut txn = store.begin().anchored();
+    loop {
+        let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
+        check(&stored.value)?;
+        let key = Table::BucketPolicies.key(name);
+        match policy {
+            Some(row) => txn.writes.put(key, row)?,
+            None => txn.writes.delete(key),
+        }
+        txn.writes
+            .put(stored.key, &Bucket { policy_digest: policy.map(digest), ..stored.value })?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Adds a change's events to the commit that makes the change.
+//!
+//! The commit depends on the bucket's row, which has the rules, and on the key's slot, which has the last
+//! sequence number. So each commit of a key gets a greater number than the one before, whatever the clocks say.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    entry::{Entry, Requester},
+    kind::{Dialect, Kind},
+    listeners,
+    queue::Counts,
+    rules::Rule,
+    targets::{DEFAULT_MAX_BACKLOG, Target},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        codec::{self, RowValue},
+        history::History,
+        keys::{self, ObjectPath, Table},
+        replication::queueing,
+        rows::{Bucket, Object},
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+/// Eight entries must fit a commit, beside two rows of their object.
+const MAX_METADATA_BYTES: usize = 4 << 10;
+
+/// The last sequence number of the keys that share it.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Slot {
+    last: u64,
+}
+
+impl RowValue for Slot {
+    const NEWEST_FORMAT: u32 = 3;
+}
+
+#[derive(Clone, Copy)]
+pub struct Change<'a> {
+    pub kind: Kind,
+    pub path: ObjectPath<'a>,
+    /// As the commit requires it.
+    pub bucket: &'a Bucket,
+    /// The version that is added, changed or removed, as it is stored.
+    pub version: &'a Object,
+}
+
+impl<'a> Change<'a> {
+    pub fn new(kind: Kind, history: &'a History<'_>, version: &'a Object) -> Self {
+        Self { kind, path: history.path, bucket: &history.bucket, version }
+    }
+
+    fn rules(self) -> Vec<&'a Rule> {
+        let rules = self.bucket.notifications.iter().chain(&self.bucket.listeners);
+        let mut matching: Vec<&Rule> = Vec::new();
+        for rule in rules.filter(|rule| rule.matches(self.kind, self.path.key)) {
+            // Rules of an earlier release can overlap once they are decoded.
+            if matching.iter().all(|earlier| earlier.queue != rule.queue) {
+                matching.push(rule);
+            }
+        }
+        matching
+    }
+
+    fn entry(self, rule: &Rule, mut by: Requester, time_ms: u64) -> Entry {
+        let metadata = &self.version.metadata;
+        let has_metadata = rule.dialect == Dialect::Minio
+            && !self.kind.is_removal()
+            && serde_json::to_vec(metadata).is_ok_and(|json| json.len() <= MAX_METADATA_BYTES);
+        if rule.dialect == Dialect::Aws {
+            by.endpoint.clear();
+            by.user_agent.clear();
+        }
+        Entry {
+            kind: self.kind,
+            dialect: rule.dialect,
+            rule: rule.id.clone(),
+            time_ms,
+            bucket: self.path.bucket.to_owned(),
+            owner: self.bucket.owner.clone(),
+            key: self.path.key.to_owned(),
+            version: self.bucket.versioning.map(|_| self.version.version()),
+            size: self.version.size,
+            etag: self.version.etag.clone(),
+            metadata: has_metadata.then(|| metadata.clone()),
+            by,
+        }
+    }
+}
+
+/// Call it last before the commit, so that a slot that is read here rarely changes in between.
+pub async fn stage(store: &Store, txn: &mut Transaction<'_>, change: Change<'_>) -> Result<()> {
+    let Change { kind, path, bucket, version } = change;
+    if bucket.replication.is_some() || version.replication.is_some() {
+        Box::pin(queueing::stage(store, &mut txn.writes, kind, path, bucket, version)).await?;
+    }
+    let rules = change.rules();
+    if rules.is_empty() {
+        return Ok(());
+    }
+    // Boxed, or the future of every write would be as large.
+    Box::pin(enqueue(store, txn, change, rules)).await
+}
+
+/// Refuses an upload before its body is stored, if a full queue would refuse its commit. Also notes whether
+/// the bucket's next upload should read its slot early.
+pub(crate) async fn check_room(store: &Store, change: Change<'_>) -> Result<()> {
+    let rules = change.rules();
+    store.subscribed_buckets.observe(change.path.bucket, !rules.is_empty());
+    for rule in rules {
+        Box::pin(take_room(store, &rule.queue, 0)).await?;
+    }
+    Ok(())
+}
+
+async fn enqueue(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    change: Change<'_>,
+    rules: Vec<&Rule>,
+) -> Result<()> {
+    let mut admitted = Vec::new();
+    for rule in rules {
+        match take_room(store, &rule.queue, 1).await? {
+            true => admitted.push(rule),
+            false => {
+                Counts { dropped: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue)
+            }
+        }
+    }
+    if admitted.is_empty() {
+        return Ok(());
+    }
+    let hash = keys::hash_of(change.path);
+    let slot = txn.get::<Slot>(keys::slot(hash)).await?;
+    let now = store.now().await?;
+    let sequence = slot.map_or(0, |slot| slot.value.last).saturating_add(1).max(now.stamp());
+    txn.writes.put(keys::slot(hash), &Slot { last: sequence })?;
+    for rule in admitted {
+        let by = store.requester.as_deref().cloned().unwrap_or_default();
+        let entry = change.entry(rule, by, now.latest_ms());
+        txn.writes.put(keys::event(&rule.queue, sequence, hash), &entry)?;
+        Counts { queued: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue);
+    }
+    Ok(())
+}
+
+/// Returns whether a queue has room, of which the caller uses `entries`: none or one.
+async fn take_room(store: &Store, queue: &str, entries: u64) -> Result<bool> {
+    let now = store.clock.boot();
+    if store.event_room.take(queue, entries, now) {
+        return Ok(true);
+    }
+    let room = read_room(store, queue).await?;
+    store.event_room.set(queue, room.saturating_sub(entries), now);
+    Ok(room > 0)
+}
+
+async fn read_room(store: &Store, queue: &str) -> Result<u64> {
+    let keys = [Table::Targets.key(queue), keys::event_counts(queue)];
+    let [target, counter] = codec::lookup(store.catalog(), keys).await?;
+    let backlog = Counts::of_counter(counter.row.as_ref()).backlog();
+    if queue.starts_with(keys::LISTENER) {
+        return Ok(listeners::MAX_BACKLOG.saturating_sub(backlog));
+    }
+    // A target whose row is lost must not stop uploads. Its events wait until it is added again.
+    let Ok(Some(target)) = target.decode::<Target>() else {
+        return Ok(DEFAULT_MAX_BACKLOG.saturating_sub(backlog));
+    };
+    let Target { settings, paused_by, .. } = target.value;
+    match settings.max_backlog.saturating_sub(backlog) {
+        0 if settings.refuses_when_full && paused_by.is_none() => Err(Error::QueueFull),
+        room => Ok(room),
+    }
+}

@@ -1,0 +1,129 @@
+//! The rules in a bucket's row that say which changes go into which queue. Pure.
+//!
+//! Two rules of a queue must not match one change, because a commit adds at most one entry to each.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use percent_encoding::percent_decode_str;
+use serde::{Deserialize, Serialize};
+
+use super::kind::{self, Dialect, Kind};
+
+/// Each adds an entry to a commit, which is limited to 128 KiB.
+const MAX_TARGETS: usize = 4;
+/// Every request decodes its bucket's row.
+const MAX_RULES: usize = 50;
+const MAX_RULES_BYTES: usize = 16 << 10;
+/// More than there are different names.
+const MAX_EVENT_NAMES: usize = 40;
+const MAX_ID_BYTES: usize = 255;
+/// The longest key.
+const MAX_FILTER_BYTES: usize = 1_024;
+
+/// The serialized names are a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rule {
+    pub id: String,
+    /// The name of a target or a listener.
+    pub queue: String,
+    /// As the client wrote it. A listener has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub arn: String,
+    pub dialect: Dialect,
+    pub events: Vec<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub prefix: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub suffix: String,
+}
+
+impl Rule {
+    pub fn matches(&self, kind: Kind, key: &str) -> bool {
+        self.readings(&self.prefix).any(|prefix| key.starts_with(&*prefix))
+            && self.readings(&self.suffix).any(|suffix| key.ends_with(&*suffix))
+            && self.selects(kind)
+    }
+
+    /// AWS's filters are URL-encoded. They match literally too, as stored rules may rely on that.
+    fn readings<'a>(&self, filter: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
+        let is_encoded = self.dialect == Dialect::Aws && filter.contains(['%', '+']);
+        let decode =
+            || percent_decode_str(&filter.replace('+', " ")).decode_utf8_lossy().into_owned();
+        std::iter::once(filter.into()).chain(is_encoded.then(decode).map(Cow::Owned))
+    }
+
+    fn selects(&self, kind: Kind) -> bool {
+        self.events.iter().any(|pattern| kind.is_selected_by(pattern, self.dialect))
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        let nest = |ours: &str, theirs: &str, has: fn(&str, &str) -> bool| {
+            let fits = |a: Cow<'_, str>| other.readings(theirs).any(|b| has(&a, &b) || has(&b, &a));
+            self.readings(ours).any(fits)
+        };
+        self.queue == other.queue
+            && nest(&self.prefix, &other.prefix, |text, part| text.starts_with(part))
+            && nest(&self.suffix, &other.suffix, |text, part| text.ends_with(part))
+            && Kind::ALL.into_iter().any(|kind| self.selects(kind) && other.selects(kind))
+    }
+
+    pub fn validate(&self) -> Result<(), String> {
+        if self.id.len() > MAX_ID_BYTES {
+            return Err(format!("the id of a rule can have at most {MAX_ID_BYTES} bytes"));
+        }
+        if !(1..=MAX_EVENT_NAMES).contains(&self.events.len()) {
+            return Err(format!("a rule must name 1 to {MAX_EVENT_NAMES} events"));
+        }
+        if let Some(name) = self.events.iter().find(|name| !kind::is_known(name, self.dialect)) {
+            let name = &name[..name.floor_char_boundary(MAX_ID_BYTES)];
+            return Err(format!(
+                "the event {name:?} is not supported: use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
+                 s3:ObjectTagging:*, s3:ObjectAcl:Put, s3:LifecycleExpiration:* or one of their members"
+            ));
+        }
+        for filter in [&self.prefix, &self.suffix] {
+            if filter.len() > MAX_FILTER_BYTES {
+                return Err(format!(
+                    "a prefix or suffix can have at most {MAX_FILTER_BYTES} bytes"
+                ));
+            }
+            if filter.contains('*') {
+                return Err(
+                    "a prefix or suffix cannot contain the wildcard *: write .jpg for *.jpg"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks a bucket's whole configuration.
+pub(crate) fn validate(rules: &[Rule]) -> Result<(), String> {
+    let is_small = || serde_json::to_vec(rules).is_ok_and(|json| json.len() <= MAX_RULES_BYTES);
+    if rules.len() > MAX_RULES || !is_small() {
+        return Err(format!(
+            "a bucket can have at most {MAX_RULES} notification rules, of {MAX_RULES_BYTES} bytes together"
+        ));
+    }
+    if rules.iter().map(|rule| &rule.queue).collect::<BTreeSet<_>>().len() > MAX_TARGETS {
+        return Err(format!("a bucket can notify at most {MAX_TARGETS} targets"));
+    }
+    for (index, rule) in rules.iter().enumerate() {
+        rule.validate()?;
+        let earlier = &rules[..index];
+        if earlier.iter().any(|other| other.id == rule.id) {
+            return Err(format!("two rules have the id {:?}", rule.id));
+        }
+        if let Some(other) = earlier.iter().position(|other| other.overlaps(rule)) {
+            return Err(format!(
+                "rules {} and {} overlap: both would send the same event to target {}",
+                other + 1,
+                index + 1,
+                rule.queue
+            ));
+        }
+    }
+    Ok(())
+}

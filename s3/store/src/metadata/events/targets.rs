@@ -1,0 +1,406 @@
+//! The rows of targets, which only operators write. Their serialized names are a stored format.
+
+use std::num::NonZeroU64;
+
+use serde::{Deserialize, Serialize};
+
+use super::queue::Counts;
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        codec::{self, RowValue, Stored},
+        encryption::secret_keys::{Owner, StoredSecret},
+        generations::{self, Bindings},
+        keys::{self, Table},
+        level, outdated, restore,
+        rows::Bucket,
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+pub const DEFAULT_MAX_BACKLOG: u64 = 1_000_000;
+/// Each is polled, and has a line in the published status.
+const MAX_TARGETS: usize = 64;
+/// The name is part of every entry's key.
+const MAX_NAME_BYTES: usize = 40;
+
+/// Where an event target is, who may use it, and how much it may fall behind.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TargetSettings {
+    /// How its events are sent.
+    pub endpoint: TargetEndpoint,
+    /// PEM certificates to trust instead of the operating system's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificates: Option<String>,
+    /// The owners whose buckets may subscribe. `*` means all.
+    pub users: Vec<String>,
+    /// The number of events at which its queue is full.
+    pub max_backlog: u64,
+    /// Whether a full queue refuses changes, instead of dropping their events.
+    pub refuses_when_full: bool,
+}
+
+/// The receiver of a target's events.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TargetEndpoint {
+    /// An HTTP server.
+    Webhook {
+        /// Gets a POST for each event.
+        url: String,
+    },
+    /// A stream of NATS JetStream.
+    Nats {
+        /// The servers, separated by commas.
+        url: String,
+        /// One of the stream's subjects.
+        subject: String,
+        /// The user whose password the token is.
+        user: Option<String>,
+    },
+    /// A bucket of an S3 store. It gets no events, but copies of one bucket's versions.
+    S3(S3Endpoint),
+}
+
+/// The two ends of a bucket's replication. The target's token is the secret key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct S3Endpoint {
+    /// The only bucket of this cluster that may use the target.
+    pub source_bucket: String,
+    /// The other store, without a path.
+    pub url: String,
+    /// The bucket there.
+    pub bucket: String,
+    /// Signs the requests.
+    pub access_key: String,
+    /// None for `us-east-1`.
+    pub region: Option<String>,
+    /// Bytes of objects per second. None for no limit.
+    pub rate: Option<NonZeroU64>,
+}
+
+/// What ties an S3 target to its source bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Link {
+    /// Random. Versions record it, so a new target starts with no copies, whatever its name.
+    pub destination: u64,
+    /// When the bucket was created. A later one of the same name may be another tenant's.
+    pub bucket_ms: u64,
+    /// The row at which the scan goes on. None once it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scan: Option<String>,
+    /// Format 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scans: Option<Scans>,
+}
+
+/// What the scans have found since the last change that voids them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scans {
+    /// When the last complete one ended.
+    pub ended_ms: Option<u64>,
+    /// The keys that the latest one was not allowed to read at the destination.
+    pub unreadable: u64,
+    /// The keys that it found to lack what the destination has refused, or cannot be sent.
+    pub incomplete: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Target {
+    pub settings: TargetSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<StoredSecret>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_by: Option<Pause>,
+    /// Changes whenever its sender has to start afresh.
+    pub generation: u64,
+    /// Present while events are failing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<String>,
+    /// Changes with each new subscription, so that a concurrent removal conflicts.
+    pub subscribed: u64,
+    /// Only S3 targets have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Link>,
+    /// Of the users in its settings. Format 5.
+    #[serde(default, skip_serializing_if = "Bindings::is_empty")]
+    pub bindings: Bindings,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pause {
+    Operator,
+    Restore,
+    OutdatedCatalog,
+}
+
+impl RowValue for Target {
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
+
+    fn format(&self) -> u32 {
+        if !self.bindings.is_empty() {
+            return generations::FORMAT;
+        }
+        if self.scans().is_some() { 4 } else { 3 }
+    }
+}
+
+impl Target {
+    pub(crate) fn restart_scan(&mut self) {
+        if let Some(link) = &mut self.link {
+            (link.scan, link.scans) = (Some(Table::Objects.prefix()), None);
+        }
+    }
+
+    pub fn scans(&self) -> Option<Scans> {
+        self.link.as_ref()?.scans
+    }
+
+    /// A periodic scan does not count: nothing is known to be missing then.
+    pub fn is_scanning(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.scan.is_some())
+            && self.scans().is_none_or(|scans| scans.ended_ms.is_none())
+    }
+}
+
+impl TargetSettings {
+    /// The defaults: only administrators can subscribe buckets, and a million events are kept.
+    pub fn new(endpoint: TargetEndpoint) -> Self {
+        Self {
+            endpoint,
+            certificates: None,
+            users: Vec::new(),
+            max_backlog: DEFAULT_MAX_BACKLOG,
+            refuses_when_full: false,
+        }
+    }
+}
+
+impl TargetEndpoint {
+    /// As operators are shown them.
+    #[doc(hidden)]
+    pub fn into_url_and_subject(self) -> (String, Option<String>) {
+        match self {
+            Self::Webhook { url } => (url, None),
+            Self::Nats { url, subject, .. } => (url, Some(subject)),
+            Self::S3(it) => (format!("{}/{}", it.url.trim_end_matches('/'), it.bucket), None),
+        }
+    }
+
+    /// As in MinIO's ARNs.
+    #[doc(hidden)]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Webhook { .. } => "webhook",
+            Self::Nats { .. } => "nats",
+            Self::S3(_) => "s3",
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn s3(&self) -> Option<&S3Endpoint> {
+        match self {
+            Self::S3(endpoint) => Some(endpoint),
+            Self::Webhook { .. } | Self::Nats { .. } => None,
+        }
+    }
+}
+
+pub(crate) fn check_name(name: &str) -> Result<()> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_valid) {
+        return Ok(());
+    }
+    Err(Error::EventSetting(format!(
+        "invalid target name {name:?}: use 1 to {MAX_NAME_BYTES} letters, digits, hyphens and underscores"
+    )))
+}
+
+pub async fn find(txn: &mut Transaction<'_>, name: &str) -> Result<Stored<Target>> {
+    check_name(name)?;
+    let absent = || Error::EventSetting(format!("the target {name} does not exist"));
+    txn.get(Table::Targets.key(name)).await?.ok_or_else(absent)
+}
+
+pub async fn all(store: &Store) -> Result<Vec<Stored<Target>>> {
+    store
+        .walk(Table::Targets.prefix())
+        .ending_before(Table::Targets.key(keys::LISTENER))
+        .all()
+        .await
+}
+
+/// Adds a target. One that it replaces keeps its queue, its subscriptions and a pause.
+pub async fn put(
+    store: &Store,
+    name: &str,
+    settings: &TargetSettings,
+    token: Option<&str>,
+    may_replace: bool,
+) -> Result<()> {
+    check_name(name)?;
+    level::require_events(store.catalog()).await?;
+    let mut txn = store.begin();
+    loop {
+        restore::require_finished(&mut txn).await?;
+        let existing = txn.get::<Target>(Table::Targets.key(name)).await?;
+        if existing.is_some() && !may_replace {
+            let message = format!("the target {name} already exists: pass --replace to change it");
+            return Err(Error::EventSetting(message));
+        }
+        if existing.is_none() && all(store).await?.len() >= MAX_TARGETS {
+            let message = format!("a cluster can have at most {MAX_TARGETS} targets");
+            return Err(Error::EventSetting(message));
+        }
+        let token = match token {
+            Some(text) => {
+                Some(StoredSecret::new(&mut txn, &store.keyring, Owner::Target(name), text).await?)
+            }
+            None => None,
+        };
+        let users = settings.users.iter().map(String::as_str).collect();
+        let is_replacement = existing.is_some();
+        let mut target = Target {
+            settings: settings.clone(),
+            token,
+            link: link_for(store, settings, existing.as_ref().map(|it| &it.value)).await?,
+            paused_by: existing.and_then(|existing| existing.value.paused_by),
+            generation: store.random(),
+            last_error: None,
+            subscribed: 0,
+            bindings: Bindings::read(store.catalog(), users).await?,
+        };
+        if is_replacement {
+            target.restart_scan();
+        }
+        txn.writes.put(Table::Targets.key(name), &target)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Rules, entries and versions refer to what a target is for, so a replacement must keep that.
+async fn link_for(
+    store: &Store,
+    settings: &TargetSettings,
+    replaced: Option<&Target>,
+) -> Result<Option<Link>> {
+    let buckets = |settings: &TargetSettings| {
+        settings.endpoint.s3().map(|it| (it.source_bucket.clone(), it.bucket.clone()))
+    };
+    if replaced.is_some_and(|replaced| buckets(&replaced.settings) != buckets(settings)) {
+        return Err(Error::InvalidArgument(
+            "--replace cannot change which buckets a target replicates: remove it and add it again",
+        ));
+    }
+    let Some(S3Endpoint { source_bucket, .. }) = settings.endpoint.s3() else { return Ok(None) };
+    let absent = || Error::EventSetting(format!("the bucket {source_bucket} does not exist"));
+    let source = codec::get::<Bucket>(store.catalog(), keys::bucket(source_bucket)).await?;
+    let bucket_ms = source.ok_or_else(absent)?.value.created_ms;
+    Ok(Some(match replaced.and_then(|replaced| replaced.link.clone()) {
+        Some(link) => Link { bucket_ms, ..link },
+        None => Link { destination: store.random(), bucket_ms, scan: None, scans: None },
+    }))
+}
+
+/// An earlier pause keeps its cause.
+pub async fn pause(store: &Store, name: &str, cause: Pause) -> Result<()> {
+    let mut txn = store.begin();
+    loop {
+        let Stored { key, mut value, .. } = find(&mut txn, name).await?;
+        value.paused_by.get_or_insert(cause);
+        txn.writes.put(key, &value)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// An outdated catalog may be a copy for a drill, or have targets and rules that were removed since.
+pub async fn pause_outdated(store: &Store) -> Result<()> {
+    for target in all(store).await? {
+        if target.value.paused_by.is_none() {
+            pause(store, keys::name_of(&target.key), Pause::OutdatedCatalog).await?;
+        }
+    }
+    Ok(())
+}
+
+/// For a change of the catalog that no entry announces.
+pub async fn restart_scans(store: &Store) -> Result<()> {
+    for target in all(store).await?.into_iter().filter(|target| target.value.link.is_some()) {
+        let mut txn = store.begin();
+        while let Some(Stored { key, mut value, .. }) =
+            txn.get::<Target>(target.key.clone()).await?
+        {
+            value.restart_scan();
+            txn.writes.put(key, &value)?;
+            if txn.commit().await? {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Ends a pause. Without one it forgets the drops so far, which must not vanish unnoticed with a pause.
+pub async fn resume(store: &Store, name: &str) -> Result<()> {
+    if outdated::marker(store.catalog()).await?.is_some() {
+        return Err(Error::InvalidRequest(outdated::MESSAGE));
+    }
+    let mut txn = store.begin();
+    loop {
+        restore::require_finished(&mut txn).await?;
+        let Stored { key, mut value, .. } = find(&mut txn, name).await?;
+        // A rebuild or a salvage may have left versions without entries.
+        value.restart_scan();
+        if value.paused_by.is_none() {
+            let dropped = -Counts::read(store, name).await?.dropped;
+            Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
+        }
+        txn.writes.put(key, &Target { paused_by: None, generation: store.random(), ..value })?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Whether the sender of this generation may go on. A restore writes queues before it pauses their targets.
+pub async fn is_active(store: &Store, name: &str, generation: u64) -> Result<bool> {
+    let keys = [Table::Targets.key(name), restore::RESTORE_KEY.to_owned()];
+    let [target, restore] = codec::lookup(store.catalog(), keys).await?;
+    let target = target.decode::<Target>()?.map(|row| row.value);
+    Ok(restore.row.is_none()
+        && target.is_some_and(|it| it.generation == generation && it.paused_by.is_none()))
+}
+
+/// Counts failed attempts, and sets or clears the last error.
+pub async fn record_failures(
+    store: &Store,
+    name: &str,
+    failures: i64,
+    last_error: Option<&str>,
+) -> Result<()> {
+    let mut txn = store.begin();
+    while let Some(Stored { key, value, .. }) = txn.get::<Target>(Table::Targets.key(name)).await? {
+        Counts { failures, ..Counts::default() }.record(&mut txn.writes, name);
+        if value.last_error.as_deref() != last_error {
+            txn.writes.put(key, &Target { last_error: last_error.map(str::to_owned), ..value })?;
+        }
+        if txn.commit().await? {
+            break;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,255 @@
+//! The catalog's key space. No other file knows a prefix; `s3/FORMAT.md` lists them.
+//!
+//! Fields are separated by NUL, which no name contains, so that rows sort as S3 listings do.
+
+use dulse_shared::id::Fid;
+use md5::{Digest, Md5};
+
+use crate::error::{Error, Result};
+
+/// No bucket's name contains a slash, and no counter's key may contain NUL.
+const LARGE_UPLOADS: &str = "/large";
+/// Begins the name of a queue's counter, and of no bucket.
+const EVENT_COUNTS: &str = ":";
+/// Begins the name of a listener's queue, which thus sorts behind all targets.
+pub(crate) const LISTENER: &str = "~";
+
+/// The kinds of rows, by the first byte of their keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum Table {
+    Usage = dulse_catalog::counter::PREFIX,
+    Groups = b'G',
+    IdentityChanges = b'I',
+    RootKeys = b'K',
+    Generations = b'N',
+    Providers = b'O',
+    ManagedPolicies = b'P',
+    Roles = b'R',
+    AccessKeys = b'a',
+    Buckets = b'b',
+    MasterKeys = b'c',
+    Lease = b'd',
+    SealedBatches = b'e',
+    OpenBatches = b'f',
+    Gateways = b'g',
+    Holds = b'h',
+    Users = b'i',
+    Slots = b'j',
+    BackupSeries = b'k',
+    BucketPolicies = b'l',
+    Events = b'n',
+    Objects = b'o',
+    Parts = b'p',
+    Quarantine = b'q',
+    Status = b's',
+    Clock = b't',
+    Uploads = b'u',
+    Versions = b'v',
+    Targets = b'w',
+    Garbage = b'x',
+    GarbageRetries = b'y',
+    SessionSalt = b'z',
+}
+
+impl Table {
+    /// The prefix of all its rows, and the key of the row in a table that has only one.
+    pub fn prefix(self) -> String {
+        self.key("")
+    }
+
+    pub fn key(self, name: impl std::fmt::Display) -> String {
+        format!("{}{name}", char::from(self as u8))
+    }
+
+    /// With one allocation, for the keys that every request needs.
+    fn joined(self, parts: &[&str]) -> String {
+        let mut key = String::with_capacity(1 + parts.iter().map(|part| part.len()).sum::<usize>());
+        key.push(char::from(self as u8));
+        key.extend(parts.iter().copied());
+        key
+    }
+
+    /// The prefix of one bucket's objects, versions or uploads.
+    pub fn in_bucket(self, bucket: &str) -> String {
+        self.key(format_args!("{bucket}\0"))
+    }
+
+    pub fn contains(self, key: &str) -> bool {
+        key.as_bytes().first() == Some(&(self as u8))
+    }
+}
+
+/// An object's bucket and key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ObjectPath<'a> {
+    pub bucket: &'a str,
+    pub key: &'a str,
+}
+
+impl<'a> ObjectPath<'a> {
+    /// The path in the key of an object, version or upload row.
+    pub fn of_row(row_key: &'a str) -> Self {
+        Self { bucket: field(row_key, 0), key: field(row_key, 1) }
+    }
+
+    pub fn validate(self) -> Result<()> {
+        match self.key.contains('\0') {
+            true => Err(Error::InvalidArgument("a key must not contain NUL")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Quoted, because keys end up in logs and terminals.
+impl std::fmt::Display for ObjectPath<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.bucket.escape_debug(), self.key.escape_debug())
+    }
+}
+
+fn field(key: &str, index: usize) -> &str {
+    key.get(1..).and_then(|fields| fields.split('\0').nth(index)).unwrap_or_default()
+}
+
+/// The name in the key of a bucket, a user or an access key.
+pub fn name_of(key: &str) -> &str {
+    field(key, 0)
+}
+
+/// The bucket that a row belongs to, if its key says so.
+pub(crate) fn bucket_of(key: &str) -> Option<&str> {
+    use Table::{BucketPolicies, Buckets, Objects, Uploads, Usage, Versions};
+    let name = name_of(key);
+    if Usage.contains(key) && !name.starts_with(EVENT_COUNTS) {
+        return Some(name.strip_suffix(LARGE_UPLOADS).unwrap_or(name));
+    }
+    let tables = [Buckets, Objects, Versions, Uploads, BucketPolicies];
+    tables.iter().any(|table| table.contains(key)).then_some(name)
+}
+
+/// The counter of the uploads that were large for a bucket's quota.
+pub(crate) fn large_uploads(bucket: &str) -> String {
+    Table::Usage.joined(&[bucket, LARGE_UPLOADS])
+}
+
+pub fn bucket(name: &str) -> String {
+    Table::Buckets.joined(&[name])
+}
+
+pub fn object(path: ObjectPath<'_>) -> String {
+    Table::Objects.joined(&[path.bucket, "\0", path.key])
+}
+
+/// The prefix of an object's noncurrent versions and delete markers.
+pub fn versions(path: ObjectPath<'_>) -> String {
+    Table::Versions.in_bucket(path.bucket) + path.key + "\0"
+}
+
+pub fn version(path: ObjectPath<'_>, stamp: u64) -> String {
+    versions(path) + &version_id(stamp)
+}
+
+/// Inverted, so that the newest version sorts first.
+pub fn version_id(stamp: u64) -> String {
+    format!("{:016x}", !stamp)
+}
+
+pub fn upload(path: ObjectPath<'_>, id: &str) -> String {
+    Table::Uploads.in_bucket(path.bucket) + path.key + "\0" + id
+}
+
+pub fn upload_id_of(upload_key: &str) -> &str {
+    field(upload_key, 2)
+}
+
+/// The prefix of an upload's parts.
+pub fn parts(upload_id: &str) -> String {
+    Table::Parts.key(upload_id) + "\0"
+}
+
+pub fn part(upload_id: &str, number: u32) -> String {
+    format!("{}{number:05}", parts(upload_id))
+}
+
+/// The upload id and the part number.
+pub fn part_of(part_key: &str) -> (&str, u32) {
+    (field(part_key, 0), field(part_key, 1).parse().unwrap_or_default())
+}
+
+/// An entry of a garbage queue; `name` distinguishes entries that are due together.
+pub fn garbage(queue: Table, due_ms: u64, name: &str) -> String {
+    queue.key(format_args!("{due_ms:015}\0{name}"))
+}
+
+pub fn due_ms_of(garbage_key: &str) -> u64 {
+    field(garbage_key, 0).parse().unwrap_or(u64::MAX)
+}
+
+/// The due time of garbage that only a purge deletes.
+pub const NEVER_MS: u64 = 999_999_999_999_999;
+
+/// The prefix of the retained entries, which end the first garbage queue.
+pub fn retained_garbage() -> String {
+    garbage(Table::Garbage, NEVER_MS, "")
+}
+
+/// The key tells how much the entry retains, so that counting reads no needle.
+pub(crate) fn retained_entry(name: &str, needles: usize, bytes: u64) -> String {
+    format!("{}{name}\0{needles}\0{bytes}", retained_garbage())
+}
+
+/// The number of needles, and their total size.
+pub fn extent_of(retained_key: &str) -> (u64, u64) {
+    let number = |index| field(retained_key, index).parse().unwrap_or_default();
+    (number(2), number(3))
+}
+
+/// The hash keeps one object's needles together, in keys short enough to claim all in one commit.
+pub fn quarantine(path: ObjectPath<'_>, fid: Fid) -> String {
+    let hash = hash_of(path);
+    Table::Quarantine.key(format_args!("{hash:016x}\0{fid}"))
+}
+
+/// Whether two quarantine rows may belong to the same object.
+pub fn is_same_quarantine_group(one: &str, other: &str) -> bool {
+    field(one, 0) == field(other, 0)
+}
+
+pub fn hash_of(path: ObjectPath<'_>) -> u64 {
+    (u128::from_be_bytes(Md5::digest(object(path)).into()) >> 64) as u64
+}
+
+/// One of 65,536 rows, with the last sequence number of the keys that have such a hash.
+pub fn slot(hash: u64) -> String {
+    Table::Slots.key(format_args!("{:04x}", hash >> 48))
+}
+
+/// Whether the row is that of a target, and not of a listener.
+pub fn is_target(key: &str) -> bool {
+    Table::Targets.contains(key) && !name_of(key).starts_with(LISTENER)
+}
+
+pub fn event_counts(queue: &str) -> String {
+    Table::Usage.joined(&[EVENT_COUNTS, queue])
+}
+
+/// The prefix of a queue's entries.
+pub(crate) fn events(queue: &str) -> String {
+    Table::Events.joined(&[queue, "\0"])
+}
+
+pub fn event(queue: &str, sequence: u64, hash: u64) -> String {
+    Table::Events.key(format_args!("{queue}\0{sequence:016x}\0{hash:016x}"))
+}
+
+/// An entry whose number is only the time. `nonce` keeps its key from ever being used again.
+pub(crate) fn unordered_event(queue: &str, stamp: u64, path: ObjectPath<'_>, nonce: u64) -> String {
+    format!("{}\0{:08x}", event(queue, stamp, hash_of(path)), nonce >> 32)
+}
+
+/// The sequence number, and the hash of bucket and key.
+pub fn event_of(event_key: &str) -> (u64, u64) {
+    let number = |index| u64::from_str_radix(field(event_key, index), 16).unwrap_or_default();
+    (number(1), number(2))
+}

@@ -1,0 +1,41 @@
+//! The GC lease, which picks the gateway that runs cluster-wide background work.
+//!
+//! It only avoids duplicate work: every worker is safe with any number of holders.
+
+use dulse_catalog::Catalog;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    codec::{self, RowValue},
+    keys::Table,
+    store::Store,
+};
+use crate::error::Result;
+
+const LEASE_MS: u64 = 30_000;
+/// A lease that ends further ahead was written by a wrong clock.
+const MAX_REMAINING_MS: u64 = 4 * LEASE_MS;
+
+/// The holder's address, and when the lease ends.
+#[derive(Default, Serialize, Deserialize)]
+struct Lease(String, u64);
+
+impl RowValue for Lease {}
+
+/// Takes or renews the lease if possible, and returns whether `gateway` holds it.
+pub async fn acquire(store: &Store, gateway: &str) -> Result<bool> {
+    let mut txn = store.begin();
+    let lease = txn.get(Table::Lease.prefix()).await?;
+    let Lease(holder, until_ms) = lease.map(|row| row.value).unwrap_or_default();
+    let now_ms = store.now().await?.trusted_ms;
+    let renew_at_ms = if holder == gateway { LEASE_MS / 2 } else { 1 };
+    if (renew_at_ms..MAX_REMAINING_MS).contains(&until_ms.saturating_sub(now_ms)) {
+        return Ok(holder == gateway);
+    }
+    txn.writes.put(Table::Lease.prefix(), &Lease(gateway.to_owned(), now_ms + LEASE_MS))?;
+    txn.commit().await
+}
+
+pub async fn holder(catalog: &dyn Catalog) -> Result<Option<String>> {
+    Ok(codec::get::<Lease>(catalog, Table::Lease.prefix()).await?.map(|row| row.value.0))
+}

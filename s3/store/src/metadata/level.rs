@@ -1,0 +1,43 @@
+//! Refuses settings that a gateway of an earlier release would misread or ignore.
+
+use dulse_catalog::{Catalog, FeatureLevel};
+
+use crate::error::{Error, Result};
+
+/// For policies, users, ACL grants and quotas.
+pub async fn require_access_control(catalog: &dyn Catalog) -> Result<()> {
+    match catalog.feature_level().await? >= FeatureLevel::ACCESS_CONTROL {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "older gateways would ignore this setting: upgrade every server, then run `dulse \
+             cluster finalize-upgrade`",
+        )),
+    }
+}
+
+/// For targets, the rules that name them, and listeners.
+pub(crate) async fn require_events(catalog: &dyn Catalog) -> Result<()> {
+    match catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "replication and event notifications need feature level 3: upgrade every server, then \
+             run `dulse cluster finalize-upgrade`",
+        )),
+    }
+}
+
+/// For groups, roles, managed policies and providers, and whatever refers to them.
+pub async fn require_identities(catalog: &dyn Catalog) -> Result<()> {
+    match catalog.feature_level().await? >= FeatureLevel::IDENTITIES {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "groups, roles, managed policies and identity providers need feature level 4: upgrade \
+             every server, then run `dulse cluster finalize-upgrade`",
+        )),
+    }
+}
+
+/// For generations, mappings of groups, and the record of root keys.
+pub async fn has_bound_principals(catalog: &dyn Catalog) -> Result<bool> {
+    Ok(catalog.feature_level().await? >= FeatureLevel::BOUND_PRINCIPALS)
+}

@@ -1,0 +1,386 @@
+//! Finding, editing and deleting object versions: the reads and commits around [`History`]'s transitions.
+
+use dulse_catalog::Catalog;
+
+use super::{
+    bucket_scope::BucketId,
+    buckets,
+    clock::Time,
+    codec::{self, Lookup},
+    events::{
+        kind::Kind,
+        outbox::{self, Change},
+    },
+    history::{History, Preconditions, StoredVersion},
+    keys::{self, ObjectPath},
+    lifecycle,
+    object_lock::{self, Governance},
+    rows::{Bucket, NULL_VERSION, Object, ObjectMetadata},
+    store::Store,
+    transaction::Transaction,
+    walk::Walk,
+};
+use crate::error::{Error, Result};
+
+/// The transition that a history is read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Adding a version or a delete marker.
+    Put,
+    /// Inserting a null version, whatever the bucket's versioning state.
+    InsertNull,
+    Remove,
+}
+
+pub async fn read_history<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    purpose: Purpose,
+) -> Result<History<'a>> {
+    let rows = look_up_current(txn.catalog, path).await?;
+    history_from(txn, path, rows, purpose).await
+}
+
+/// The rows of a bucket and of a key's current version, from one state.
+pub type CurrentRows = [Lookup; 2];
+
+pub(crate) async fn look_up_current(
+    catalog: &dyn Catalog,
+    path: ObjectPath<'_>,
+) -> Result<CurrentRows> {
+    path.validate()?;
+    codec::lookup(catalog, [keys::bucket(path.bucket), keys::object(path)]).await
+}
+
+/// Like [`read_history`], with rows that the same request has read before.
+pub(crate) async fn history_from<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    rows: CurrentRows,
+    purpose: Purpose,
+) -> Result<History<'a>> {
+    let mut history =
+        read_newest(txn, path, rows, if purpose == Purpose::Remove { 2 } else { 1 }).await?;
+    if purpose == Purpose::InsertNull
+        || (purpose == Purpose::Put && !history.is_versioning_enabled())
+    {
+        history.null = scan_history(txn, &history, &is_null).await?;
+    }
+    Ok(history)
+}
+
+/// The bucket, and the newest `count` versions of a key.
+async fn read_newest<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    [bucket, current]: CurrentRows,
+    count: usize,
+) -> Result<History<'a>> {
+    txn.require_unchanged(&bucket);
+    txn.require_unchanged(&current);
+    let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    let current = current.decode()?;
+    let noncurrent = match bucket.versioning {
+        // Boxed, or the future of every read would be as large.
+        Some(_) => {
+            Box::pin(txn.first(keys::versions(path), count - usize::from(current.is_some())))
+                .await?
+        }
+        None => Vec::new(),
+    };
+    Ok(History { path, bucket, current, noncurrent, null: None })
+}
+
+type Predicate<'a> = dyn Fn(&Object) -> bool + Sync + 'a;
+
+fn is_null(object: &Object) -> bool {
+    !object.is_versioned
+}
+
+/// A miss holds if the transaction commits: while the newest row is unchanged, no version is added or moves
+/// between the two tables.
+async fn scan_history(
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let current = history.current.as_ref().filter(|current| matches(&current.value));
+    if current.is_some() || history.bucket.versioning.is_none() {
+        return Ok(current.cloned());
+    }
+    scan_noncurrent(txn, history.path, matches).await
+}
+
+async fn scan_noncurrent(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'_>,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let mut walk = Walk::new(txn.catalog, keys::versions(path));
+    while let Some(version) = walk.next().await? {
+        if matches(&version.value) {
+            txn.require(&version);
+            return Ok(Some(version));
+        }
+    }
+    Ok(None)
+}
+
+/// The version that `matches`, probably the one with `stamp`. A miss is exact even while versions move, and
+/// even if the bucket's row is lost.
+pub async fn search(
+    store: &Store,
+    path: ObjectPath<'_>,
+    stamp: u64,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let mut txn = store.begin();
+    loop {
+        let keys = [keys::bucket(path.bucket), keys::object(path), keys::version(path, stamp)];
+        let [bucket, current, likely] = txn.lookup(keys).await?;
+        let mut known = current.decode()?.into_iter().chain(likely.decode()?);
+        let found = known.find(|version| matches(&version.value));
+        let bucket = bucket.decode::<Bucket>()?;
+        if found.is_some() || bucket.is_some_and(|bucket| bucket.value.versioning.is_none()) {
+            return Ok(found);
+        }
+        txn.first::<Object>(keys::versions(path), usize::from(current.row.is_none())).await?;
+        let found = scan_noncurrent(&mut txn, path, matches).await?;
+        if found.is_some() || txn.commit().await? {
+            return Ok(found);
+        }
+    }
+}
+
+/// The version or delete marker with this id.
+pub async fn find_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+) -> Result<Option<StoredVersion>> {
+    Ok(lookup_version(store, path, id).await?.1)
+}
+
+pub fn check_version_id(id: &str) -> Result<()> {
+    // A UUID may be the id that a version had in MinIO: it is well-formed, and does not exist.
+    let is_valid = [16, 36].contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    if !is_valid && id != NULL_VERSION {
+        return Err(Error::InvalidArgument(
+            "invalid version id: expected 16 hexadecimal digits or null",
+        ));
+    }
+    Ok(())
+}
+
+async fn lookup_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+) -> Result<(Bucket, Option<StoredVersion>)> {
+    path.validate()?;
+    check_version_id(id)?;
+    let keys = [keys::bucket(path.bucket), keys::object(path), keys::versions(path) + id];
+    let [bucket, current, noncurrent] = codec::lookup(store.catalog(), keys).await?;
+    let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    let mut candidates = current.decode::<Object>()?.into_iter().chain(noncurrent.decode()?);
+    match candidates.find(|version| version.value.version() == id) {
+        None if id == NULL_VERSION => {
+            let found = search(store, path, 0, &is_null).await?;
+            // The search has read later states, and the version is authorized with this bucket.
+            if found.is_some() {
+                BucketId::of(&bucket).check(&buckets::find(store, path.bucket).await?)?;
+            }
+            Ok((bucket, found))
+        }
+        found => Ok((bucket, found)),
+    }
+}
+
+/// The version with this id, or the current one. Never a delete marker.
+pub async fn find(store: &Store, path: ObjectPath<'_>, id: Option<&str>) -> Result<StoredVersion> {
+    Ok(find_with_bucket(store, path, id).await?.version)
+}
+
+/// A version and its bucket, from one read.
+pub struct Found {
+    pub bucket: Bucket,
+    pub version: StoredVersion,
+}
+
+pub async fn find_with_bucket(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+) -> Result<Found> {
+    let Some(id) = id else {
+        let rows = look_up_current(store.catalog(), path).await?;
+        let History { bucket, current, noncurrent, .. } =
+            read_newest(&mut store.begin(), path, rows, 1).await?;
+        let marker = noncurrent.first().filter(|newest| newest.value.is_marker);
+        return current.map(|version| Found { bucket, version }).ok_or_else(|| Error::NoSuchKey {
+            delete_marker: marker.map(|marker| marker.value.version()),
+        });
+    };
+    let (bucket, version) = Box::pin(lookup_version(store, path, id)).await?;
+    match version {
+        None => Err(Error::NoSuchVersion),
+        Some(version) if version.value.is_marker => Err(Error::DeleteMarker {
+            version_id: id.to_owned(),
+            stored_ms: version.value.stored_ms(),
+        }),
+        Some(version) => Ok(Found { bucket, version }),
+    }
+}
+
+/// Whose deletion it is, which its event tells.
+#[derive(Clone, Copy)]
+pub enum Deleter {
+    Client,
+    Lifecycle,
+}
+
+impl Deleter {
+    fn kind(self, adds_marker: bool) -> Kind {
+        match (self, adds_marker) {
+            (Self::Client, false) => Kind::Delete,
+            (Self::Client, true) => Kind::Marker,
+            (Self::Lifecycle, false) => Kind::Expiry,
+            (Self::Lifecycle, true) => Kind::ExpiryMarker,
+        }
+    }
+}
+
+/// Adds [`History::delete`] and its event to a transaction.
+pub async fn stage_delete(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    deleter: Deleter,
+    now: Time,
+) -> Result<Option<Object>> {
+    let marker = history.delete(&mut txn.writes, now)?;
+    if let Some(version) = marker.as_ref().or(history.current.as_ref().map(|row| &row.value)) {
+        let change = Change::new(deleter.kind(marker.is_some()), history, version);
+        outbox::stage(store, txn, change).await?;
+    }
+    Ok(marker)
+}
+
+/// Deletes the current version, and returns the delete marker if one was added.
+pub async fn delete(
+    store: &Store,
+    path: ObjectPath<'_>,
+    preconditions: &Preconditions,
+) -> Result<Option<Object>> {
+    let (mut txn, mut turn) = (store.begin(), None);
+    loop {
+        let history = read_history(&mut txn, path, Purpose::Put).await?;
+        preconditions.check(history.current.as_ref(), &store.keyring)?;
+        let marker =
+            stage_delete(store, &mut txn, &history, Deleter::Client, store.now().await?).await?;
+        if txn.writes.is_empty() || txn.commit().await? {
+            return Ok(marker);
+        }
+        store.turns.wait(path, &mut turn).await;
+    }
+}
+
+/// Deletes a version permanently, and returns it if it existed.
+pub async fn delete_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+    preconditions: &Preconditions,
+    governance: Governance,
+) -> Result<Option<Object>> {
+    let (mut txn, mut turn) = (store.begin(), None);
+    loop {
+        let (bucket, version) = lookup_version(store, path, id).await?;
+        // An older version may become current, or one of those that a rule keeps.
+        let needs_anchor =
+            bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING);
+        let Some(version) = version else {
+            if needs_anchor {
+                store.anchor().await?;
+            }
+            return Ok(None);
+        };
+        if needs_anchor {
+            txn = txn.anchored();
+        }
+        preconditions.check(Some(&version), &store.keyring)?;
+        let now = store.now().await?;
+        stage_removal(store, &mut txn, &version, governance, Deleter::Client, now).await?;
+        if txn.commit().await? {
+            return Ok(Some(version.value));
+        }
+        store.turns.wait(path, &mut turn).await;
+    }
+}
+
+/// Adds the permanent deletion of a version to a transaction, unless object lock forbids it.
+pub async fn stage_removal(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    version: &StoredVersion,
+    governance: Governance,
+    deleter: Deleter,
+    now: Time,
+) -> Result<()> {
+    object_lock::check_deletable(&version.value.metadata, governance, now)?;
+    txn.require(version);
+    let mut history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
+    if history.remove(&mut txn.writes, version, now)? {
+        // `mc mirror --watch --remove` would delete its copy of an object that still exists.
+        history.bucket.listeners.clear();
+    }
+    outbox::stage(store, txn, Change::new(deleter.kind(false), &history, &version.value)).await
+}
+
+/// Changes the metadata of a version, and returns the result.
+pub async fn edit<E: From<Error>>(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+    kind: Kind,
+    change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
+) -> Result<Object, E> {
+    let change = move |object: &mut Object| {
+        let imported = object.origin.is_some().then(|| object.metadata.clone());
+        change(&mut object.metadata)?;
+        // The version now counts as written here, so no import undoes the edit. Imports leave ACLs alone.
+        if kind != Kind::Acl && imported.is_some_and(|before| before != object.metadata) {
+            object.origin = None;
+        }
+        Ok(())
+    };
+    edit_row(store, path, id, kind, change).await
+}
+
+/// Like [`edit`], for a change that depends on the rest of the version.
+pub async fn edit_row<E: From<Error>>(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+    kind: Kind,
+    change: impl Fn(&mut Object) -> Result<(), E>,
+) -> Result<Object, E> {
+    let (mut txn, mut turn) = (store.begin().anchored(), None);
+    loop {
+        let version = find(store, path, id).await?;
+        let mut object = version.value.clone();
+        change(&mut object)?;
+        txn.require(&version);
+        if object != version.value {
+            txn.writes.put(version.key, &object)?;
+            let bucket = txn.get::<Bucket>(keys::bucket(path.bucket)).await?;
+            let bucket = &bucket.ok_or(Error::NoSuchBucket)?.value;
+            outbox::stage(store, &mut txn, Change { kind, path, bucket, version: &object }).await?;
+        }
+        if txn.commit().await? {
+            return Ok(object);
+        }
+        store.turns.wait(path, &mut turn).await;
+    }
+}

@@ -1,0 +1,37 @@
+//! The access keys that have been a gateway's root key. Their service accounts work only where they still do.
+//!
+//! An import can bring service accounts of another store's root key, which no gateway ever has.
+
+use dulse_catalog::Catalog;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    codec::{self, RowValue},
+    generations,
+    keys::Table,
+    level::has_bound_principals,
+    transaction::Transaction,
+};
+use crate::error::Result;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Marker {}
+
+impl RowValue for Marker {
+    const NEWEST_FORMAT: u32 = generations::FORMAT;
+}
+
+pub async fn is_recorded(catalog: &dyn Catalog, access_key: &str) -> Result<bool> {
+    Ok(codec::get::<Marker>(catalog, Table::RootKeys.key(access_key)).await?.is_some())
+}
+
+/// Does nothing below feature level 5.
+pub async fn record(catalog: &dyn Catalog, access_key: &str) -> Result<()> {
+    let (mut txn, key) = (Transaction::new(catalog), Table::RootKeys.key(access_key));
+    while txn.get::<Marker>(key.clone()).await?.is_none() && has_bound_principals(catalog).await? {
+        txn.writes.put(key.clone(), &Marker {})?;
+        txn.commit().await?;
+    }
+    Ok(())
+}

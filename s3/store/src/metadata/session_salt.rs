@@ -1,0 +1,38 @@
+//! The cluster's random salt for the secrets of sessions. No client learns it, so none can issue a session.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    codec::{self, RowValue},
+    keys::Table,
+    level::require_access_control,
+    store::Store,
+};
+use crate::error::Result;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Salt {
+    salt: String,
+}
+
+impl RowValue for Salt {}
+
+/// None before the first session.
+pub(crate) async fn find(store: &Store) -> Result<Option<String>> {
+    let row = codec::get::<Salt>(store.catalog(), Table::SessionSalt.prefix()).await?;
+    Ok(row.map(|row| row.value.salt))
+}
+
+pub async fn ensure(store: &Store) -> Result<String> {
+    let mut txn = store.begin();
+    loop {
+        if let Some(row) = txn.get::<Salt>(Table::SessionSalt.prefix()).await? {
+            return Ok(row.value.salt);
+        }
+        require_access_control(store.catalog()).await?;
+        let salt = format!("{:032x}", rand::random::<u128>());
+        txn.writes.put(Table::SessionSalt.prefix(), &Salt { salt })?;
+        txn.commit().await?;
+    }
+}

@@ -1,0 +1,204 @@
+//! A gateway's handle on the catalog, with the other inputs of its decisions: time, feature level, randomness.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_catalog::{Catalog, FeatureLevel, Scan};
+use dulse_shared::clock::Clock;
+use parking_lot::Mutex;
+use rand::{RngExt, rngs::StdRng};
+
+use super::{
+    bucket_scope::BucketScope,
+    clock::{ClockRow, Time, TrustedClock},
+    encryption::keyring::Keyring,
+    events::{entry::Requester, kind::Kind, room::Room, subscribed_buckets::SubscribedBuckets},
+    keys::Table,
+    progress::Progress,
+    rows::Bucket,
+    transaction::Transaction,
+    turns::Turns,
+    walk::Walk,
+};
+use crate::error::{Error, Result};
+
+pub struct Store {
+    catalog: Arc<dyn Catalog>,
+    shared: Arc<Shared>,
+    /// The request that it is confined for, if that can change something.
+    pub requester: Option<Box<Requester>>,
+}
+
+/// What a gateway's store has in common with those that are confined to a bucket.
+pub struct Shared {
+    pub clock: Clock,
+    /// How long a released needle is kept.
+    pub gc_grace: Duration,
+    machine: String,
+    /// None until the persisted time was read.
+    trusted: Mutex<Option<TrustedClock>>,
+    feature_level: AtomicU32,
+    random: Mutex<StdRng>,
+    pub(crate) turns: Turns,
+    pub keyring: Keyring,
+    pub progress: Progress,
+    pub(crate) event_room: Room,
+    pub(crate) subscribed_buckets: SubscribedBuckets,
+}
+
+impl Deref for Store {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl Store {
+    /// Gateways that share a clock must have the same `machine`.
+    pub fn new(
+        catalog: Arc<dyn Catalog>,
+        clock: Clock,
+        machine: String,
+        gc_grace: Duration,
+        random: StdRng,
+    ) -> Self {
+        let shared = Shared {
+            clock,
+            gc_grace,
+            machine,
+            trusted: Mutex::default(),
+            feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
+            random: Mutex::new(random),
+            turns: Turns::default(),
+            keyring: Keyring::default(),
+            progress: Progress::default(),
+            event_room: Room::default(),
+            subscribed_buckets: SubscribedBuckets::default(),
+        };
+        Self { catalog, shared: Arc::new(shared), requester: None }
+    }
+
+    /// The same store behind a [`BucketScope`].
+    pub fn confined_to(&self, name: &str, bucket: &Bucket, revision: Option<u64>) -> Self {
+        let catalog = Arc::new(BucketScope::new(self.catalog.clone(), name, bucket, revision));
+        Self { catalog, shared: self.shared.clone(), requester: None }
+    }
+
+    /// The kind of event for an object that is stored in one piece.
+    pub(crate) fn creation(&self) -> Kind {
+        self.requester.as_ref().and_then(|requester| requester.creation).unwrap_or(Kind::Put)
+    }
+
+    /// The cluster's id for events. Empty while the masters are unreachable, which must not delay those.
+    pub async fn cluster_name(&self) -> String {
+        self.catalog.cluster_id().await.map(|id| id.to_string()).unwrap_or_default()
+    }
+
+    pub fn catalog(&self) -> &dyn Catalog {
+        &*self.catalog
+    }
+
+    pub fn begin(&self) -> Transaction<'_> {
+        Transaction::new(self.catalog())
+    }
+
+    /// For a retry that finds its change made already: see [`Transaction::anchored`].
+    pub async fn anchor(&self) -> Result<()> {
+        let mut txn = self.begin().anchored();
+        while !txn.commit().await? {}
+        Ok(())
+    }
+
+    pub fn walk(&self, prefix: String) -> Walk<'_> {
+        Walk::new(self.catalog(), prefix)
+    }
+
+    pub fn random(&self) -> u64 {
+        self.random.lock().random()
+    }
+
+    /// Whether the cluster was at `level` when it was last asked.
+    pub fn has_level(&self, level: FeatureLevel) -> bool {
+        self.feature_level.load(Ordering::Relaxed) >= level.0
+    }
+
+    /// The id for the row of an object whose needle records have `stamp`, if rows may have one yet.
+    pub fn object_id(&self, stamp: u64) -> Option<u64> {
+        self.has_level(FeatureLevel::PROTECTED_S3).then_some(stamp)
+    }
+
+    /// The time. Only the first call reads the catalog.
+    pub async fn now(&self) -> Result<Time> {
+        if self.trusted.lock().is_none() {
+            Box::pin(self.observe(&mut self.begin())).await?;
+        }
+        let now = self.clock.read();
+        let trusted_ms = self.trusted.lock().as_ref().map(|clock| clock.trusted_ms(now));
+        let trusted_ms = trusted_ms.ok_or_else(|| Error::internal("trusted time is unknown"))?;
+        let garbage_due_ms = trusted_ms.saturating_add(self.gc_grace.as_millis() as u64);
+        Ok(Time { trusted_ms, wall_ns: now.wall_ns, garbage_due_ms })
+    }
+
+    /// Whether trusted time may still leap over the downtime before this run.
+    pub fn is_clock_starting(&self) -> bool {
+        self.trusted.lock().as_ref().is_none_or(TrustedClock::is_starting)
+    }
+
+    /// Catches up with the feature level and the persisted time, and advances the latter.
+    pub async fn synchronize(&self) -> Result<()> {
+        let mut txn = self.begin();
+        if let Some(next) = self.observe(&mut txn).await? {
+            txn.writes.put(Table::Clock.prefix(), &next)?;
+            // On a conflict another gateway has advanced it.
+            txn.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
+        if !self.has_level(FeatureLevel::HIGHEST) {
+            match self.catalog.feature_level().await {
+                Ok(level) => _ = self.feature_level.fetch_max(level.0, Ordering::Relaxed),
+                // A database works without the masters, and time must go on meanwhile.
+                Err(error) if self.has_level(FeatureLevel::PROTECTED_S3) => {
+                    tracing::debug!("S3: cannot read the feature level: {error}");
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
+        let masters_ms = if row.is_none() { self.masters_clock_ms().await? } else { None };
+        let (mut trusted, now) = (self.trusted.lock(), self.clock.read());
+        let start =
+            || TrustedClock::new(self.machine.clone(), row.as_ref(), now).not_after(masters_ms);
+        Ok(trusted.get_or_insert_with(start).observe(row.as_ref(), now))
+    }
+
+    /// The wall clock of the catalog's server, if it reports one.
+    async fn masters_clock_ms(&self) -> Result<Option<u64>> {
+        let page = self.catalog.scan(&Scan::default()).await?;
+        Ok((page.now_ms > 0).then_some(page.now_ms))
+    }
+
+    /// Sets trusted time to this machine's wall clock.
+    pub async fn confirm_clock(&self) -> Result<()> {
+        let mut txn = self.begin();
+        loop {
+            let previous = txn.get::<ClockRow>(Table::Clock.prefix()).await?;
+            let wall_ms = self.clock.wall_ns() / 1_000_000;
+            let epoch = previous.map_or(0, |row| row.value.epoch) + 1;
+            let row = ClockRow { trusted_ms: wall_ms, wall_ms, machine: String::new(), epoch };
+            txn.writes.put(Table::Clock.prefix(), &row)?;
+            if txn.commit().await? {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The rows that an upload reads before it stores its body, in one round trip.
+//!
+//! An event needs the key's slot, but only the bucket's row says whether there is one. So a gateway remembers
+//! that of each bucket's last upload. A wrong guess costs a row or a round trip, and changes no result.
+
+use super::{
+    codec::{self, Lookup},
+    keys::{self, ObjectPath},
+    objects::{CurrentRows, look_up_current},
+    store::Store,
+};
+use crate::error::Result;
+
+pub struct UploadRows {
+    pub current: CurrentRows,
+    /// The key's slot, if the upload is likely to have an event.
+    pub(crate) slot: Option<Lookup>,
+}
+
+impl UploadRows {
+    pub async fn read(store: &Store, path: ObjectPath<'_>) -> Result<Box<Self>> {
+        if !store.subscribed_buckets.contains(path.bucket) {
+            let current = look_up_current(store.catalog(), path).await?;
+            return Ok(Box::new(Self { current, slot: None }));
+        }
+        path.validate()?;
+        let keys = [keys::bucket(path.bucket), keys::object(path), keys::slot(keys::hash_of(path))];
+        let [bucket, current, slot] = codec::lookup(store.catalog(), keys).await?;
+        Ok(Box::new(Self { current: [bucket, current], slot: Some(slot) }))
+    }
+}

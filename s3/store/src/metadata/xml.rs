@@ -1,0 +1,214 @@
+//! XML documents as plain trees, in which no text is lost: bucket settings and request bodies.
+
+use quick_xml::{
+    Reader,
+    escape::{escape, resolve_xml_entity},
+    events::{BytesRef, BytesStart, Event},
+};
+
+/// S3's deepest document has six levels.
+const MAX_DEPTH: usize = 16;
+/// Enough for 10,000 parts with all their checksums.
+const MAX_ELEMENTS: usize = 200_000;
+const MAX_NAME_BYTES: usize = 64;
+
+/// An element without its attributes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Element {
+    pub name: String,
+    /// All text directly inside it, with references and CDATA sections resolved.
+    pub text: String,
+    pub children: Vec<Element>,
+}
+
+impl Element {
+    pub fn leaf(name: &str, text: &str) -> Self {
+        Self { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }
+    }
+
+    pub fn parent(name: &str, children: impl IntoIterator<Item = Self>) -> Self {
+        Self { children: children.into_iter().collect(), ..Self::leaf(name, "") }
+    }
+
+    /// The root element of a document that is stored, or that another server sent.
+    pub fn parse(document: &[u8]) -> Result<Self, String> {
+        Self::read(document, |_| Ok(()))
+    }
+
+    /// The same for a client's document. It refuses whatever has a meaning that the tree would lack.
+    pub fn parse_request(document: &[u8]) -> Result<Self, String> {
+        Self::read(document, |event| match event {
+            Event::Start(start) => check_attributes(start),
+            // It can give attributes to elements.
+            Event::DocType(definition) if definition.contains(&b'[') => {
+                Err("a document type definition is not supported".to_owned())
+            }
+            _ => Ok(()),
+        })
+    }
+
+    fn read(document: &[u8], check: fn(&Event<'_>) -> Result<(), String>) -> Result<Self, String> {
+        let mut reader = Reader::from_reader(document);
+        reader.config_mut().expand_empty_elements = true;
+        let (mut ancestors, mut current, mut count) = (Vec::new(), Self::default(), 0);
+        loop {
+            let event = reader.read_event().map_err(|error| error.to_string())?;
+            check(&event)?;
+            match event {
+                Event::Start(start) => {
+                    count += 1;
+                    if ancestors.len() == MAX_DEPTH || count > MAX_ELEMENTS {
+                        return Err(format!(
+                            "the XML document exceeds the limit of {MAX_DEPTH} nesting levels or \
+                             {MAX_ELEMENTS} elements"
+                        ));
+                    }
+                    let name = utf8(start.name().as_ref())?.to_owned();
+                    if name.len() > MAX_NAME_BYTES {
+                        return Err(format!("an XML element name exceeds {MAX_NAME_BYTES} bytes"));
+                    }
+                    ancestors
+                        .push(std::mem::replace(&mut current, Self { name, ..Self::default() }));
+                }
+                Event::End(_) => {
+                    let parent = ancestors.pop().ok_or("unexpected end tag")?;
+                    let child = std::mem::replace(&mut current, parent);
+                    current.children.push(child);
+                }
+                Event::Text(text) => current.text += utf8(&text)?,
+                Event::CData(text) => current.text += utf8(&text)?,
+                Event::GeneralRef(reference) => current.text += &resolve(&reference)?,
+                Event::Eof if ancestors.is_empty() => {
+                    let has_text = !current.text.trim().is_empty();
+                    let root =
+                        current.children.pop().filter(|_| current.children.is_empty() && !has_text);
+                    return root
+                        .ok_or_else(|| "a document must have exactly one root element".to_owned());
+                }
+                Event::Eof => return Err("the document is incomplete".to_owned()),
+                _ => {}
+            }
+        }
+    }
+
+    pub fn child(&self, name: &str) -> Option<&Self> {
+        self.children.iter().find(|child| child.name == name)
+    }
+
+    pub fn children_named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Self> {
+        self.children.iter().filter(move |child| child.name == name)
+    }
+
+    /// Whether it or any element in it has more than white space.
+    pub fn has_text(&self) -> bool {
+        !self.text.trim().is_empty() || self.children.iter().any(Self::has_text)
+    }
+
+    pub fn text_of(&self, name: &str) -> Option<&str> {
+        self.child(name).map(|child| &*child.text)
+    }
+
+    /// The parsed text of a child, if there is one.
+    pub fn value<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+        self.text_of(name)
+            .map(|text| text.parse().map_err(|_| format!("invalid {name}")))
+            .transpose()
+    }
+
+    /// Refuses text, and children that are repeated or not among `names`.
+    pub fn check_children(&self, names: &[&str]) -> Result<(), String> {
+        let known = names.iter().filter(|name| self.child(name).is_some()).count();
+        match known == self.children.len() && self.text.trim().is_empty() {
+            true => Ok(()),
+            false => Err(format!(
+                "the XML element {} can only contain {}, once each",
+                self.name,
+                names.join(", ")
+            )),
+        }
+    }
+
+    /// The keys and values in a list of `Tag` elements.
+    pub fn tags(&self) -> Result<Vec<(&str, &str)>, String> {
+        let pairs = self.children.iter().map(|tag| {
+            tag.check_children(&["Key", "Value"])?;
+            Ok((tag.text_of("Key").unwrap_or_default(), tag.text_of("Value").unwrap_or_default()))
+        });
+        pairs.collect()
+    }
+
+    /// The tags of a `Tagging` document.
+    pub fn tag_set(&self) -> Result<Vec<(&str, &str)>, String> {
+        self.child("TagSet").map_or(Ok(Vec::new()), Self::tags)
+    }
+
+    /// The element as a document with nothing but tags and escaped text.
+    pub fn to_xml(&self) -> String {
+        let children: String = self.children.iter().map(Self::to_xml).collect();
+        format!("<{0}>{1}{children}</{0}>", self.name, escape(&self.text))
+    }
+}
+
+/// Whether XML 1.0 has all its characters.
+pub fn fits_xml(text: &str) -> bool {
+    text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
+}
+
+/// Accepts namespaces and their schemas, and the type of a grantee, which its children also show.
+fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
+    // The search for duplicates takes quadratic time.
+    for attribute in start.attributes().with_checks(false) {
+        let key = attribute.map_err(|error| error.to_string())?.key;
+        let is_descriptive = key.as_namespace_binding().is_some()
+            || matches!(
+                (start.local_name().as_ref(), key.local_name().as_ref()),
+                (b"Grantee", b"type" | b"xsi") | (_, b"schemaLocation")
+            );
+        if !is_descriptive {
+            let (element, attribute) = (utf8(start.name().0)?, utf8(key.0)?);
+            return Err(format!("{element} cannot have the attribute {attribute}: use an element"));
+        }
+    }
+    Ok(())
+}
+
+fn resolve(reference: &BytesRef<'_>) -> Result<String, String> {
+    if let Some(char) = reference.resolve_char_ref().map_err(|error| error.to_string())? {
+        return Ok(char.into());
+    }
+    Ok(resolve_xml_entity(utf8(reference)?).ok_or("unknown entity")?.to_owned())
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_text_is_kept() {
+        let root = Element::parse(b"<A><B> a&amp;&#x42;<![CDATA[<c>]]><!-- d --> </B><C/></A>");
+        let root = root.unwrap();
+        assert_eq!(root.children[0].text, " a&B<c> ");
+        assert_eq!(Element::parse(root.to_xml().as_bytes()), Ok(root));
+    }
+
+    #[test]
+    fn invalid_and_oversized_documents_are_refused() {
+        let deep = "<A>".repeat(17) + &"</A>".repeat(17);
+        for document in [
+            "",
+            "<A>",
+            "<A></B>",
+            "<A/><A/>",
+            "<A/>b",
+            "<A>&x;</A>",
+            &deep,
+            &format!("<{}/>", "A".repeat(65)),
+        ] {
+            assert!(Element::parse(document.as_bytes()).is_err(), "{document}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! What connections to targets and other stores share: URLs, TLS, the time limit and the text of errors.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use axum::body::HttpBody;
+use dulse_shared::net::server_verifier::{ServerVerifier, Verification};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+};
+use url::Url;
+
+pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+pub const MAX_URL_BYTES: usize = 2_048;
+/// An error can quote the peer, and is stored and printed.
+const MAX_ERROR_CHARS: usize = 300;
+
+pub type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
+
+/// The messages do not quote the URL, which may hold a password.
+pub fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
+    if text.len() > MAX_URL_BYTES || text.contains(|it: char| it.is_whitespace() || it.is_control())
+    {
+        return Err(format!("a URL can have at most {MAX_URL_BYTES} bytes, and no white space"));
+    }
+    let expected = format!("the URL must begin with {plain}://HOST or {secure}://HOST");
+    let url = Url::parse(text).map_err(|cause| format!("{expected}: {cause}"))?;
+    if ![plain, secure].contains(&url.scheme()) || !url.has_host() {
+        return Err(expected);
+    }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err("the URL must not contain credentials: use --token-file".to_owned());
+    }
+    Ok(url)
+}
+
+/// Trusts `certificates`, or else the operating system's if `needs_roots`.
+pub fn tls_config(certificates: Option<&str>, needs_roots: bool) -> Result<ClientConfig, String> {
+    let trusted = match certificates {
+        Some(pem) => parse_certificates(pem)?,
+        None if needs_roots => rustls_native_certs::load_native_certs().certs,
+        None => Vec::new(),
+    };
+    let verifier = Arc::new(ServerVerifier::new(Verification::ChainAndName, trusted));
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder =
+        builder.with_safe_default_protocol_versions().map_err(|error| describe(&error))?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let invalid = |cause: &dyn Error| format!("invalid certificate in the CA file: {cause}");
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let certificates = certificates.map_err(|it| invalid(&it))?;
+    for certificate in &certificates {
+        RootCertStore::empty().add(certificate.clone()).map_err(|it| invalid(&it))?;
+    }
+    if certificates.is_empty() || pem.contains("PRIVATE KEY") {
+        return Err("the CA file must contain PEM certificates, and no private key".to_owned());
+    }
+    Ok(certificates)
+}
+
+/// A client for `url` that keeps connections alive. It follows no redirect and uses no proxy.
+pub fn http_client<B: HttpBody<Data: Send> + Send>(
+    url: &Url,
+    certificates: Option<&str>,
+) -> Result<HttpClient<B>, String> {
+    let is_tls = url.scheme() == "https";
+    if certificates.is_some() && !is_tls {
+        return Err("a CA file needs a URL that begins with https://".to_owned());
+    }
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(RESPONSE_LIMIT));
+    let connector = HttpsConnector::from((tcp, tls_config(certificates, is_tls)?));
+    Ok(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
+}
+
+/// An error with its causes, on one line.
+pub fn describe(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text.extend([": ", &cause]);
+        }
+    }
+    text.chars().filter(|char| !char.is_control()).take(MAX_ERROR_CHARS).collect()
+}

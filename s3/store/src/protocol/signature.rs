@@ -1,0 +1,57 @@
+//! The steps of Signature Version 4 that signing and verifying share.
+
+use http::HeaderMap;
+use ring::hmac;
+use sha2::{Digest, Sha256};
+use time::OffsetDateTime;
+
+pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub const CONTENT_SHA256: &str = "x-amz-content-sha256";
+pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+
+/// What a signature covers, each field in its canonical form.
+pub struct CanonicalRequest<'a> {
+    pub method: &'a str,
+    pub path: &'a str,
+    pub query: &'a str,
+    pub headers: &'a [u8],
+    pub names: &'a str,
+    pub payload: &'a str,
+}
+
+impl CanonicalRequest<'_> {
+    /// `context` is the timestamp and the scope, on two lines.
+    pub fn string_to_sign(&self, context: &str) -> String {
+        let mut request = Sha256::new();
+        let lines = [self.method, self.path, self.query].map(str::as_bytes);
+        for line in lines.into_iter().chain([self.headers, self.names.as_bytes()]) {
+            request.update(line);
+            request.update("\n");
+        }
+        let digest = request.chain_update(self.payload).finalize();
+        let digest = hex_simd::encode_to_string(digest, hex_simd::AsciiCase::Lower);
+        [ALGORITHM, "\n", context, "\n", &digest].concat()
+    }
+}
+
+/// Appends the values of one header in their canonical form.
+pub fn append_values(lines: &mut Vec<u8>, headers: &HeaderMap, name: &str) {
+    for (index, value) in headers.get_all(name).iter().enumerate() {
+        lines.extend((index > 0).then_some(b','));
+        let words = value.as_bytes().split(u8::is_ascii_whitespace).filter(|it| !it.is_empty());
+        lines.extend(words.collect::<Vec<_>>().join(&b' '));
+    }
+}
+
+/// `scope` is `DATE/REGION/SERVICE/aws4_request`.
+pub fn derive_key(secret_key: &str, scope: &str) -> hmac::Key {
+    let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+    let first = key(format!("AWS4{secret_key}").as_bytes());
+    scope.split('/').fold(first, |last, field| key(hmac::sign(&last, field.as_bytes()).as_ref()))
+}
+
+/// A time in UTC as `20300131T120000Z`.
+pub fn basic_date(date: OffsetDateTime) -> String {
+    let ((year, month, day), (hour, minute, second)) = (date.to_calendar_date(), date.to_hms());
+    format!("{year}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month))
+}

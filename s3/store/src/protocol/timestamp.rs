@@ -1,0 +1,44 @@
+//! Times as S3's documents and events spell them.
+
+use std::fmt::{self, Display};
+
+use time::{Duration, OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
+
+/// Displayed in UTC, and always with three decimals, which some consumers require.
+#[derive(Clone, Copy)]
+pub struct Timestamp(OffsetDateTime);
+
+impl Timestamp {
+    pub fn from_ms(ms: u64) -> Self {
+        let since_epoch = Duration::milliseconds(ms.try_into().unwrap_or(i64::MAX));
+        Self(OffsetDateTime::UNIX_EPOCH.saturating_add(since_epoch))
+    }
+
+    pub fn in_whole_seconds(ms: u64) -> Self {
+        Self::from_ms(ms - ms % 1_000)
+    }
+
+    /// Reads RFC 3339. It rounds up to a millisecond, so that no lock ends before the time that was sent.
+    pub fn parse(text: &str) -> Option<Self> {
+        let time = OffsetDateTime::parse(text, &Rfc3339).ok()?.checked_to_offset(UtcOffset::UTC)?;
+        let late = time.saturating_add(Duration::MILLISECOND - Duration::NANOSECOND);
+        late.replace_millisecond(late.millisecond()).ok().map(Self)
+    }
+
+    /// None before 1970.
+    pub fn unix_ms(self) -> Option<u64> {
+        Some(self.unix_secs()? * 1_000 + u64::from(self.0.millisecond()))
+    }
+
+    /// None before 1970.
+    pub fn unix_secs(self) -> Option<u64> {
+        self.0.unix_timestamp().try_into().ok()
+    }
+}
+
+impl Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (hour, minute, second, ms) = self.0.to_hms_milli();
+        write!(f, "{}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z", self.0.date())
+    }
+}

@@ -1,0 +1,101 @@
+//! Why a request to another store failed, and whether repeating it can help.
+
+use http::StatusCode;
+
+use crate::metadata::xml::Element;
+
+/// An error quotes the peer, and is stored and printed.
+const MAX_QUOTED_CHARS: usize = 300;
+/// Passing conditions that do not come with a status of 500 or above.
+const TRANSIENT_CODES: [&str; 5] =
+    ["IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout", "SlowDown"];
+/// With which AWS and MinIO refuse a version's metadata, tags or headers.
+const ATTRIBUTE_CODES: [&str; 7] = [
+    "BadRequest",
+    "InvalidArgument",
+    "InvalidRedirectLocation",
+    "InvalidTag",
+    "MalformedDate",
+    "MetadataTooLarge",
+    "RequestHeaderSectionTooLarge",
+];
+
+pub type RemoteResult<T> = Result<T, RemoteError>;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RemoteError {
+    /// No complete response arrived, so the request may have been applied.
+    #[error("{0}")]
+    Connection(String),
+    #[error("{text}")]
+    Refused {
+        status: StatusCode,
+        /// S3's. Empty if the response has no error document.
+        code: String,
+        text: String,
+        /// The version id of the delete marker that a read has met.
+        delete_marker: Option<String>,
+    },
+    /// The request cannot be expressed, or the response is not S3's.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl RemoteError {
+    pub fn refused(status: StatusCode, document: &Element, delete_marker: Option<String>) -> Self {
+        let [code, message] =
+            ["Code", "Message"].map(|name| printable(document.text_of(name).unwrap_or_default()));
+        let text = match code.is_empty() {
+            true => status.to_string(),
+            false => format!("{} {code}: {message}", status.as_u16()),
+        };
+        Self::Refused { status, code, text, delete_marker }
+    }
+
+    pub fn invalid_response(cause: impl std::fmt::Display) -> Self {
+        Self::Invalid(printable(&format!("invalid S3 response: {cause}")))
+    }
+
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Connection(_) => true,
+            Self::Refused { status, code, .. } => {
+                matches!(status.as_u16(), 408 | 429 | 500 | 502..)
+                    || TRANSIENT_CODES.contains(&code.as_str())
+            }
+            Self::Invalid(_) => false,
+        }
+    }
+
+    /// Whether the request itself is at fault, so that others can still succeed.
+    pub fn is_rejection(&self) -> bool {
+        let status = self.status().map(|status| status.as_u16());
+        matches!(self, Self::Invalid(_))
+            || (matches!(status, Some(400 | 431 | 501)) && !self.is_transient())
+    }
+
+    pub fn refuses_attribute(&self) -> bool {
+        self.status() == Some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
+            || ATTRIBUTE_CODES.iter().any(|code| self.has_code(code))
+    }
+
+    pub fn status(&self) -> Option<StatusCode> {
+        match self {
+            Self::Refused { status, .. } => Some(*status),
+            Self::Connection(_) | Self::Invalid(_) => None,
+        }
+    }
+
+    pub fn has_code(&self, expected: &str) -> bool {
+        matches!(self, Self::Refused { code, .. } if code == expected)
+    }
+
+    /// Whether an object, version or setting does not exist. HEAD cannot tell that from a missing bucket.
+    pub fn is_absence(&self) -> bool {
+        self.status() == Some(StatusCode::NOT_FOUND) && !self.has_code("NoSuchBucket")
+    }
+}
+
+fn printable(text: &str) -> String {
+    text.chars().filter(|char| !char.is_control()).take(MAX_QUOTED_CHARS).collect()
+}

@@ -1,0 +1,10 @@
+//! A client of another S3 store, for bucket replication and for imports.
+
+pub mod client;
+pub mod description;
+pub mod error;
+pub mod listing;
+pub(crate) mod read;
+pub mod request;
+pub mod response;
+pub mod write;

@@ -1,0 +1,71 @@
+//! Reading versions and bucket settings from another store.
+
+use http::{HeaderMap, Method, StatusCode};
+
+use super::{
+    client::Remote,
+    description::Description,
+    error::{RemoteError, RemoteResult},
+    request::Request,
+    response::Response,
+};
+use crate::metadata::{keys::ObjectPath, rows::Tags, xml::Element};
+
+impl Remote {
+    /// GETs or HEADs a whole version, or the current one. The description includes the tags.
+    pub async fn read(
+        &self,
+        method: Method,
+        path: ObjectPath<'_>,
+        version_id: Option<&str>,
+    ) -> RemoteResult<(Description, Response)> {
+        let request = Request::object(method, path, version_id)
+            .header("x-amz-checksum-mode", "ENABLED")
+            // MinIO and dulse then send the tags, which saves a request.
+            .header("x-amz-tagging-directive", "ACCESS");
+        let response = self.send(request).await?;
+        let mut description = Description::of_headers(&response.headers)?;
+        if tag_count(&response.headers) > description.metadata.tags.len() {
+            description.metadata.tags = self.tags(path, version_id).await?;
+        }
+        Ok((description, response))
+    }
+
+    /// Those of a version, or of the current one.
+    pub async fn tags(&self, path: ObjectPath<'_>, version_id: Option<&str>) -> RemoteResult<Tags> {
+        let request = Request::object(Method::GET, path, version_id).query("tagging", "");
+        let document = self.send(request).await?.document("Tagging").await?;
+        let pairs = document.tag_set().map_err(RemoteError::invalid_response)?;
+        Ok(pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    /// A bucket's subresource, such as `policy`. None if it is not set, or if the store has no such feature.
+    pub async fn subresource(&self, bucket: &str, name: &str) -> RemoteResult<Option<Response>> {
+        match self.send(Request::bucket(Method::GET, bucket).query(name, "")).await {
+            Err(error)
+                if error.is_absence() || error.status() == Some(StatusCode::NOT_IMPLEMENTED) =>
+            {
+                Ok(None)
+            }
+            response => response.map(Some),
+        }
+    }
+
+    /// A subresource that is an XML document with this root.
+    pub async fn setting(
+        &self,
+        bucket: &str,
+        name: &str,
+        root: &str,
+    ) -> RemoteResult<Option<Element>> {
+        match self.subresource(bucket, name).await? {
+            Some(response) => response.document(root).await.map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
+fn tag_count(headers: &HeaderMap) -> usize {
+    let count = headers.get("x-amz-tagging-count").and_then(|count| count.to_str().ok());
+    count.and_then(|count| count.parse().ok()).unwrap_or_default()
+}

@@ -1,0 +1,171 @@
+//! A request to another store, in path style, and its signature.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use dulse_shared::clock::Clock;
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use percent_encoding::utf8_percent_encode;
+use ring::hmac;
+use sha2::{Digest, Sha256};
+use time::OffsetDateTime;
+
+use super::error::{RemoteError, RemoteResult};
+use crate::{
+    metadata::{access_keys::Keys, keys::ObjectPath},
+    protocol::{
+        query::{PATH, Query, canonical},
+        signature::{
+            ALGORITHM, CONTENT_SHA256, CanonicalRequest, UNSIGNED_PAYLOAD, append_values,
+            basic_date, derive_key,
+        },
+    },
+};
+
+/// Where requests go, and who signs them.
+pub(super) struct Signer {
+    pub(super) scheme: String,
+    pub(super) authority: String,
+    pub(super) region: String,
+    pub(super) keys: Keys,
+}
+
+#[must_use]
+pub struct Request {
+    method: Method,
+    path: String,
+    query: Query,
+    headers: Vec<(String, String)>,
+    body: Body,
+    payload_hash: String,
+}
+
+impl Request {
+    /// The empty name addresses the store itself.
+    pub fn bucket(method: Method, name: &str) -> Self {
+        Self {
+            method,
+            path: format!("/{}", utf8_percent_encode(name, PATH)),
+            query: Query::default(),
+            headers: Vec::new(),
+            body: Body::empty(),
+            payload_hash: UNSIGNED_PAYLOAD.to_owned(),
+        }
+    }
+
+    pub fn object(method: Method, path: ObjectPath<'_>, version_id: Option<&str>) -> Self {
+        let request = Self::bucket(method, &[path.bucket, "/", path.key].concat());
+        match version_id {
+            Some(id) => request.query("versionId", id),
+            None => request,
+        }
+    }
+
+    pub fn query(mut self, name: &str, value: impl ToString) -> Self {
+        self.query.0.push((name.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Every header is signed.
+    pub fn header(self, name: &str, value: impl ToString) -> Self {
+        self.headers([(name.to_owned(), value.to_string())])
+    }
+
+    pub fn headers(mut self, headers: impl IntoIterator<Item = (String, String)>) -> Self {
+        self.headers.extend(headers);
+        self
+    }
+
+    /// A body that the signature covers.
+    pub fn bytes(self, bytes: impl Into<Bytes>) -> Self {
+        let bytes: Bytes = bytes.into();
+        let (payload_hash, size) = (format!("{:x}", Sha256::digest(&bytes)), bytes.len() as u64);
+        Self { payload_hash, ..self }.stream(bytes.into(), size)
+    }
+
+    /// A body that the signature does not cover.
+    pub(crate) fn stream(self, body: Body, size: u64) -> Self {
+        Self { body, ..self }.header("content-length", size)
+    }
+
+    pub(super) fn sign(
+        self,
+        signer: &Signer,
+        now: OffsetDateTime,
+    ) -> RemoteResult<http::Request<Body>> {
+        let Signer { scheme, authority, region, keys } = signer;
+        let (timestamp, mut headers) = (basic_date(now), HeaderMap::new());
+        for (name, value) in &self.headers {
+            insert(&mut headers, name, value)?;
+        }
+        insert(&mut headers, "host", authority)?;
+        insert(&mut headers, "x-amz-date", &timestamp)?;
+        insert(&mut headers, CONTENT_SHA256, &self.payload_hash)?;
+
+        let (names, lines) = canonical_headers(&headers);
+        let (path, query) = (&self.path, canonical(self.query.pairs()));
+        let request = CanonicalRequest {
+            method: self.method.as_str(),
+            path,
+            query: &query,
+            headers: &lines,
+            names: &names,
+            payload: &self.payload_hash,
+        };
+        let scope = format!("{}/{region}/s3/aws4_request", &timestamp[..8]);
+        let text = request.string_to_sign(&format!("{timestamp}\n{scope}"));
+        let tag = hmac::sign(&derive_key(&keys.secret_key, &scope), text.as_bytes());
+        let authorization = format!(
+            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={}",
+            keys.access_key,
+            hex_simd::encode_to_string(tag, hex_simd::AsciiCase::Lower)
+        );
+        insert(&mut headers, "authorization", &authorization)?;
+        insert(&mut headers, "user-agent", "dulse")?;
+
+        let separator = if query.is_empty() { "" } else { "?" };
+        let uri = format!("{scheme}://{authority}{path}{separator}{query}");
+        let request = http::Request::builder().method(self.method).uri(uri).body(self.body);
+        let mut request = request.map_err(|cause| RemoteError::Invalid(cause.to_string()))?;
+        *request.headers_mut() = headers;
+        Ok(request)
+    }
+}
+
+/// A request for `dulse benchmark`. Its payload is unsigned, so that hashing does not limit the throughput.
+#[doc(hidden)]
+pub fn signed_request(
+    keys: &Keys,
+    method: Method,
+    authority: &str,
+    path: &str,
+    body: Bytes,
+) -> Result<http::Request<Body>, String> {
+    let [scheme, authority, region] = ["http", authority, "us-east-1"].map(str::to_owned);
+    let signer = Signer { scheme, authority, region, keys: keys.clone() };
+    let (size, now) = (body.len() as u64, Duration::from_secs(Clock::System.wall_secs()));
+    let request = Request::bucket(method, path.trim_start_matches('/')).stream(body.into(), size);
+    request.sign(&signer, OffsetDateTime::UNIX_EPOCH + now).map_err(|error| error.to_string())
+}
+
+/// The list of their names, and their lines.
+fn canonical_headers(headers: &HeaderMap) -> (String, Vec<u8>) {
+    let mut names: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
+    names.sort_unstable();
+    let mut lines = Vec::new();
+    for name in &names {
+        lines.extend(name.bytes().chain([b':']));
+        append_values(&mut lines, headers, name);
+        lines.push(b'\n');
+    }
+    (names.join(";"), lines)
+}
+
+fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> RemoteResult<()> {
+    let (Ok(parsed), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_str(value)) else {
+        return Err(RemoteError::Invalid(format!("the header {name:?} has invalid characters")));
+    };
+    headers.insert(parsed, value);
+    Ok(())
+}

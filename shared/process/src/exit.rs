@@ -1,0 +1,101 @@
+//! How the program reports a failure: one line on stderr, and an exit code.
+
+use std::{error::Error, process::ExitCode};
+
+/// Why the program ends without success.
+#[derive(Debug)]
+pub enum Exit {
+    /// Help or a parse error, which clap formats.
+    Clap(clap::Error),
+    /// The flags, environment or configuration file are invalid: exit code 2.
+    Usage(String),
+    /// The command failed: exit code 1.
+    Failed(String),
+    /// The same, but the errors have already been printed.
+    Reported,
+    /// A signal with this number.
+    Interrupted(i32),
+}
+
+impl Exit {
+    /// Prints the reason and gives the exit code.
+    pub fn report(self) -> ExitCode {
+        match self {
+            Self::Clap(error) if error.use_stderr() && has_url(&error.to_string()) => {
+                eprint!("{}", without_urls(&error.to_string()));
+                ExitCode::from(2)
+            }
+            Self::Clap(error) => {
+                let code = u8::try_from(error.exit_code()).unwrap_or(2);
+                // There is nowhere to report that the terminal is gone.
+                drop(error.print());
+                ExitCode::from(code)
+            }
+            Self::Usage(reason) => {
+                eprintln!("error: {}", without_urls(&reason));
+                ExitCode::from(2)
+            }
+            Self::Failed(reason) => {
+                eprintln!("error: {reason}");
+                ExitCode::FAILURE
+            }
+            Self::Reported => ExitCode::FAILURE,
+            Self::Interrupted(signal) => ExitCode::from(128 + signal as u8),
+        }
+    }
+}
+
+fn has_url(text: &str) -> bool {
+    without_urls(text) != text
+}
+
+/// A catalog URL in the wrong place is quoted by the error, with its password. Examples name no real one.
+fn without_urls(text: &str) -> String {
+    let hide = |word: &str| match word.split_once("://") {
+        Some((before, url))
+            if before.contains("postgres")
+                && !url.starts_with("USER")
+                && url.contains(['@', '?']) =>
+        {
+            let end = url.trim_end_matches(['\'', ':', ' ', '\n']).len();
+            format!("{before}://…{}", url.get(end..).unwrap_or_default())
+        }
+        _ => word.to_owned(),
+    };
+    text.split_inclusive([' ', '\n']).map(hide).collect()
+}
+
+/// An error and what caused it, in one line. A cause that the line already has is left out.
+pub fn one_line(error: &dyn Error) -> String {
+    let mut line = error.to_string();
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        let text = error.to_string();
+        if !line.contains(&text) {
+            line = format!("{line}: {text}");
+        }
+        cause = error.source();
+    }
+    line.replace('\n', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("{text}")]
+    struct Layer {
+        text: &'static str,
+        #[source]
+        source: Option<Box<Layer>>,
+    }
+
+    #[test]
+    fn an_error_is_one_line_with_every_cause_once() {
+        let inner = Layer { text: "no such file", source: None };
+        let middle = Layer { text: "cannot read a: no such file", source: Some(Box::new(inner)) };
+        let outer = Layer { text: "cannot\nstart", source: Some(Box::new(middle)) };
+        assert_eq!(one_line(&outer), "cannot start: cannot read a: no such file");
+    }
+}

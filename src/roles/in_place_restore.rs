@@ -1,0 +1,113 @@
+//! A server that starts on a copy of a backup restores its catalog before it is ready.
+//!
+//! The volumes are already in place and are admitted like any foreign ones. The manifest keeps its name until
+//! the catalog is complete, so a start that is interrupted resumes.
+
+use std::{path::PathBuf, time::Duration};
+
+use dulse_backup_rounds::{Contents, Restore, await_served};
+use dulse_client::backup::{BackupDir, inventory};
+use dulse_process::{Exit, failed};
+use dulse_shared::net::address::ServerAddress;
+use dulse_volume::DirConfig;
+use tokio::time::sleep;
+
+use crate::{
+    admin::quarantine_orphans,
+    flags::{AdminArgs, CatalogArgs, DataArgs, ListenArgs, S3AdminArgs},
+};
+
+const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The backups in a server's data directories whose catalogs are not restored yet. Usually none.
+pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
+
+/// The same, once they have claimed the cluster.
+pub(crate) struct StartedRestore {
+    restores: Vec<Restore>,
+    data: DataArgs,
+}
+
+impl InPlaceRestore {
+    /// Runs before anything else opens the directories.
+    pub(crate) fn find(dirs: &[DirConfig]) -> Result<Self, Exit> {
+        let mut found = Vec::new();
+        for path in dirs.iter().map(|dir| &dir.path).filter(|path| BackupDir::is_at(path)) {
+            let dir = BackupDir::open(path).map_err(failed)?;
+            let contents = Contents::of(&dir).map_err(failed)?;
+            let has_catalog = contents.manifest.catalog.is_some();
+            if !dir.is_served() {
+                if has_catalog {
+                    let damaged = |error| Exit::Failed(format!("the backup is damaged: {error}"));
+                    contents.check_files(path).map_err(damaged).map_err(with_remedy)?;
+                }
+                contents.gaps().iter().for_each(|gap| tracing::warn!("{gap}"));
+                if let Some(note) = contents.deleted_note() {
+                    tracing::warn!(
+                        "{note}: their files are moved to backup.deleted in {}",
+                        path.display()
+                    );
+                }
+            }
+            dir.hand_over().map_err(failed)?;
+            found.extend(has_catalog.then(|| (path.clone(), contents)));
+        }
+        Ok(Self(found))
+    }
+
+    /// Runs before the volume server starts, so that a cluster that refuses sees none of the volumes.
+    pub(crate) async fn begin(
+        self,
+        listen: &ListenArgs,
+        masters: &[ServerAddress],
+        catalog: &CatalogArgs,
+    ) -> Result<StartedRestore, Exit> {
+        let admin =
+            S3AdminArgs { cluster: AdminArgs::of_server(listen, masters), url: catalog.clone() };
+        let mut restores = Vec::new();
+        for (path, contents) in self.0 {
+            tracing::info!("restoring the backup in {}", path.display());
+            let restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents, &path);
+            while let Err(error) = inventory(&restore.client).await {
+                tracing::warn!("the restore is waiting for a leader: {error}");
+                sleep(LEADER_POLL_INTERVAL).await;
+            }
+            restore.begin().await.map_err(with_remedy)?;
+            restores.push(restore);
+        }
+        Ok(StartedRestore { restores, data: DataArgs { tokens: listen.tokens.clone(), admin } })
+    }
+}
+
+impl StartedRestore {
+    /// Runs once the volume server is ready.
+    pub(crate) async fn finish(self) -> Result<(), Exit> {
+        for restore in &self.restores {
+            // One volume that cannot be opened must not keep the others from being served.
+            for volume in &restore.manifest.volumes {
+                if let Err(Exit::Failed(message)) = await_served(&restore.client, volume.id).await {
+                    tracing::error!("{message}");
+                }
+            }
+            restore.import().complete().await?;
+            match quarantine_orphans(&self.data).await {
+                Ok(orphans) => tracing::info!("{orphans} unreferenced needles were quarantined"),
+                Err(error) => tracing::error!(
+                    ?error,
+                    "cannot quarantine unreferenced needles: run `dulse s3 check --quarantine`"
+                ),
+            }
+            BackupDir::mark_restored(&restore.dir).map_err(failed)?;
+            tracing::info!("the backup is restored, with its S3 catalog and access keys");
+        }
+        Ok(())
+    }
+}
+
+fn with_remedy(exit: Exit) -> Exit {
+    let Exit::Failed(message) = exit else { return exit };
+    Exit::Failed(format!(
+        "{message}. To serve this directory's volumes without their S3 catalog, remove its files \
+         `backup.json` and `master`; `dulse s3 rebuild` then recovers the objects"
+    ))
+}

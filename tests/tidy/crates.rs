@@ -1,0 +1,103 @@
+//! The order of the crates, and which of them are internal.
+
+use std::collections::BTreeSet;
+
+use toml::Table;
+
+use crate::source::root;
+
+/// The directory of each library, and those directly beneath it. It may also depend on what is beneath those.
+/// The binary is above them all.
+pub(crate) const CRATES: &[(&str, &[&str])] = &[
+    ("routing", &["master", "volume", "s3", "client", "shared/process"]),
+    ("client/backup/rounds", &["volume", "s3", "client", "shared/process"]),
+    ("client/benchmark", &["s3", "client", "shared/process"]),
+    ("client", &["client/backup/directory"]),
+    ("client/backup/directory", &["client/core"]),
+    ("client/core", &["catalog", "shared/protocol"]),
+    ("master", &["master/admin"]),
+    ("master/admin", &["master/core", "s3/console"]),
+    ("master/core", &["master/raft"]),
+    ("master/raft", &["catalog", "shared/protocol"]),
+    ("s3", &["s3/admin"]),
+    ("s3/admin", &["s3/gateway"]),
+    ("s3/gateway", &["s3/store"]),
+    ("s3/store", &["catalog", "codec"]),
+    ("s3/console", &[]),
+    ("volume", &["codec", "shared/protocol"]),
+    ("postgres", &["catalog"]),
+    ("catalog", &["shared"]),
+    ("shared/process", &["shared"]),
+    ("shared/protocol", &["shared"]),
+    ("shared", &[]),
+    ("codec", &[]),
+];
+
+/// Their public names are stable. All other crates are internal.
+const RELEASED: [&str; 8] =
+    ["catalog", "client", "codec", "master", "postgres", "s3", "shared", "volume"];
+
+fn manifest(dir: &str) -> Table {
+    std::fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap().parse().unwrap()
+}
+
+fn is_beneath(lower: &str, upper: &str) -> bool {
+    let mut next = CRATES.iter().filter(|(dir, _)| *dir == upper).flat_map(|(_, beneath)| *beneath);
+    next.any(|dir| *dir == lower || is_beneath(lower, dir))
+}
+
+fn wrong_dependencies(dir: &str, own: &Table) -> Vec<String> {
+    let known = &manifest("")["workspace"]["dependencies"];
+    let sections = ["dependencies", "dev-dependencies", "build-dependencies"];
+    let names = sections.iter().filter_map(|name| own.get(*name)?.as_table()).flat_map(Table::keys);
+    let dirs = names.filter_map(|name| known.get(name)?.get("path")?.as_str());
+    let wrong = dirs.filter(|other| !is_beneath(other, dir));
+    wrong
+        .map(|other| format!("{dir}/Cargo.toml: {other} is not beneath it: move the code instead"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assert_tidy;
+
+    #[test]
+    fn a_manifest_lists_only_the_crates_below() {
+        assert_tidy(
+            CRATES.iter().flat_map(|(dir, _)| wrong_dependencies(dir, &manifest(dir))).collect(),
+        );
+    }
+
+    #[test]
+    fn a_manifest_that_looks_up_or_aside_is_found() {
+        let bad = "[dependencies]
+                   dulse-shared.workspace = true
+                   dulse-master-admin.workspace = true
+                   [dev-dependencies]
+                   dulse-client.workspace = true";
+        let found = |dir| wrong_dependencies(dir, &bad.parse().unwrap()).len();
+        assert_eq!(["routing", "master", "master/core", "codec"].map(found), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn the_table_has_every_library_of_the_product() {
+        let known = &manifest("")["workspace"]["dependencies"];
+        let dirs = known.as_table().unwrap().values().filter_map(|it| it.get("path")?.as_str());
+        assert_eq!(dirs.collect::<BTreeSet<_>>(), CRATES.iter().map(|(dir, _)| *dir).collect());
+    }
+
+    #[test]
+    fn every_internal_crate_says_so() {
+        for (dir, _) in CRATES {
+            let package = &manifest(dir)["package"];
+            let description =
+                package.get("description").and_then(|it| it.as_str()).unwrap_or_default();
+            assert_eq!(
+                description.starts_with("Internal to dulse"),
+                !RELEASED.contains(dir),
+                "{dir}"
+            );
+        }
+    }
+}
