@@ -8,22 +8,15 @@ Every acknowledged needle reads back at once and after a restart; what was answe
 reads as its old or its new state; any other error is a finding.
 """
 
-import argparse
 import http.client
 import json
 import os
-import random
 import signal
 import subprocess
-import sys
-import threading
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-
-from known_needles import Needle, Tally, body_of, large_length, random_length, rng_of  # noqa: E402
-from servers import ScriptError, Server, assign, get_json, say  # noqa: E402
+from known_needles import Needle, Tally, body_of, large_length, random_length, rng_of
+from servers import ScriptError, assign, get_json, say
 
 FAULTS = (("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"))
 SERVER_FLAGS = ("--volume-size-limit=2GB", "--max-volumes=24")
@@ -31,41 +24,25 @@ SERVER_FLAGS = ("--volume-size-limit=2GB", "--max-volumes=24")
 BEFORE_S, AFTER_S = 1.0, 1.5
 ATTACH_LIMIT_S = 20
 ANSWER_LIMIT_S = 60
-ROUND_TRIES = 3
-COUNTED = ("rounds", "syncs failed", "writes failed", "written", "write_unknown", "volume_full",
-           "volume_unavailable", "volume_read_only", "went on elsewhere", "read right")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=12)
-    parser.add_argument("--clients", type=int, default=16)
-    parser.add_argument("--seed", type=int, default=random.randrange(2**32))
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by SIGTERM"))
-    say(f"seed {options.seed}")
-    total = Tally()
-    for number in range(options.rounds):
+def play(trial):
+    for number in trial.rounds():
         call, error = FAULTS[number % len(FAULTS)]
         tally = Tally()
-        Round(options, number, call, error, tally).run()
-        total.add(tally)
-        total.count("rounds")
+        Round(trial, number, call, error, tally).run()
+        trial.tally.add(tally)
         say(f"round {number + 1}: {call} {error}: {dict(tally.counts)}, {len(tally.findings)} findings")
-        if total.findings:
-            break
-    total.report(COUNTED)
 
 
 class Round:
     """One server, one fault."""
 
-    def __init__(self, options, number, call, error, tally):
-        self.call, self.error, self.tally = call, error, tally
-        self.trace = os.path.join(options.dir, f"trace-{number}")
-        self.server = Server("dulse", os.environ["DULSE"], os.path.join(options.dir, f"data-{number}"), SERVER_FLAGS)
-        self.clients = [Client(self, rng_of(options.seed, number, n)) for n in range(options.clients)]
+    def __init__(self, trial, number, call, error, tally):
+        self.trial, self.call, self.error, self.tally = trial, call, error, tally
+        self.trace = os.path.join(trial.directory, f"trace-{number}")
+        self.server = trial.server(trial.directory / str(number), SERVER_FLAGS)
+        self.clients = [Client(self, rng_of(trial.seed, number, n)) for n in range(trial.clients)]
         # Every other round has only large needles, so that each fault hits one of them too.
         self.length = large_length if number % 2 else random_length
         self.is_over = False
@@ -73,27 +50,21 @@ class Round:
 
     def run(self):
         self.server.start()
-        threads = [threading.Thread(target=client.run, daemon=True) for client in self.clients]
-        try:
-            for thread in threads:
-                thread.start()
+        with self.trial.running(self.clients):
             time.sleep(BEFORE_S)
             hit = self.inject()
             self.failed_at = time.monotonic()
             time.sleep(AFTER_S)
             self.is_over = True
-            for thread in threads:
-                thread.join(ANSWER_LIMIT_S)
-            self.judge(hit)
-            self.read_all("at once")
-            self.server.stop()
-            self.server.start()
-            self.read_all("after a restart")
-            states = volume_states(self.server)
-            if any(state["State"] in ("failed", "damaged") for state in states.values()):
-                self.tally.find(f"after a restart: {states}")
-        finally:
-            self.server.kill9()
+        self.judge(hit)
+        self.read_all("at once")
+        self.server.stop()
+        self.server.start()
+        self.read_all("after a restart")
+        states = volume_states(self.server)
+        if any(state["State"] in ("failed", "damaged") for state in states.values()):
+            self.tally.find(f"after a restart: {states}")
+        self.server.kill9()
 
     def inject(self):
         """Has one call on some volume file fail; the volume's number."""
@@ -211,10 +182,3 @@ class Client:
         tally.count(code)
         if code != "write_unknown":
             needle.refused()
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")

@@ -7,22 +7,14 @@ acknowledged delete is 404; needles can be deleted, with a reserve each of them;
 says so and changes nothing; all of it once more after `kill -9` and a start; `dulse check` finds nothing.
 """
 
-import argparse
 import os
-import random
 import subprocess
-import sys
-import threading
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+from known_needles import ABSENT, large_length, rng_of
+from power_cuts import Client, Keys, verify
+from servers import ScriptError, get_json, request, say
 
-from cut_disk import REFUSED, CutDisk, Unavailable  # noqa: E402
-from known_needles import ABSENT, Tally, large_length, rng_of  # noqa: E402
-from power_cuts import Client, Keys, check, verify  # noqa: E402
-from servers import ScriptError, Server, get_json, request, say  # noqa: E402
-
-CLIENTS = 16
+FILL_LIMIT_S = 1800
 # Refusals in a row after which a client takes the disk for full: what is freed meanwhile lets some in.
 REFUSALS = 40
 # Powers of ten: from 1 to 200 kB, so that a disk is full before long.
@@ -31,44 +23,23 @@ LARGE_SHARE = 0.03
 # One needle in so many is deleted when the disk is full.
 DELETED_OF = 4
 RESERVES = ("0", "16MB")
-COUNTED = ("written", "deleted", "refused, volume full", "no volume assigned", "deleted when full", "delete refused",
-           "vacuums without room", "vacuums", "read right")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=random.randrange(2**32))
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
-    options = parser.parse_args()
-    say(f"seed {options.seed}")
-    directory = os.path.join(options.dir, "disk-full")
-    disk, total = CutDisk(directory), Tally()
-    try:
-        disk.attach()
-        for reserve in RESERVES:
-            disk.make_anew()
-            run = Run(options, directory, disk, reserve, total)
-            try:
-                run.all()
-            finally:
-                run.server.kill9()
-    except Unavailable as error:
-        say(f"disk-full: {error}")
-        sys.exit(REFUSED)
-    finally:
-        disk.detach()
-    total.report(COUNTED)
+def play(trial):
+    disk = trial.disk()
+    for number in trial.rounds():
+        disk.make_anew()
+        Run(trial, disk, RESERVES[number % len(RESERVES)]).all()
 
 
 class Run:
     """One server on one empty file system."""
 
-    def __init__(self, options, directory, disk, reserve, tally):
-        self.seed, self.reserve, self.tally = options.seed, reserve, tally
+    def __init__(self, trial, disk, reserve):
+        self.trial, self.seed, self.reserve, self.tally = trial, trial.seed, reserve, trial.tally
         self.keys = Keys()
         flags = (f"--min-free-space={reserve}", "--max-volumes=4", "--volume-size-limit=300MB", "--garbage-threshold=1")
-        self.server = Server("dulse", os.environ["DULSE"], os.path.join(disk.mount_point, "data"), flags)
-        self.server.log_path = os.path.join(directory, f"reserve-{reserve}.log")
+        self.server = trial.server(disk.mount_point, flags)
 
     def all(self):
         self.server.start()
@@ -83,15 +54,12 @@ class Run:
         self.server.start(wait=False)
         self.server.wait_until("it is ready", lambda: request(self.server.volume, "GET", "/readyz")[0] == 200)
         self.hold("after a restart", needles)
-        self.check()
+        self.trial.stop_and_check(self.server)
 
     def fill(self):
-        clients = [Filler(self, self.tally, rng_of(self.seed, self.reserve, n)) for n in range(CLIENTS)]
-        threads = [threading.Thread(target=client.run) for client in clients]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        clients = [Filler(self, self.tally, rng_of(self.seed, self.reserve, n)) for n in range(self.trial.clients)]
+        with self.trial.running(clients, FILL_LIMIT_S):
+            say(f"reserve {self.reserve}: filling the disk")
         if not self.tally["refused, volume full"]:
             self.tally.find("nobody was told that the disk is full")
         return [needle for client in clients for needle in client.needles]
@@ -99,7 +67,7 @@ class Run:
     def hold(self, when, needles):
         """Every needle reads as answered, and no volume is worse off than full."""
         before = len(self.tally.findings)
-        verify(self.server, needles, CLIENTS, self.tally)
+        verify(self.server, needles, self.trial.clients, self.tally)
         self.tally.findings[before:] = [f"{when}: {finding}" for finding in self.tally.findings[before:]]
         for volume in get_json(self.server.volume, "/status")["Volumes"]:
             if volume["State"] not in ("writable", "full", "low_space", "no_room"):
@@ -123,11 +91,6 @@ class Run:
         if done.returncode != 0 and "space" not in done.stdout + done.stderr:
             self.tally.find(f"a vacuum failed for another reason than room: {done.stdout}{done.stderr}")
         self.tally.count("vacuums" if done.returncode == 0 else "vacuums without room")
-
-    def check(self):
-        if self.server.stop() != 0:
-            self.tally.find("the server did not stop cleanly")
-        self.tally.findings += [f"dulse check: {code}: {text}" for code, text in check(self.server.directory)]
 
 
 class Filler(Client):
@@ -157,10 +120,3 @@ class Filler(Client):
     def take_answer(self, needle, method, status, answer):
         self.refused = self.refused + 1 if status == 507 else 0
         return super().take_answer(needle, method, status, answer)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")

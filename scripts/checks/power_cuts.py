@@ -12,26 +12,18 @@ files that a creation or a compaction left over went with the start after the cu
 lengths, actions and times, but not how threads interleave. A round with findings is the last.
 """
 
-import argparse
 import http.client
-import json
 import os
 import queue
-import random
 import shutil
 import signal
-import subprocess
-import sys
 import tempfile
 import threading
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
-
-from cut_disk import REFUSED, CutDisk, Unavailable, command  # noqa: E402
-from known_needles import ABSENT, Needle, Sample, Tally, body_of, large_length, random_length, rng_of  # noqa: E402
-from servers import ScriptError, Server, assign, get_json, say  # noqa: E402
+from cut_disk import command
+from known_needles import ABSENT, Needle, Sample, Tally, body_of, large_length, random_length, rng_of
+from servers import ScriptError, assign, get_json, say
 
 VOLUME_BYTES = 8_000_000
 MAX_VOLUMES = 128
@@ -52,84 +44,30 @@ KILLED_WITHIN_S = 0.03
 STOP_ATTEMPTS = 150
 SYNCS_END_S = 0.006
 ANSWER_LIMIT_S = 30
-CHECK_LIMIT_S = 120
 VOLUME_FULL = 507
-COUNTED = (
-    "cuts",
-    "cuts disk first",
-    "cuts at once",
-    "cuts mid-append",
-    "appends caught",
-    "written",
-    "written, 1 MB or more",
-    "written, over 32 MiB",
-    "deleted",
-    "refused, volume full",
-    "errors without power",
-    "under way",
-    "took effect",
-    "answered too late",
-    "read right",
-    "torn tails",
-    "indexes made anew",
-    "file systems",
-    "searched by dulse check",
-)
 HEALTHY = ("writable", "full", "low_space")
 
 
-def main():
-    options = parse()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by SIGTERM"))
-    signal.signal(signal.SIGALRM, lambda *_: give_up(options))
-    signal.alarm(options.limit_s)
-    directory = os.path.join(options.dir, "power-cuts")
-    disk = CutDisk(directory, 2 * VOLUME_BYTES * MAX_VOLUMES)
-    run = Run(options, directory, disk)
-    say(f"seed {options.seed}")
-    try:
-        disk.attach()
-        run.all_cuts()
-    except Unavailable as error:
-        say(f"power-cuts: {error}")
-        sys.exit(REFUSED)
-    finally:
-        signal.alarm(0)
-        run.end()
-    run.report()
-
-
-def give_up(options):
-    raise ScriptError(f"not done within {options.limit_s} s (--limit-s)")
-
-
-def parse():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--cuts", type=int, default=100)
-    parser.add_argument("--seed", type=int, default=random.randrange(2**32))
-    parser.add_argument("--clients", type=int, default=64)
-    parser.add_argument("--limit-s", type=int, default=3600)
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
-    return parser.parse_args()
+def play(trial):
+    Run(trial).all_cuts()
 
 
 class Run:
     """The rounds, what they share, and what they add up to."""
 
-    def __init__(self, options, directory, disk):
-        self.options = options
-        self.disk = disk
-        self.before = os.path.join(directory, "before")
-        self.log_path = os.path.join(directory, "server.log")
+    def __init__(self, trial):
+        self.trial = trial
+        self.disk = trial.disk(2 * VOLUME_BYTES * MAX_VOLUMES)
+        self.before = os.path.join(trial.directory, "before")
+        self.log_path = trial.log_path
         self.log_seen = 0
-        self.total = Tally()
+        self.total = trial.tally
         self.server = None
         self.evidence = None
-        self.began = time.monotonic()
 
     def all_cuts(self):
         self.start_empty()
-        for cut in range(1, self.options.cuts + 1):
+        for cut, _ in enumerate(self.trial.rounds(), 1):
             if self.is_full():
                 self.finish()
                 if self.total.findings:
@@ -144,10 +82,8 @@ class Run:
 
     def start_empty(self):
         """A new server on the empty file system, which knows none of the needles."""
-        data = os.path.join(self.disk.mount_point, "data")
-        self.server = Server("dulse", os.environ["DULSE"], data, SERVER_FLAGS)
-        self.server.log_path = self.log_path
-        self.sample = Sample(MAX_SAMPLE, rng_of(self.options.seed, "sample"))
+        self.server = self.trial.server(self.disk.mount_point, SERVER_FLAGS)
+        self.sample = Sample(MAX_SAMPLE, rng_of(self.trial.seed, "sample"))
         self.keys = Keys()
         self.server.start()
         self.total.count("file systems")
@@ -157,12 +93,12 @@ class Run:
         return sum(sizes) > FULL_AT * VOLUME_BYTES * MAX_VOLUMES
 
     def one_cut(self, cut):
-        tally, rng = Tally(), rng_of(self.options.seed, cut)
+        tally, rng = Tally(), rng_of(self.trial.seed, cut)
         clients = [
             (LargeClient if cut % 2 and n < LARGE_CLIENTS else Client)(
-                self, tally, rng_of(self.options.seed, cut, n), self.sample.take(TAKEN_OVER)
+                self, tally, rng_of(self.trial.seed, cut, n), self.sample.take(TAKEN_OVER)
             )
-            for n in range(self.options.clients)
+            for n in range(self.trial.clients)
         ]
         clients[0].wants_huge = cut % 4 == 1
         # Every other one is acknowledged before the round, the others race with the cut.
@@ -176,7 +112,7 @@ class Run:
         needles = [needle for client in clients for needle in client.needles]
         tally.count("under way", sum(needle.asked is not None for needle in needles))
         volumes = self.look_at_volumes(needles, tally)
-        verify(self.server, needles + self.sample.needles, self.options.clients, tally)
+        verify(self.server, needles + self.sample.needles, self.trial.clients, tally)
         if tally["read right"] + len(tally.findings) < len(needles) + len(self.sample.needles):
             tally.find("not every needle was read")
         if not tally["written"]:
@@ -185,23 +121,17 @@ class Run:
         self.total.add(tally)
         self.total.count("cuts")
         say(
-            f"cut {cut}/{self.options.cuts} after {after_s:.2f} s: acknowledged {tally['written']} writes and "
+            f"cut {cut} after {after_s:.2f} s: acknowledged {tally['written']} writes and "
             f"{tally['deleted']} deletes, under way {tally['under way']} ({tally['took effect']} took effect), "
             f"back in {ready_s:.2f} s, {volumes} volumes, {tally['read right']} right, {len(tally.findings)} findings"
         )
 
     def write_and_cut(self, clients, tally, rng):
         """Lets the clients write until the power goes; returns when no process has files open."""
-        threads = [threading.Thread(target=client.run, daemon=True) for client in clients]
-        for thread in threads:
-            thread.start()
         after_s = rng.uniform(*CUT_AFTER_S)
-        time.sleep(after_s)
-        self.power_off(clients, tally, rng)
-        for thread in threads:
-            thread.join(ANSWER_LIMIT_S)
-            if thread.is_alive():
-                tally.find("a client waits although its server is gone")
+        with self.trial.running(clients, ANSWER_LIMIT_S):
+            time.sleep(after_s)
+            self.power_off(clients, tally, rng)
         return after_s
 
     def power_off(self, clients, tally, rng):
@@ -274,13 +204,10 @@ class Run:
 
     def finish(self):
         """Stops cleanly and has every byte verified."""
-        if self.server.stop() != 0:
-            self.total.find("the server did not stop cleanly")
-        self.total.findings += [f"dulse check: {code}: {text}" for code, text in check(self.server.directory)]
+        self.trial.stop_and_check(self.server)
         if self.total.findings:
             self.copy_files()
             self.keep_evidence("check")
-        self.total.count("searched by dulse check")
 
     def keep_evidence(self, cut):
         """Copies what is needed to understand a finding to where it stays."""
@@ -289,31 +216,8 @@ class Run:
         shutil.move(self.before, os.path.join(self.evidence, "files-after-the-cut"))
         command("cp", "--recursive", "--sparse=always", self.server.directory, os.path.join(self.evidence, "files-now"))
         with open(os.path.join(self.evidence, "findings"), "w", encoding="utf-8") as file:
-            file.write(f"seed {self.options.seed}, cut {cut}\n" + "\n".join(self.total.findings) + "\n")
-
-    def end(self):
-        if self.server:
-            self.server.kill9()
-        self.disk.detach()
-
-    def report(self):
-        notes = [f"{'took':24} {time.monotonic() - self.began:.0f} s"]
-        if self.evidence:
-            notes.append(f"seed {self.options.seed}; files and log are kept in {self.evidence}")
-        self.total.report(COUNTED, notes)
-
-
-def check(directory):
-    """(code, text) of whatever `dulse check` finds in the data directory of a stopped server."""
-    words = [os.environ["DULSE"], "check", "--json", directory]
-    checked = subprocess.run(words, capture_output=True, text=True, timeout=CHECK_LIMIT_S, check=False)
-    try:
-        directory = json.loads(checked.stdout)["directories"][0]
-    except (ValueError, LookupError) as error:
-        raise ScriptError(f"dulse check: {error!r}: {checked.stdout[:500]}{checked.stderr[:500]}") from error
-    for place in (directory, *directory["volumes"]):
-        for finding in place["findings"]:
-            yield finding["code"], finding["text"]
+            file.write(f"seed {self.trial.seed}, cut {cut}\n" + "\n".join(self.total.findings) + "\n")
+        say(f"files and log are kept in {self.evidence}")
 
 
 class Keys:
@@ -466,10 +370,3 @@ def verify_one(connection, needle, tally):
         return
     seen = ABSENT if read is None else f"{len(read)} bytes {read[:80]!r}"
     tally.find(f"/{needle.fid} is {seen}, it has to be {needle.may_be()}")
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")

@@ -1,21 +1,13 @@
 """S3 under kills and power cuts: each writer has keys of its own and knows what they may hold."""
 
-import argparse
 import os
 import random
 import subprocess
-import sys
-import threading
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "lib"))
+from s3_server import s3_server, start
+from servers import ScriptError, say
 
-from cut_disk import CutDisk  # noqa: E402
-from s3_server import s3_server, start  # noqa: E402
-from servers import ScriptError, say  # noqa: E402
-
-WRITERS = 8
 KEYS = 12
 PART = 5 << 20
 FLAGS = ("--volume-size-limit=64MB", "--max-volumes=400", "--min-free-space=16MB")
@@ -24,27 +16,13 @@ IMAGE_BYTES = 8 << 30
 SWEPT_S = 75
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--kills", type=int, default=100)
-    parser.add_argument("--cuts", type=int, default=20)
-    parser.add_argument("--seed", type=int, default=random.randrange(2**32))
-    parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
-    options = parser.parse_args()
-    say(f"seed {options.seed}")
-    findings = []
-    if options.kills:
-        directory = os.path.join(options.dir, "kills")
-        findings += deaths(directory, options.kills, options.seed, lambda server: server.kill9())
-    if options.cuts:
-        disk = CutDisk(os.path.join(options.dir, "cuts"), IMAGE_BYTES)
-        try:
-            disk.attach()
-            directory = os.path.join(disk.mount_point, "data")
-            findings += deaths(directory, options.cuts, options.seed, lambda server: cut(disk, server))
-        finally:
-            disk.detach()
-    sys.exit(1 if findings else 0)
+def play_kills(trial):
+    deaths(trial, trial.directory, lambda server: server.kill9())
+
+
+def play_cuts(trial):
+    disk = trial.disk(IMAGE_BYTES)
+    deaths(trial, os.path.join(disk.mount_point, "data"), lambda server: cut(disk, server))
 
 
 def cut(disk, server):
@@ -53,47 +31,36 @@ def cut(disk, server):
     disk.restore()
 
 
-def deaths(directory, count, seed, end):
-    """Has a server die again and again; what was found wrong."""
+def deaths(trial, directory, end):
+    """Has a server die again and again."""
     server, caller = s3_server("dulse", directory, FLAGS)
-    server.log_path = os.path.join(os.environ.get("SCRATCH", "."), "s3-deaths.log")
+    trial.adopt(server)
     # The keys are no part of what is tested.
     os.sync()
-    findings = []
-    try:
-        start(server)
-        if caller.call("PUT", "deaths")[0] != 200:
-            raise ScriptError("no bucket was made")
-        writers = [Writer(caller, f"deaths/{n}", random.Random(f"{seed}{n}"), findings) for n in range(WRITERS)]
-        for number in range(count):
-            threads = [threading.Thread(target=writer.run) for writer in writers]
-            for writer, thread in zip(writers, threads):
-                writer.is_over = False
-                thread.start()
+    seed, findings = trial.seed, trial.tally.findings
+    start(server)
+    if caller.call("PUT", "deaths")[0] != 200:
+        raise ScriptError("no bucket was made")
+    writers = [Writer(caller, f"deaths/{n}", random.Random(f"{seed}{n}"), findings) for n in range(trial.clients)]
+    for number in trial.rounds():
+        for writer in writers:
+            writer.is_over = False
+        with trial.running(writers):
             time.sleep(random.Random(f"{seed}{number}").uniform(0.2, 1.2))
             for writer in writers:
                 writer.is_over = True
             end(server)
-            for thread in threads:
-                thread.join()
-            start(server)
-            for writer in writers:
-                writer.verify()
-            if findings:
-                break
-        written = sum(writer.written for writer in writers)
-        say(f"{number + 1} deaths, {written} changes answered, {len(findings)} findings; waiting for the sweep")
-        time.sleep(SWEPT_S)
-        words = [os.environ["DULSE"], "s3", "check", "--master", server.master]
-        checked = subprocess.run(words, capture_output=True, text=True, check=False)
-        say(checked.stdout.strip()[-2000:] + checked.stderr)
-        if checked.returncode:
-            findings.append("dulse s3 check finds something")
-        return findings
-    finally:
-        server.kill9()
-        for finding in findings:
-            say(f"FINDING: {finding}")
+        start(server)
+        for writer in writers:
+            writer.verify()
+    trial.tally.count("changes acknowledged", sum(writer.written for writer in writers))
+    say("waiting for the sweep")
+    time.sleep(SWEPT_S)
+    words = [os.environ["DULSE"], "s3", "check", "--master", server.master]
+    checked = subprocess.run(words, capture_output=True, text=True, check=False)
+    say(checked.stdout.strip()[-2000:] + checked.stderr)
+    if checked.returncode:
+        findings.append("dulse s3 check finds something")
 
 
 class Writer:
@@ -158,10 +125,3 @@ class Writer:
                 said = found if found is None or isinstance(found, str) else f"{len(found)} other bytes"
                 self.findings.append(f"{key}: {said}, may be {[may and len(may) for may in may_be]}")
             self.may_be[key] = {found}
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except ScriptError as error:
-        sys.exit(f"error: {error}")

@@ -25,8 +25,6 @@ CACHESTAT_DIRTY = 1
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 COMMAND_LIMIT_S = 60
 UNMOUNT_ATTEMPTS = 50
-# Exit code where this machine cannot do it.
-REFUSED = 2
 
 
 class Unavailable(Exception):

@@ -6,7 +6,6 @@ read names the write it comes from.
 
 import hashlib
 import random
-import sys
 import threading
 from typing import NamedTuple
 
@@ -113,15 +112,6 @@ class Tally:
         for name, count in other.counts.items():
             self.count(name, count)
         self.findings += other.findings
-
-    def report(self, names, notes=()):
-        """Prints counts, notes and the first findings, and ends the program: with 1 if there is one."""
-        for name in names:
-            print(f"{name:24} {self[name]}")
-        for line in (*notes, *self.findings[:20]):
-            print(line)
-        print(f"{'findings':24} {len(self.findings)}")
-        sys.exit(1 if self.findings else 0)
 
 
 def random_length(rng):

@@ -72,10 +72,11 @@ GROUPS = {
         ),
     },
     "Storage engine": {
-        **standalone(
-            "disk-errors", "Fails a server's syncs and writes with EIO and ENOSPC", Small("--rounds 1"), "strace"
+        "disk-faults": Check(
+            "checks/disk_faults.py",
+            Small("power-cuts vacuum-kills errors s3-power-cuts --rounds 2 --clients 16"),
+            f"{LOOP_DEVICES} ip strace",
         ),
-        **standalone("disk-full", "Fills an ext4 to its last block, with and without a reserve", SLOW, LOOP_DEVICES),
         **standalone(
             "engine-deep",
             "Runs random writes, faults and crashes on a simulated disk against a model",
@@ -85,10 +86,6 @@ GROUPS = {
         **standalone(
             "mutations", "Seeds defects in the engine, and requires a test to catch each", Small("--patterns")
         ),
-        **standalone(
-            "power-cuts", "Cuts the power of an ext4 under writes", Small("--cuts 2 --clients 16"), LOOP_DEVICES
-        ),
-        **standalone("vacuum-kills", "Kills a server during vacuums", Small("--kills 1")),
     },
     "Cluster faults": {
         **standalone(
@@ -124,12 +121,6 @@ GROUPS = {
             "checks/replication/replication.py", DOWNLOAD, f"{WITH_MINIO} openssl", requirements=AWS_CLIENTS
         ),
         "s3-chaos": Check("checks/s3_chaos.sh", CARGO_TEST, f"{NETWORKS} cargo"),
-        **standalone(
-            "s3-deaths",
-            "Kills a server and cuts its power during S3 uploads and deletes",
-            Small("--kills 0 --cuts 2"),
-            LOOP_DEVICES,
-        ),
         "s3-replace-masters": Check("checks/s3_replace_masters.py", Small("--objects 50")),
         "s3-simulation": Check("checks/s3_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "s3-slow-network": Check("checks/s3_slow_network.py", Small("--only catch-up --objects 50"), SLOW_LINKS),

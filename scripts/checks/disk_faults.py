@@ -1,0 +1,96 @@
+"""Kills one server, cuts its power, and fails or fills its disk, and compares what is left with its responses.
+
+    scripts/check disk-faults [SCENARIO...] [--rounds N] [--minutes N] [--clients N] [--seed N]
+
+    Scenario       Rounds  In each round
+    power-cuts     100     an ext4 is shut down under writes, without flushing its journal
+    vacuum-kills   50      the server is killed during a vacuum
+    errors         12      strace fails one sync or write with EIO or ENOSPC
+    full           2       an ext4 is filled to its last block, in turn without and with a reserve
+    s3-kills       100     the server is killed during S3 uploads, completions and deletes
+    s3-power-cuts  20      the same with a power cut
+
+Without a name, all of them run. They share --minutes equally, and begin no round after their share. The seed is random
+by default.
+
+Exit 1 unless every acknowledged change is there, and every other one is whole or absent. `power-cuts`, `full` and
+`s3-power-cuts` need root, loop devices, e2fsprogs and iproute2.
+"""
+
+import argparse
+import math
+import os
+import random
+import signal
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+import disk_errors
+import disk_full
+import power_cuts
+import s3_deaths
+import vacuum_kills
+from fault_trial import Trial
+
+from cut_disk import Unavailable
+from entry import positive, run_check
+from isolation import isolate
+from servers import say
+
+PRINTED_FINDINGS = 20
+
+
+class Scenario(NamedTuple):
+    play: Callable[[Trial], None]
+    rounds: int
+    clients: int
+    mounts: bool = False
+
+
+SCENARIOS = {
+    "power-cuts": Scenario(power_cuts.play, rounds=100, clients=64, mounts=True),
+    "vacuum-kills": Scenario(vacuum_kills.play, rounds=50, clients=16),
+    "errors": Scenario(disk_errors.play, rounds=12, clients=16),
+    "full": Scenario(disk_full.play, rounds=2, clients=16, mounts=True),
+    "s3-kills": Scenario(s3_deaths.play_kills, rounds=100, clients=8),
+    "s3-power-cuts": Scenario(s3_deaths.play_cuts, rounds=20, clients=8, mounts=True),
+}
+
+
+def passes(name: str, options: argparse.Namespace, seconds: float) -> bool:
+    scenario, began = SCENARIOS[name], time.monotonic()
+    rounds, clients = options.rounds or scenario.rounds, options.clients or scenario.clients
+    say(f"{name}, seed {options.seed}")
+    with Trial(Path(os.environ["SCRATCH"], name), options.seed, rounds, clients, seconds) as trial:
+        try:
+            scenario.play(trial)
+        finally:
+            for finding in trial.tally.findings[:PRINTED_FINDINGS]:
+                print(f"FAILED {finding}")
+    for counted, count in sorted(trial.tally.counts.items()):
+        print(f"  {counted:34}{count}")
+    print(f"{name}: {len(trial.tally.findings)} findings in {time.monotonic() - began:.0f} s")
+    return not trial.tally.findings
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="scripts/check disk-faults")
+    parser.add_argument("names", nargs="*", metavar="SCENARIO")
+    parser.add_argument("--rounds", type=positive(int))
+    parser.add_argument("--minutes", type=positive(float), default=math.inf)
+    parser.add_argument("--clients", type=positive(int))
+    parser.add_argument("--seed", type=int, default=random.randrange(2**32))
+    options = parser.parse_intermixed_args()
+    names = list(dict.fromkeys(options.names or SCENARIOS))
+    if unknown := set(names) - set(SCENARIOS):
+        parser.error(f"unknown scenario {min(unknown)!r}: choose from {', '.join(SCENARIOS)}")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if any(SCENARIOS[name].mounts for name in names):
+        isolate(Path(os.environ["SCRATCH"]))
+    return 0 if all(passes(name, options, 60 * options.minutes / len(names)) for name in names) else 1
+
+
+if __name__ == "__main__":
+    run_check(main, Unavailable)
