@@ -13,18 +13,25 @@ RELEASE = "6194be87"
 BUILD_LIMIT_S = 3 * 3600
 
 
-def released_binary() -> str:
-    """RELEASED_DULSE, or a build of RELEASE that all checks share."""
+def released_source() -> Path:
+    """The files of RELEASE, which all checks share."""
+    source = Path(os.environ["CHECK_CACHE"]).with_name(f"source-{RELEASE}")
+    if not source.exists():
+        say(f"extracting release {RELEASE}, which needs a clone with its full history")
+        archive, partial = Path(os.environ["SCRATCH"], f"{RELEASE}.tar"), source.with_suffix(".partial")
+        run("git", "archive", f"--output={archive}", RELEASE, cwd=Path(__file__).parents[2])
+        shutil.unpack_archive(archive, partial)
+        partial.rename(source)
+    return source
+
+
+def released_binary(optimized: bool = True) -> str:
+    """RELEASED_DULSE, or a build of RELEASE. One that is not optimized is built much sooner."""
     if named := os.environ.get("RELEASED_DULSE"):
         return executable(named)
-    binary = Path(os.environ["CHECK_CACHE"]).with_name(f"dulse-{RELEASE}")
-    if not binary.exists():
-        say(f"building release {RELEASE}, which needs a clone with its full history")
-        source = Path(os.environ["SCRATCH"], RELEASE)
-        run("git", "archive", f"--output={source}.tar", RELEASE, cwd=Path(__file__).parents[2])
-        shutil.unpack_archive(f"{source}.tar", source)
-        run("cargo", "build", "--release", "--locked", "--target-dir=target", cwd=source, limit_s=BUILD_LIMIT_S)
-        # An interrupted copy must not pass for the binary.
-        Path(shutil.copy(source / "target/release/dulse", f"{binary}.partial")).replace(binary)
-        shutil.rmtree(source)
-    return str(binary)
+    source, flags = released_source(), ["--release"] if optimized else []
+    say(f"building release {RELEASE}, unless that was done")
+    # In this tree's target directory, cargo could mistake one version's crates for the other's.
+    env = os.environ | {"CARGO_TARGET_DIR": "target", "CARGO_INCREMENTAL": "0"}
+    run("cargo", "build", "--locked", *flags, cwd=source, env=env, limit_s=BUILD_LIMIT_S)
+    return str(source / "target" / ("release" if optimized else "debug") / "dulse")

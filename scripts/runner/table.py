@@ -37,9 +37,8 @@ GROUPS = {
             "cargo rustup curl aarch64-linux-gnu-gcc qemu-aarch64-static|qemu-aarch64",
             needs_dulse=False,
         ),
-        "s3-upgrade": Check("checks/s3_upgrade.py", NoSmall("it needs a build of the last release")),
-        "rolling-upgrade": Check(
-            "checks/rolling_upgrade.py", Small("--before $DULSE --scenario spread --watch 0 --requests 5")
+        "upgrade": Check(
+            "checks/upgrade/upgrade.py", Small("--before $DULSE --scenario spread --watch 0 --requests 5")
         ),
         **standalone(
             "check-package",

@@ -1,0 +1,56 @@
+"""Upgrades a cluster one process at a time under fid and S3 load, as docs/upgrades.md says.
+
+    scripts/check upgrade [--before OLD_BINARY] [--scenario NAME]... [--watch 30] [--requests 60] [--objects 5500]
+
+If finalizing raises the feature level, each server then restarts once more, under the new level's rules. Machines are
+loopback addresses. The old binary is by default RELEASED_DULSE, or an unoptimized build of the last release that is
+made once. The first two scenarios are the default:
+
+    spread          Three servers and a volume server, each on its own machine.
+    mixed           Three servers, three volume servers and two standalone gateways, with --objects and a sample of all
+                    S3 features. Some volumes have a single replica, some a narrower erasure code than six servers
+                    allow, and one server is empty. The old binary must have a lower feature level, and is refused
+                    afterwards.
+    shared-machine  The old binary has put both replicas of some volumes on the first machine. The final verdict and
+                    findings are only printed. It needs a release before 0.1.1, since later ones move them apart.
+
+Exit 1 if anything acknowledged is lost or changed, if the cluster is not healthy after a step, or if a volume moves or
+changes its replication or code, until --watch seconds after the last step.
+"""
+
+import argparse
+import os
+from pathlib import Path
+
+from upgrade_mixed import MixedUpgrade
+from upgrade_procedure import Upgrade
+from upgrade_shared_machine import SharedMachineUpgrade
+
+from entry import run_check
+from file_ledger import Violation
+from release import released_binary
+from s3_deployment import Deployment
+from servers import say
+
+SCENARIOS: dict[str, type[Upgrade]] = {"spread": Upgrade, "mixed": MixedUpgrade, "shared-machine": SharedMachineUpgrade}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/check upgrade")
+    parser.add_argument("--before", type=os.path.realpath, help="the binary to upgrade from")
+    parser.add_argument("--scenario", choices=SCENARIOS, action="append")
+    parser.add_argument("--watch", type=float, default=30, help="seconds to watch for moves after the last step")
+    parser.add_argument("--requests", type=int, default=60, help="of each load between two steps")
+    parser.add_argument("--objects", type=int, default=5_500, help="stored first; the default forces a snapshot")
+    options = parser.parse_args()
+    old = options.before or released_binary(optimized=False)
+    for name in dict.fromkeys(options.scenario or ("spread", "mixed")):
+        say(f"scenario {name}")
+        directory = Path(os.environ["SCRATCH"], name)
+        directory.mkdir()
+        with Deployment(old, directory=directory) as cluster:
+            SCENARIOS[name](cluster, os.environ["DULSE"], options).run()
+
+
+if __name__ == "__main__":
+    run_check(main, Violation)
