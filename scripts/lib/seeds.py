@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import sys
+import time
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -55,13 +56,20 @@ def parse_seeds(text: str) -> list[int]:
     return sorted(seeds)
 
 
-def play_seeds(check: str, play: Play, seeds: Sequence[int], jobs: int, verbose: bool = False) -> list[Journal]:
-    """Prints the steps of each seed that fails, and then these seeds by kind."""
+def play_seeds(
+    check: str, play: Play, seeds: Sequence[int], jobs: int, verbose: bool = False, minutes: float | None = None
+) -> list[Journal]:
+    """Prints the steps of each seed that fails, and then these seeds by kind.
+
+    With `minutes`, no seed begins after that time, or after a violation.
+    """
     for number in STOP_SIGNALS:
         signal.signal(number, _interrupt)
-    journals = []
-    for journal in _in_processes(play, list(seeds), jobs):
+    journals, waiting, began = [], list(seeds), time.monotonic()
+    for journal in _in_processes(play, waiting, jobs):
         journals.append(journal)
+        if minutes and (journal.kind or time.monotonic() - began > 60 * minutes):
+            waiting.clear()
         if journal.kind or verbose:
             replay = f"  replay: scripts/check {check} --seeds {journal.seed}\n"
             print(f"seed {journal.seed}: {journal.kind or 'passed'}", *journal.steps, replay, sep="\n", flush=True)

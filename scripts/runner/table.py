@@ -112,12 +112,9 @@ GROUPS = {
     "S3 faults": {
         "catalog-failover": Check("checks/catalog_failover/catalog_failover.py", Small("--races 40"), POSTGRES),
         "catalog-migration": Check("checks/catalog_migration/catalog_migration.py", SLOW, POSTGRES),
-        "copies": Check("checks/copies/copies.py", Small("--seeds 1,2"), ISOLATED, "micromamba", AWS_CLIENTS),
+        "copies": Check("checks/copies/copies.py", Small("--seeds 1,2"), ISOLATED, "micromamba openssl", AWS_CLIENTS),
         "event-deaths": Check(
             "checks/event_deaths/event_deaths.py", Small("--writes 500 --cycles 1"), f"{ISOLATED} nats-server"
-        ),
-        "replication": Check(
-            "checks/replication/replication.py", DOWNLOAD, f"{WITH_MINIO} openssl", requirements=AWS_CLIENTS
         ),
         "s3-chaos": Check("checks/s3_chaos.sh", CARGO_TEST, f"{NETWORKS} cargo"),
         "s3-replace-masters": Check("checks/s3_replace_masters.py", Small("--objects 50")),

@@ -67,15 +67,8 @@ class ReplicationHistory:
     def replicate(self, source: Site, destination: Endpoint, *, copies_existing: bool) -> None:
         keys = destination.key_flags()
         source.admin("s3", "target", "add", self.bucket, f"--s3={destination.url}", f"--bucket={self.bucket}", *keys)
-        rule = {
-            "Status": "Enabled",
-            "Filter": {},
-            "DeleteMarkerReplication": {"Status": "Enabled"},
-            "ExistingObjectReplication": {"Status": "Enabled" if copies_existing else "Disabled"},
-            "Destination": {"Bucket": f"arn:aws:s3:::{self.bucket}"},
-        }
-        configuration = {"Role": f"arn:aws:iam::000000000000:role/{self.bucket}", "Rules": [rule]}
-        source.boto.put_bucket_replication(Bucket=self.bucket, ReplicationConfiguration=configuration)
+        existing = {"Status": "Enabled" if copies_existing else "Disabled"}
+        source.put_replication_rule(self.bucket, self.bucket, ExistingObjectReplication=existing)
 
     def versions(self, key: str) -> list[str]:
         """Newest first."""

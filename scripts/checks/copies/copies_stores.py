@@ -63,6 +63,18 @@ class Site(Dulse):
         done = self.admin.attempt(*words)
         return Outcome(done.returncode, done.stdout, done.stdout + done.stderr)
 
+    def put_replication_rule(self, bucket: str, destination_bucket: str, **members: object) -> None:
+        """Replicates all keys to the target that has the bucket's name."""
+        rule = {
+            "Status": "Enabled",
+            "Filter": {},
+            "DeleteMarkerReplication": {"Status": "Enabled"},
+            "Destination": {"Bucket": f"arn:aws:s3:::{destination_bucket}"},
+            **members,
+        }
+        configuration = {"Role": f"arn:aws:iam::000000000000:role/{bucket}", "Rules": [rule]}
+        self.boto.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=configuration)
+
     def await_health(self) -> None:
         self.admin("cluster", "wait", "--healthy", f"--timeout={LIMIT_S}s")
 

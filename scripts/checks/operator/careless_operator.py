@@ -1,6 +1,6 @@
 """Makes an operator's mistakes at random, and compares the status with the disks and with requests.
 
-    scripts/check operator [--seeds A..B,N,... | --quick] [--jobs N] [--skip STEP,...] [--verbose]
+    scripts/check operator [--seeds A..B,N,... | --quick] [--minutes N] [--jobs N] [--skip STEP,...] [--verbose]
 
 Each seed starts a small cluster in its own network namespace, with loopback addresses as machines, and takes ten
 steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories, misplaced volume
@@ -12,6 +12,7 @@ of a file unasked.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
+    --minutes N    begin no seed after this time, or after a violation
     --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
     --skip STEP    leave out steps, to shorten a failing history
     --verbose      print the steps and keep the logs of seeds that pass, too
@@ -76,6 +77,7 @@ def parse_options() -> argparse.Namespace:
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--seeds", type=parse_seeds, default=DEFAULT_SEEDS)
     which.add_argument("--quick", dest="seeds", action="store_const", const=QUICK_SEEDS)
+    parser.add_argument("--minutes", type=positive(float))
     parser.add_argument("--jobs", type=positive(int), default=JOBS_PER_CORE * len(os.sched_getaffinity(0)))
     parser.add_argument("--skip", type=parse_steps, default=set())
     parser.add_argument("--verbose", action="store_true")
@@ -84,7 +86,9 @@ def parse_options() -> argparse.Namespace:
 
 def main() -> int:
     options, began = parse_options(), time.monotonic()
-    journals = play_seeds("operator", partial(play_seed, options), options.seeds, options.jobs, options.verbose)
+    journals = play_seeds(
+        "operator", partial(play_seed, options), options.seeds, options.jobs, options.verbose, options.minutes
+    )
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     print(
         f"{time.monotonic() - began:.0f} s, and {(usage.ru_utime + usage.ru_stime) / len(journals):.1f} s of CPU a seed"

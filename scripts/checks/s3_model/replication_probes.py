@@ -1,4 +1,4 @@
-"""Observes the members of replication rules. `scripts/check replication` observes the copies themselves."""
+"""Observes the members of replication rules. `scripts/check copies` observes the copies themselves."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The load of the replication check, and a bucket's history as boto3 reads it."""
+"""Random writes to a replicated bucket, and a bucket's history as boto3 reads it."""
 
 import hashlib
 import os
