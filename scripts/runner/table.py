@@ -123,7 +123,9 @@ GROUPS = {
     },
     "S3 protocol and clients": {
         "applications": Check(
-            "checks/applications/applications.py", DOWNLOAD, f"root {WITH_MINIO} {POSTGRES} openssl apt-get"
+            "checks/applications/applications.py",
+            DOWNLOAD,
+            f"root {WITH_MINIO} {POSTGRES} openssl apt-get npm go javac mvn nginx curl",
         ),
         "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
         "iam-opentofu": Check("checks/iam_opentofu/iam_opentofu.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
@@ -132,21 +134,12 @@ GROUPS = {
             "checks/minio_policies/minio_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
         ),
         "s3-access": Check("checks/s3_access/s3_access.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        **standalone(
-            "s3-clients",
-            "Runs the AWS CLI, rclone, restic, s3cmd, DuckDB and other tools",
-            DOWNLOAD,
-            "rclone restic duplicity docker-registry s5cmd",
-        ),
         "s3-differential": Check(
             "checks/s3_differential/s3_differential.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
         ),
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
-        "s3-listings": Check("checks/s3_listings/s3_listings.py", DOWNLOAD, f"{WITH_MINIO} npm go javac mvn apt-get"),
-        "s3-minio-go": Check("checks/s3_minio_go.py", DOWNLOAD, f"{ISOLATED} go"),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        "s3-sdks": Check("checks/s3_sdks/run.py", DOWNLOAD, f"{WITH_MINIO} npm go javac mvn nginx curl openssl"),
         **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, asks_for="a checkout of ceph/s3-tests"),
     },
     "The fid API": {

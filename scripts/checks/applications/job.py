@@ -1,8 +1,12 @@
 """What each application's job is given: a bucket, the servers, and an independent client to verify results with."""
 
+import argparse
+import contextlib
 import json
 import os
 import random
+import traceback
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -14,24 +18,37 @@ from botocore.config import Config
 from aws_clients import Credentials, create_user, policy_document
 from expectations import OK, Expectations, outcome
 from launcher import wait_until
+from process import ScriptError
 
 REGION = "us-east-1"
 MIB = 1 << 20
 # Has characters that must be encoded in a URL, in a signature and in XML.
 AWKWARD_NAME = "é a+b=c&d 50%.txt"
+# A job that starts a server or a client of its own needs these.
+INHERITED = ("PATH", "DULSE", "MINIO", "CHECK_CACHE", "SCRATCH", "PYTHONPATH", "PYTHONDONTWRITEBYTECODE")
+
+
+def chosen(wanted: Sequence[str] | None, known: Collection[str]) -> list[str]:
+    """The values of a repeatable option, by default all."""
+    if unknown := set(wanted or ()) - set(known):
+        raise ScriptError(f"unknown name {min(unknown)!r}: choose from {', '.join(known)}")
+    return list(dict.fromkeys(wanted or known))
 
 
 class Job:
     """An application uses the first two of `endpoints`, or all. `s3` verifies through the third."""
 
-    def __init__(self, name: str, program: Path | None, cluster: ApplicationCluster) -> None:
+    def __init__(
+        self, name: str, program: Path | None, cluster: ApplicationCluster, options: argparse.Namespace
+    ) -> None:
+        self.options = options
         self.cluster, self.endpoints, self.key = cluster, cluster.endpoints, cluster.administrator
         self.bucket = name + "-data"
         self.directory = cluster.directory / name
         self.directory.mkdir()
         self.expect = Expectations()
         self.environment = {
-            "PATH": os.environ["PATH"],
+            **{name: os.environ[name] for name in INHERITED if name in os.environ},
             "HOME": str(self.directory),
             "TMPDIR": os.environ.get("TMPDIR", "/tmp"),
             "LC_ALL": "C.UTF-8",
@@ -89,6 +106,14 @@ class Job:
         """A change to a user takes a few seconds to reach all gateways."""
         clients = [self.client("s3", endpoint, key) for endpoint in self.endpoints]
         wait_until("a new key works", lambda: all(outcome(s3.head_bucket, Bucket=bucket) == OK for s3 in clients))
+
+    @contextlib.contextmanager
+    def part(self, name: str) -> Iterator[None]:
+        """An exception counts as a violation, and ends only this part."""
+        try:
+            yield
+        except Exception:
+            self.expect.fail(f"{name} stopped early: {traceback.format_exc(limit=5)}")
 
     def content(self, size: int) -> bytes:
         return self._random.randbytes(size)

@@ -32,7 +32,7 @@ LISTING_LIMIT_S = 20
 
 @dataclass(frozen=True)
 class Sdk:
-    """The program in the directory of the client's name. `manifest` is a file of s3-sdks that pins the version."""
+    """The program in the directory of the client's name. `manifest` is a file in sdks/ that pins the version."""
 
     language: str
     manifest: str | None = None
@@ -78,13 +78,17 @@ LISTERS = {
 }
 
 
-def build(name: str, cache: Path) -> list[str]:
+def build(name: str) -> list[str]:
     """Returns the client's command."""
     sdk = LISTERS[name].program
     if not isinstance(sdk, Sdk):
         return [sys.executable, __file__, name]
-    manifest = [HERE.parent / "s3_sdks" / sdk.language / sdk.manifest] if sdk.manifest else []
-    return build_client(sdk.language, [*(HERE / name).iterdir(), *manifest], cache / name)
+    manifest = [HERE / "sdks" / sdk.language / sdk.manifest] if sdk.manifest else []
+    return build_client(
+        sdk.language,
+        [*(HERE / "listings" / name).iterdir(), *manifest],
+        Path(os.environ["CHECK_CACHE"], f"listing-{name}"),
+    )
 
 
 def ask(command: Sequence[str], endpoint: str, queries: Sequence[Query]) -> Iterator[tuple[Query, Counter[Entry]]]:

@@ -1,24 +1,20 @@
 """Runs minio-go's functional tests against one server.
 
-    scripts/check s3-minio-go [--tls] [--minio PROGRAM]
-
-Fails unless the tests that do not pass are exactly those in s3_minio_go.toml. --tls uses HTTPS, which adds the SSE-C
-tests. --minio runs the suite against that MinIO server instead, and keeps the results for later runs to compare with.
-Needs Go, openssl, iproute2, and root or user namespaces: the suite runs without a route to any other host.
+Fails unless the tests that do not pass are exactly those in use_minio_go.toml. The results of a run with --minio are
+kept for later runs to compare with.
 """
 
-import argparse
 import json
 import os
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
+from job import Job
+
 from dulse_process import Dulse, new_master_keys
-from entry import run_check
-from isolation import isolate
 from process import ScriptError
+from programs import find_program
 from s3_endpoints import Certificates, Endpoint, Minio
 from s3_server import ACCESS_KEY, SECRET_KEY
 
@@ -28,8 +24,8 @@ SUITE_LIMIT_S = 1800
 Results = dict[str, list[str]]
 
 
-def build(cache: Path) -> Path:
-    program = cache / f"functional-tests-{VERSION}"
+def build() -> Path:
+    program = Path(os.environ["CHECK_CACHE"]) / f"functional-tests-{VERSION}"
     if not program.exists():
         module = json.loads(subprocess.check_output(["go", "mod", "download", "-json", f"{MODULE}@{VERSION}"]))
         command = ["go", "build", "-o", str(program), "functional_tests.go"]
@@ -72,47 +68,34 @@ def read_results(log: Path) -> Results:
     return results
 
 
-def matches_expectations(results: Results, minio_results: Results) -> bool:
+def judge(job: Job, results: Results, minio_results: Results) -> None:
     groups = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
     expected = {test: (reason, text) for reason, tests in groups.items() for test, text in tests.items()}
-    matches = True
     for name, failures in results.items():
         comparison = f" (MinIO {'fails' if minio_results[name] else 'passes'})" if name in minio_results else ""
         if failures and name in expected and all(expected[name][1] in failure for failure in failures):
             print(f"expected  {name}{comparison}: {expected[name][0]}")
         elif failures or name in expected:
             cause = "; ".join(failures) or "passes, but is listed as an expected failure"
-            print(f"FAILED    {name}{comparison}: {cause[:1000]}")
-            matches = False
-    return matches
+            job.expect.fail(f"{name}{comparison}: {cause[:1000]}")
+        else:
+            job.expect.met += 1
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tls", action="store_true")
-    parser.add_argument("--minio", metavar="PROGRAM")
-    options = parser.parse_args()
-    scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
-    program = build(cache)
-    isolate(scratch)
-    tls = Certificates(scratch / "certificates") if options.tls else None
+def run(job: Job) -> None:
+    scratch, cache, is_minio = job.directory, Path(os.environ["CHECK_CACHE"]), job.options.minio
+    tls = Certificates(scratch / "certificates") if "tls" in (job.options.transport or ()) else None
     suffix = f"{VERSION}-{'https' if tls else 'http'}.jsonl"
     minio_log = cache / f"minio-{suffix}"
+    log = minio_log if is_minio else cache / f"dulse-{suffix}"
     server: Endpoint
-    if options.minio:
-        log, server = minio_log, Minio(scratch / "minio", options.minio, tls)
+    if is_minio:
+        server = Minio(scratch / "minio", find_program("minio"), tls)
     else:
-        log, server = (
-            cache / f"dulse-{suffix}",
-            Dulse(scratch / "dulse", settings=new_master_keys(scratch / "keys"), tls=tls),
-        )
+        server = Dulse(scratch / "dulse", settings=new_master_keys(scratch / "keys"), tls=tls)
     with server:
-        run_suite(program, server.s3_port, tls, not options.minio, scratch, log)
+        run_suite(job.program, server.s3_port, tls, not is_minio, scratch, log)
     results = read_results(log)
     print(f"{sum(not failures for failures in results.values())} of {len(results)} tests pass; details are in {log}")
-    if not options.minio and not matches_expectations(results, read_results(minio_log) if minio_log.exists() else {}):
-        sys.exit(1)
-
-
-if __name__ == "__main__":
-    run_check(main)
+    if not is_minio:
+        judge(job, results, read_results(minio_log) if minio_log.exists() else {})

@@ -1,4 +1,4 @@
-// The AWS SDK for JavaScript with default settings. ../run.py describes what a client does.
+// The AWS SDK for JavaScript with default settings. ../use_sdks.py describes what a client does.
 import assert from "node:assert/strict";
 import { createReadStream, readFileSync } from "node:fs";
 import { Readable } from "node:stream";

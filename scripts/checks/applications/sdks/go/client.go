@@ -1,4 +1,4 @@
-// The AWS SDK for Go with default settings. ../run.py describes what a client does.
+// The AWS SDK for Go with default settings. ../use_sdks.py describes what a client does.
 package main
 
 import (

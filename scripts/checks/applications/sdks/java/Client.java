@@ -14,7 +14,7 @@ import software.amazon.awssdk.services.s3.model.GetObjectRequest;
 import software.amazon.awssdk.services.s3.model.PutObjectRequest;
 import software.amazon.awssdk.services.s3.presigner.S3Presigner;
 
-/** The AWS SDK for Java with default settings. ../run.py describes what a client does. */
+/** The AWS SDK for Java with default settings. ../use_sdks.py describes what a client does. */
 public class Client {
     public static void main(String[] args) throws Exception {
         var endpoint = URI.create(args[0]);

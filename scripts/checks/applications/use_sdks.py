@@ -1,14 +1,9 @@
 """Runs four AWS SDKs, minio-py and mc with default settings over HTTP, over TLS and behind nginx.
 
-    scripts/check s3-sdks [--client javascript|go|java|boto3|minio-py|mc]... [--transport http|tls|nginx]...
-
 Each client gets an endpoint on localhost, a bucket and a key prefix. It creates the bucket, uploads the files `empty`,
 `small` and `large` with metadata, uploads `stream` (40 MiB) without telling its length, and reads all four back. Then
 it prints a presigned PUT for `presigned` and a presigned GET for `small`. The check uses both URLs, and reads every
 object again in path style, to see that it is in the right bucket.
-
-Needs Node.js, Go, a JDK, Maven, nginx, curl, openssl, iproute2, and root or user namespaces. MC names MinIO's client;
-by default it is installed with micromamba.
 """
 
 import argparse
@@ -22,18 +17,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
+from job import Job, chosen
+from tool_installation import install_tools
+
 from dulse_process import Dulse
-from entry import run_check
-from isolation import isolate
+from isolation import add_host_names
 from launcher import attempt
 from process import ScriptError
-from programs import find_program
 from s3_client import S3
 from s3_endpoints import Certificates, nginx
 from s3_server import ACCESS_KEY, SECRET_KEY
 from sdk_clients import BUILD_COMMANDS, build_client, client_environment
 
-HERE = Path(__file__).resolve().parent
+SOURCES = Path(__file__).resolve().with_name("sdks")
 CLIENTS = ("javascript", "go", "java", "boto3", "minio-py", "mc")
 TRANSPORTS = ("http", "tls", "nginx")
 SIZES = {"empty": 0, "small": 1000, "large": 40 << 20, "stream": 40 << 20, "presigned": 100_000}
@@ -43,14 +39,11 @@ METADATA_HEADER, METADATA_VALUE = "x-amz-meta-color", "deep blue"
 CLIENT_LIMIT_S = 300
 
 
-def install(client: str, cache: Path, tls: Certificates) -> list[str]:
+def build(client: str) -> list[str]:
     """Builds a client unless the cache has it, and returns its command."""
-    if client == "mc":
-        os.environ["PATH"] = f"{Path(find_program('mc')).parent}:{os.environ['PATH']}"
     if client not in BUILD_COMMANDS:
-        return [sys.executable, str(HERE / "python_clients.py"), client]
-    program, *arguments = build_client(client, list((HERE / client).iterdir()), cache / client)
-    return [program, *(java_trust(tls) if client == "java" else []), *arguments]
+        return [sys.executable, str(SOURCES / "python_clients.py"), client]
+    return build_client(client, list((SOURCES / client).iterdir()), Path(os.environ["CHECK_CACHE"], f"sdk-{client}"))
 
 
 def java_trust(tls: Certificates) -> list[str]:
@@ -123,30 +116,27 @@ def serve(transport: str, scratch: Path, tls: Certificates, servers: contextlib.
     return f"{'http' if transport == 'http' else 'https'}://localhost:{port}"
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--client", action="append", choices=CLIENTS)
-    parser.add_argument("--transport", action="append", choices=TRANSPORTS)
-    options = parser.parse_args()
-    scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
+def prepare(options: argparse.Namespace) -> None:
+    clients = chosen(options.client, CLIENTS)
+    install_tools(clients)
+    for client in clients:
+        build(client)
+
+
+def run(job: Job) -> None:
     host_names = [f"sdk-{client}.localhost" for client in CLIENTS]
-    tls = Certificates(scratch / "certificates", host_names)
-    commands = {client: install(client, cache, tls) for client in dict.fromkeys(options.client or CLIENTS)}
+    add_host_names(Path(os.environ["SCRATCH"]), dict.fromkeys(host_names, "127.0.0.1"))
+    tls = Certificates(job.directory / "certificates", host_names)
+    commands = {client: build(client) for client in chosen(job.options.client, CLIENTS)}
+    if java := commands.get("java"):
+        java[1:1] = java_trust(tls)
     for name, size in SIZES.items():
-        (scratch / name).write_bytes(os.urandom(size))
-    isolate(scratch, host_names)
-    failed = False
-    for transport in dict.fromkeys(options.transport or TRANSPORTS):
+        (job.directory / name).write_bytes(job.content(size))
+    for transport in chosen(job.options.transport, TRANSPORTS):
         with contextlib.ExitStack() as servers:
-            endpoint = serve(transport, scratch, tls, servers)
+            endpoint = serve(transport, job.directory, tls, servers)
             for client, command in commands.items():
-                try:
-                    outcome = "ok, " + Trial(command, endpoint, f"sdk-{client}", scratch, tls).run()
-                except (ScriptError, OSError, http.client.HTTPException, subprocess.TimeoutExpired) as error:
-                    outcome, failed = f"FAILED: {error}", True
-                print(f"{transport:6}{client:11}{outcome}", flush=True)
-    sys.exit(int(failed))
-
-
-if __name__ == "__main__":
-    run_check(main)
+                with job.part(f"{client} over {transport}"):
+                    style = Trial(command, endpoint, f"sdk-{client}", job.directory, tls).run()
+                    job.expect.met += 1
+                    print(f"  {transport:6}{client:11}{style}", flush=True)

@@ -1,4 +1,4 @@
-"""boto3, minio-py and mc with default settings. run.py describes what a client does."""
+"""boto3, minio-py and mc with default settings. use_sdks.py describes what a client does."""
 
 import json
 import os
