@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # 2,000 connections that announce bodies and send little or nothing, 2,000 that take nothing of their answers, 2,000 that
 # never end a request's head: the p99 of others' reads and writes beside the undisturbed one, and the memory
-# of the server. Exit 1 beyond three times and 400 MB.
+# of the server. Exit 1 when a request fails.
 #
 #   scripts/hostile.sh [--connections 2000] [--dir DIR]
 #

@@ -5,8 +5,8 @@
 #   scripts/large-cluster.sh [--servers 1000] [--volumes 100] [--rounds 3] [--seconds 4] [--dir DIR]
 #
 # The volume servers are one process that speaks as all of them: it answers `dulse cluster recover`, so
-# that the master takes the volumes over, and reports twice a second for each. Exits 1 when a figure
-# misses its goal. Needs wrk, python3, iproute2, and root or user namespaces. DULSE names the program,
+# that the master takes the volumes over, and reports twice a second for each. Exits 1 when a request
+# fails. Needs wrk, python3, iproute2, and root or user namespaces. DULSE names the program,
 # otherwise it is built.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The pages in a real browser: a cluster under load loses a server, says so within 3 s, repairs itself and is
+# The pages in a real browser: a cluster under load loses a server, says so, repairs itself and is
 # healthy again; tables sort and filter, files are stored and read, all of it dark, on a telephone, and with
-# 5,000 volumes. Exits 1 when something is late, wrong, loaded from elsewhere or an error on the console.
+# 5,000 volumes. Exits 1 when something is wrong, loaded from elsewhere or an error on the console.
 #
 #   scripts/pages.sh [--pictures docs/pictures] [--dir DIR] [--only night|files|many-volumes]...
 #

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # A volume server with 20 volumes of 200 MB is lost, and the two others make copies of them at 50 MB/s each:
-# how fast that is, and how long reads take meanwhile. Exit 1 below 85 % of the rate, or when the p99 of
-# reads is three times that before.
+# how fast that is, and how long reads take meanwhile.
 #
 #   scripts/repair-rate.sh [--dir DIR] [--volumes N] [--rate MB]
 #

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A volume with 1,000,000 needles of 1 kB: read from within a second of start, after a clean stop and
-# after kill -9, with at most 24 bytes of resident memory a needle. Exit 1 when it is not so.
+# A volume with 1,000,000 needles of 1 kB: how soon it is read from after a clean stop and after
+# kill -9, and the resident memory a needle. Exit 1 when needles are missing.
 #
 #   scripts/restart-million.sh [--needles 1000000] [--dir DIR]
 #

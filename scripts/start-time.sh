@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# `dulse server` on an empty directory: the first write within 300 ms of start, less than 40 MB of
-# memory and 0.3 % of a processor when idle. Exit 1 when it is not so.
+# `dulse server` on an empty directory: the time to the first write, and memory and CPU when idle.
 #
 #   scripts/start-time.sh [--runs 5] [--dir DIR] [--weed]
 #

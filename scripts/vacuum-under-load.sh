@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A volume of 1,000,000 needles, half of them deleted, is compacted under 2,000 writes and 5,000 reads
-# a second: no request fails, no needle is lost, and the 99th percentile of reads stays below three
-# times the undisturbed one. Exit 1 when it is not so.
+# a second: the 99th percentile of reads beside the undisturbed one. Exit 1 when a request fails or a
+# needle is lost.
 #
 #   scripts/vacuum-under-load.sh [--needles 1000000] [--dir DIR]
 #

@@ -15,14 +15,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cluster import Node  # noqa: E402
+from costs import record_cost  # noqa: E402
 from isolation import isolate  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
 from servers import ScriptError, free_port, get_json, request, say  # noqa: E402
-
-# Goals.
-MEMORY_MB = 150
-RESTART_S = 2
-ASSIGN_CHANGE = 0.2
 
 LIMIT_S = 120
 SMALL = (3, 3)
@@ -46,12 +42,11 @@ def main():
         for name, size in {"small": SMALL, "large": (options.servers, options.volumes)}.items():
             clusters[name] = Cluster(os.path.join(directory, name), *size)
             clusters[name].begin()
-        missed = measure(clusters, options)
+        measure(clusters, options)
     finally:
         for cluster in clusters.values():
             cluster.close()
         shutil.rmtree(directory, ignore_errors=True)
-    sys.exit(1 if missed else 0)
 
 
 class Cluster:
@@ -148,10 +143,12 @@ def measure(clusters, options):
     ready, assigned = large.restart()
     memory = max(memory, large.master.resident_bytes() / 1e6)
     change = statistics.median(costs["large"]) / statistics.median(costs["small"]) - 1
-    print(f"{large.size} volumes: {memory:.0f} MB (at most {MEMORY_MB})")
-    print(f"ready {ready:.2f} s after kill -9 (at most {RESTART_S}), assigns after {assigned:.2f} s")
-    print(f"an assign takes {change:+.0%} processor time beside {clusters['small'].size} volumes (at most {ASSIGN_CHANGE:+.0%})")
-    return memory > MEMORY_MB or ready > RESTART_S or change > ASSIGN_CHANGE
+    print(f"{large.size} volumes: {memory:.0f} MB")
+    print(f"ready {ready:.2f} s after kill -9, assigns after {assigned:.2f} s")
+    print(f"an assign takes {change:+.0%} processor time beside {clusters['small'].size} volumes")
+    record_cost("memory, MB", memory)
+    record_cost("restart, s", ready, noise=0.1)
+    record_cost("CPU for an assign, us", statistics.median(costs["large"]))
 
 
 main()

@@ -1,12 +1,12 @@
 """Compares the rate of lifecycle expiry with that of 16 uploading clients, with the catalog's database 5 ms away.
 
-    scripts/check catalog-expiry [--round-trip-ms 5] [--seconds 10] [--versioned] [--min-ratio 1]
+    scripts/check catalog-expiry [--round-trip-ms 5] [--seconds 10] [--versioned]
 
 The clients first upload alone for --seconds. Then a rule expires those objects, while the clients go on under another
 prefix. Expiry is timed from the first object that is gone until half are. A proxy adds the delay. Needs PostgreSQL's
 server programs.
 
-Exit 1 if a request fails, or if the rate of expiry is below --min-ratio times that of the uploads in either phase.
+Exit 1 if a request fails.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from catalog_deployment import CatalogDeployment
+from costs import record_cost
 from entry import run_check
 from postgres import Postgres
 from process import ScriptError
@@ -125,7 +126,6 @@ def main() -> None:
     parser.add_argument("--round-trip-ms", type=float, default=5)
     parser.add_argument("--seconds", type=float, default=10)
     parser.add_argument("--versioned", action="store_true")
-    parser.add_argument("--min-ratio", type=float, default=1)
     options = parser.parse_args()
     if not (0 <= options.round_trip_ms <= 100 and 1 <= options.seconds <= 60):
         parser.error("--round-trip-ms must be from 0 to 100, and --seconds from 1 to 60")
@@ -145,8 +145,8 @@ def main() -> None:
     print(f"uploads during expiry  {concurrent:7.0f} per second")
     print(f"expiry                 {expired:7.0f} per second")
     print(f"expiry / uploads       {expired / max(alone, concurrent):7.2f} of the faster phase")
-    if expired < options.min_ratio * max(alone, concurrent):
-        raise ScriptError("expiry is slower than the uploads")
+    record_cost("an upload, ms", 1000 / alone)
+    record_cost("an expiry, ms", 1000 / expired)
 
 
 if __name__ == "__main__":

@@ -11,18 +11,19 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from cargo_bench import build_bench  # noqa: E402
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, say  # noqa: E402
-
-MIN_RATIO = 0.7
 
 
 def main():
     options = parse()
     if os.geteuid() != 0:
         raise ScriptError("only root can empty the page cache")
-    ratios = [compare(options, kib) for kib in (1, 100)]
-    print("held" if min(ratios) >= MIN_RATIO else "FAILED")
-    sys.exit(0 if min(ratios) >= MIN_RATIO else 1)
+    if "BENCH_SOURCE" in os.environ or not os.environ.get("BENCH"):
+        os.environ["BENCH"] = build_bench("full_scan")
+    for kib in (1, 100):
+        record_cost(f"opening with needles of up to {kib} KiB, in times of dd", 1 / compare(options, kib))
 
 
 def parse():
@@ -54,7 +55,7 @@ def compare(options, kib):
     median = {name: statistics.median(speeds[name] for speeds in rounds) for name in rounds[0]}
     direct, buffered = (median["open"] / median[name] for name in ("dd, direct", "dd, buffered"))
     speeds = ", ".join(f"{name} {speed:.0f} MB/s" for name, speed in median.items())
-    print(f"{speeds}; open / dd: {direct:.2f} direct, wanted at least {MIN_RATIO}; {buffered:.2f} buffered")
+    print(f"{speeds}; open / dd: {direct:.2f} direct; {buffered:.2f} buffered")
     return direct
 
 

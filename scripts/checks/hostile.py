@@ -17,11 +17,10 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, assign, request, say  # noqa: E402
 from wrk_load import Load, fresh_fids, write_body  # noqa: E402
 
-MAX_P99_RATIO = 3.0
-MAX_MEMORY_MB = 400
 SLICE_S = 4
 SLICES = 5
 RATE_PER_S = 1500
@@ -46,17 +45,11 @@ def main():
         slice_p99(server, directory, body, kept)
         undisturbed = median(server, directory, body, kept)
         report("undisturbed", undisturbed, memory_mb(server))
-        failed = []
         for name, head in heads.items():
             crowds.append(Crowd(server.volume, head, options.connections))
             crowds[-1].wait_until_full()
             disturbed, memory = median(server, directory, body, kept), memory_mb(server)
             report(f"and {options.connections} {name}", disturbed, memory)
-            ratios = [now / before for now, before in zip(disturbed, undisturbed)]
-            if max(ratios) > MAX_P99_RATIO or memory > MAX_MEMORY_MB:
-                failed.append(name)
-        if failed:
-            raise ScriptError(f"too slow, or too much memory: {', '.join(failed)}")
     finally:
         for crowd in crowds:
             crowd.stop()
@@ -149,6 +142,9 @@ def memory_mb(server):
 
 def report(what, p99, memory):
     say(f"{what}: p99 of reads {p99[0]:.1f} ms, of writes {p99[1]:.1f} ms; {memory} MB")
+    record_cost(f"{what}: p99 of reads, ms", p99[0], noise=1)
+    record_cost(f"{what}: p99 of writes, ms", p99[1], noise=1)
+    record_cost(f"{what}: memory, MB", memory)
 
 
 if __name__ == "__main__":

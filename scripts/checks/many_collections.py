@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, request  # noqa: E402
 
 CLIENTS = 8
@@ -39,6 +40,8 @@ def main():
         server.kill9()
         took = server.start()
         print(f"after kill -9 it assigns again within {took:.2f} s")
+        record_cost("memory, MiB", memory >> 20)
+        record_cost("restart, s", took, noise=0.1)
         server.wait_until("the first file is read", lambda: is_read(server, *first[0]))
         if not all(is_read(server, *stored) for stored in first + again):
             raise ScriptError("a file is not read as it was written")

@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from browser import Browser  # noqa: E402
 from cluster import Cluster, Node  # noqa: E402
+from costs import record_cost  # noqa: E402
 from isolation import isolate  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
 from s3_client import S3  # noqa: E402
@@ -25,7 +26,6 @@ DULSE = os.environ["DULSE"]
 VERDICT = "return document.querySelector('#health .answer').textContent.toLowerCase()"
 FITS = "return document.documentElement.scrollWidth <= innerWidth"
 ROOT_KEY = ("operator", "the-secret-key-of-this-check")
-AT_RISK_S, RENDER_MS = 3, 200
 
 
 class Pages:
@@ -107,10 +107,9 @@ def a_night(pages):
         pages.picture("cluster", is_whole=True)
         cluster.volume_servers[0].kill9()
         _, seconds = browser.wait("it says that it is at risk", f"{VERDICT} !== 'healthy'")
-        say(f"{seconds:.1f} s after a server died the page says so (at most {AT_RISK_S})")
+        say(f"{seconds:.1f} s after a server died the page says so")
         browser.wait("it says why", "return document.querySelector('#findings').textContent.includes('is unreachable')")
-        if seconds > AT_RISK_S:
-            raise ScriptError("that is late")
+        record_cost("until the page shows a dead server, s", seconds, noise=1.5)
         _, seconds = browser.wait("copies are made", "return !!document.querySelector('#repairs')")
         pages.picture("at-risk")
         browser.look(375, 560)
@@ -270,9 +269,8 @@ def many_volumes(pages, directory):
                 browser.open(f"http://{master.address}{path}")
                 times.append(browser.wait("its time", "const [at] = performance.getEntriesByType('navigation'); return at.loadEventEnd")[0])
             milliseconds = sorted(times)[2]
-            say(f"5,000 volumes on 100 servers: {path} is there after {milliseconds:.0f} ms (at most {RENDER_MS})")
-            if milliseconds > RENDER_MS:
-                raise ScriptError("that is slow")
+            say(f"5,000 volumes on 100 servers: {path} is there after {milliseconds:.0f} ms")
+            record_cost(f"loading {path}, ms", milliseconds, noise=50)
         pages.check("5,000 volumes")
     finally:
         many.close()

@@ -12,6 +12,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, VolumeServer, get_json, request  # noqa: E402
 
 LIMIT_MB = 200
@@ -22,8 +23,6 @@ WRITERS = 4
 READERS = 2
 UNDISTURBED_S = 10
 LONGEST_S = 600
-LEAST_PART = 0.85
-MOST_SLOWER = 3
 
 
 def main():
@@ -82,8 +81,8 @@ def play(first, lost, options):
     tell(f"all have two copies again after {took:.1f} s: {total / took / (1 << 20):.0f} MB/s in all, and the")
     tell(f"server with the most to send sent {part:.0%} of its {options.rate} MB/s")
     tell(f"p99 of reads: {before_ms:.1f} ms before, {meanwhile_ms:.1f} ms meanwhile, {slower:.1f} times that")
-    if part < LEAST_PART or slower >= MOST_SLOWER:
-        raise ScriptError(f"wanted: at least {LEAST_PART:.0%}, and less than {MOST_SLOWER} times")
+    record_cost("repair, in times of what its rate allows", 1 / part)
+    record_cost("p99 of reads meanwhile, ms", meanwhile_ms, noise=1)
 
 
 def fill(first, lost, wanted):

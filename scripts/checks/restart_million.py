@@ -13,11 +13,9 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, request, say  # noqa: E402
 from wrk_load import Load, fresh_fids, write_body, write_needles  # noqa: E402
-
-MAX_READY_S = 1.0
-MAX_BYTES_PER_NEEDLE = 24
 
 
 def main():
@@ -100,11 +98,12 @@ def report(options, empty, rows):
     print("| Restart after | Needles | Ready after | Resident | Bytes per needle |\n|---|---|---|---|---|")
     for how, seconds, resident, stored in rows:
         each = (resident - empty) / stored
-        failed |= seconds >= MAX_READY_S or each > MAX_BYTES_PER_NEEDLE or stored < options.needles
+        record_cost(f"ready after {how}, s", seconds, noise=0.1)
+        record_cost(f"memory after {how}, bytes per needle", each)
+        failed |= stored < options.needles
         print(f"| {how} | {stored} | {seconds:.3f} s | {resident / 2**20:.1f} MiB | {each:.1f} |")
-    print(f"\nwanted: ready in under {MAX_READY_S:.0f} s, at most {MAX_BYTES_PER_NEEDLE} bytes per needle: "
-          + ("FAILED" if failed else "held"))
-    sys.exit(1 if failed else 0)
+    if failed:
+        raise ScriptError("needles are missing after a restart")
 
 
 if __name__ == "__main__":

@@ -12,11 +12,9 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, request  # noqa: E402
 
-MAX_FIRST_WRITE_S = 0.300
-MAX_IDLE_BYTES = 40 * 2**20
-MAX_IDLE_CPU = 0.003
 IDLE_S = 3
 SETTLE_S = 15
 CPU_S = 60
@@ -34,15 +32,15 @@ def main():
         finally:
             server.kill9()
     shown = ", ".join(f"{seconds * 1000:.0f}" for seconds in times)
-    print(f"first write after start: {shown} ms, median {statistics.median(times) * 1000:.0f} ms, wanted under {MAX_FIRST_WRITE_S * 1000:.0f} ms")
-    print(f"resident when idle: at most {max(memory) / 2**20:.1f} MiB, wanted under {MAX_IDLE_BYTES / 2**20:.0f} MiB")
+    print(f"first write after start: {shown} ms, median {statistics.median(times) * 1000:.0f} ms")
+    print(f"resident when idle: at most {max(memory) / 2**20:.1f} MiB")
     cpu = idle_cpu("dulse", os.environ["DULSE"], options.dir)
-    print(f"processor time when idle: {cpu:.2%} of one processor, wanted at most {MAX_IDLE_CPU:.1%}")
+    print(f"processor time when idle: {cpu:.2%} of one processor")
     if options.weed:
         print(f"the same of weed: {idle_cpu('weed', os.environ['WEED'], options.dir):.2%}")
-    held = statistics.median(times) < MAX_FIRST_WRITE_S and max(memory) < MAX_IDLE_BYTES and cpu <= MAX_IDLE_CPU
-    print("held" if held else "FAILED")
-    sys.exit(0 if held else 1)
+    record_cost("first write, ms", statistics.median(times) * 1000)
+    record_cost("idle memory, MiB", max(memory) / 2**20)
+    record_cost("idle CPU, %", cpu * 100, noise=0.1)
 
 
 def parse():

@@ -16,12 +16,12 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from costs import record_cost  # noqa: E402
 from servers import ScriptError, Server, get_json, request, say  # noqa: E402
 from wrk_load import Load, fresh_fids, write_body, write_needles  # noqa: E402
 
 WRITES_PER_S = 2000
 READS_PER_S = 5000
-MAX_P99_RATIO = 3.0
 SLICE_S = 4
 UNDISTURBED_SLICES = 5
 WRITERS = 32
@@ -160,10 +160,11 @@ def report(options, undisturbed, disturbed, seconds, before, after):
               f"| {middle(slices, 'read_p50_ms'):.2f} ms | {middle(slices, 'read_p99_ms'):.2f} ms | {worst:.2f} ms "
               f"| {middle(slices, 'write_p99_ms'):.1f} ms |")
     ratio = middle(disturbed, "read_p99_ms") / middle(undisturbed, "read_p99_ms")
-    held = ratio < MAX_P99_RATIO and after["Size"] < before["Size"] * 0.7
-    print(f"\nno request failed, no needle is lost; p99 of reads {ratio:.2f} times the undisturbed one, wanted below "
-          f"{MAX_P99_RATIO:.0f}: " + ("held" if held else "FAILED"))
-    sys.exit(0 if held else 1)
+    print(f"\nno request failed, no needle is lost; p99 of reads {ratio:.2f} times the undisturbed one")
+    record_cost("vacuum, s", seconds)
+    record_cost("p99 of reads meanwhile, ms", middle(disturbed, "read_p99_ms"), noise=1)
+    if after["Size"] >= before["Size"] * 0.7:
+        raise ScriptError("the vacuum has not reclaimed the deleted needles")
 
 
 if __name__ == "__main__":

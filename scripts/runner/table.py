@@ -6,7 +6,7 @@ DOWNLOAD = NoSmall("it downloads other programs")
 OWN_BUILD = NoSmall("it needs a build of its own")
 CARGO_TEST = NoSmall("`cargo test` has one")
 SLOW = NoSmall("its smallest size takes minutes with an unoptimized binary")
-SPEED = NoSmall("it always judges speed or memory")
+SPEED = NoSmall("its figures need the full size and an idle machine")
 
 ISOLATED = "namespaces ip"
 NETWORKS = "root namespaces ip"
@@ -29,6 +29,7 @@ def standalone(
 
 GROUPS = {
     "Releases": {
+        "side-by-side": Check("side_by_side.py", OWN_BUILD, "git", needs_dulse=False),
         "exhaustive": Check("checks/exhaustive.sh", CARGO_TEST, f"cargo {POSTGRES}", needs_dulse=False),
         "semver": Check("checks/semver.py", OWN_BUILD, "cargo", needs_dulse=False),
         "platforms": Check(
@@ -236,7 +237,7 @@ GROUPS = {
         **standalone("start-time", "Measures the time to the first write, and an idle server's memory and CPU", SPEED),
     },
     "Benchmarks of failover and background work": {
-        "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --min-ratio 0"), POSTGRES),
+        "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1"), POSTGRES),
         "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False, only_measures=True),
         "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED, only_measures=True),
         **standalone("failover", "Measures the failover after the leader is killed, paused or stopped", SPEED),

@@ -64,6 +64,7 @@ from schedule import Schedule
 from systems import STORES
 from tables import markdown
 
+from costs import record_cost
 from entry import positive, run_check
 from isolation import isolate
 from process import ScriptError
@@ -158,6 +159,9 @@ def main() -> None:
     options = parse_options()
     results = load(options.from_json) if options.from_json else run(options)
     print(markdown(results))
+    for figure in results.figures:
+        if figure.system == "dulse" and (cpu_us := figure.value("cpu_us")):
+            record_cost(f"{figure.case}: CPU, us", cpu_us)
     if options.chart:
         if not (chart := draw(results)):
             raise ScriptError("cannot draw a chart: the results have no S3 figures")

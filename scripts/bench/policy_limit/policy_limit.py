@@ -10,8 +10,8 @@ the request's headers. The bucket's, the user's and the session's policies all h
 CPU time of the whole server for the first request under them, which also parses them. Writes are denied, so it includes
 no commit. The costliest candidates are measured again, and the median counts.
 
-The same request under policies of one statement shows what is not due to policies. The check fails if a request
-costs 20 ms, or if no request reaches the work limit.
+The same request under policies of one statement shows what is not due to policies. The check fails if no request
+reaches the work limit.
 
 Needs Linux. The server listens on free ports of loopback.
 """
@@ -27,11 +27,12 @@ from botocore.exceptions import ClientError
 from candidates import SEEDS, Candidate, mutate
 from workloads import Subject, Workload
 
+from costs import record_cost
 from dulse_process import Dulse
 from entry import positive, run_check
 from process import ScriptError
 
-TARGET_MS, FINALISTS, REPEATS = 20, 3, 5
+FINALISTS, REPEATS = 3, 5
 
 
 def parse_options() -> argparse.Namespace:
@@ -61,20 +62,18 @@ def run(subject: Subject, options: argparse.Namespace) -> None:
     random, notes, most_ms = Random(options.seed), [], 0.0
     if not subject.measure(Workload.GET, SEEDS[0]).is_over_limit:
         raise ScriptError("the first candidate does not reach the work limit")
-    print(f"| Request | Candidates | Most CPU, ms | Under small policies, ms | Below {TARGET_MS} ms |")
-    print("|---|---|---|---|---|")
+    print("| Request | Candidates | Most CPU, ms | Under small policies, ms |")
+    print("|---|---|---|---|")
     for workload in Workload:
         ranked = search(subject, workload, random, options.seconds / len(Workload))
         costs = {candidate: median_ms(subject, workload, candidate) for candidate in ranked[:FINALISTS]}
         worst = max(costs, key=costs.__getitem__)
         total_ms, base_ms = costs[worst], median_ms(subject, workload, worst, has_policies=False)
-        verdict = "met" if total_ms < TARGET_MS else "missed"
-        print(f"| {workload} | {len(ranked)} | {total_ms:.1f} | {base_ms:.1f} | {verdict} |", flush=True)
+        print(f"| {workload} | {len(ranked)} | {total_ms:.1f} | {base_ms:.1f} |", flush=True)
         notes.append(f"{workload}: {worst}")
         most_ms = max(most_ms, total_ms)
     print("", *notes, f"\nThe costliest request takes {most_ms:.1f} ms.", sep="\n")
-    if most_ms >= TARGET_MS:
-        raise ScriptError(f"a request must cost less than {TARGET_MS} ms")
+    record_cost("CPU for the costliest request, ms", most_ms)
 
 
 def main() -> None:

@@ -2,7 +2,7 @@
 
     scripts/check s3-import [--objects 100000] [--large-mib 5120] [PART...]
 
-    benchmark   an import of all versions must be no slower than `mc mirror` of the current ones, each into an
+    benchmark   an import of all versions is timed beside `mc mirror` of the current ones, each into an
                 empty dulse
     cut-over    the import is killed twice under writes, resumed, and repeated with `--delete --verify`
 
@@ -24,6 +24,7 @@ from import_comparison import differences
 from import_destination import empty_dulse
 from import_source import SMALL_BUCKETS, fill, key_of, writing
 
+from costs import record_cost
 from entry import run_check
 from expectations import Expectations
 from isolation import isolate
@@ -62,7 +63,7 @@ def benchmark(scratch: Path, source: S3, mc_program: str, expect: Expectations) 
             flush=True,
         )
         expect.equal(f"{workload}: both have copied the same keys", mirrored == current, True)
-        expect.equal(f"{workload}: the import is no slower", imported.seconds <= seconds, True)
+        record_cost(f"import of the {workload}, s", imported.seconds)
         expect.equal(f"{workload}: the import's memory is within its limit", imported.peak_mib < MAX_MEMORY_MIB, True)
 
 
