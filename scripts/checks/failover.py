@@ -1,49 +1,51 @@
-"""Takes the leader away under clients that ask for fids, and holds times and fids against the goals.
+"""Takes the leader away under clients that ask for fids, and measures how soon they get the next.
 
 Keys grow from leader to leader, because every leader hands out what was granted to it alone. So a fid
 with a lower key than the successor's first tells that the deposed leader handed it out.
+
+During partitions each client asks one master and no other: what the leader's client gets once the cut is
+made, the old leader gave.
 """
 
 import argparse
+import contextlib
 import os
 import random
 import signal
 import statistics
+import subprocess
 import sys
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
-from cluster import AssignClient, Cluster  # noqa: E402
-from servers import ScriptError, say  # noqa: E402
+from cluster import AssignClient, Cluster, Node  # noqa: E402
+from costs import record_cost  # noqa: E402
+from namespaces import Network  # noqa: E402
+from servers import ScriptError, get_json, say  # noqa: E402
 
 CLIENTS = 6
 PAUSE_S = 5
-# Goals, in milliseconds.
-MEDIAN_MS, WORST_MS = 700, 1500
-GAP_P99_MS, GAP_WORST_MS = 100, 300
+MASTERS = ["m1", "m2", "m3"]
+VOLUME_SERVERS = ["v1", "v2", "v3"]
+CLIENT = "client"
+CUT_S, QUIET_S = 4, 3
+# A leader that serves for so long without a majority has not stepped down.
+STOP_LIMIT_MS = 2000
 
 
 def main():
     options = parse()
     say(f"seed {options.seed}")
     random.seed(options.seed)
-    cluster = Cluster(os.environ["DULSE"], options.dir)
-    try:
-        cluster.start()
-        run = Run(cluster)
-        run.kills(options.kills)
-        run.pauses(options.pauses)
-        run.restarts(options.restarts)
-        run.transfers(options.transfers)
-        run.finish()
-    except ScriptError as error:
-        say(str(error))
-        sys.exit(1)
-    finally:
-        cluster.kill_all()
-    sys.exit(1 if run.findings else 0)
+    findings = ProcessFaults(Cluster(os.environ["DULSE"], options.dir)).play(options)
+    if options.partitions:
+        with contextlib.closing(Network()) as network:
+            cluster = NamespacedCluster(network, os.environ["DULSE"], options.dir)
+            network.enter(CLIENT)
+            findings += Partitions(network, cluster).play(options)
+    sys.exit(1 if findings else 0)
 
 
 def parse():
@@ -52,6 +54,7 @@ def parse():
     parser.add_argument("--pauses", type=int, default=20)
     parser.add_argument("--restarts", type=int, default=6)
     parser.add_argument("--transfers", type=int, default=20)
+    parser.add_argument("--partitions", type=int, default=5)
     parser.add_argument("--seed", type=int, default=random.randrange(2**32))
     parser.add_argument("--dir", default=os.environ.get("SCRATCH", "."))
     return parser.parse_args()
@@ -60,12 +63,20 @@ def parse():
 class Run:
     """The clients, and what was found so far."""
 
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.clients = [AssignClient(cluster, n) for n in range(CLIENTS)]
-        for client in self.clients:
-            client.start()
-        self.findings = []
+    def __init__(self, cluster, clients):
+        self.cluster, self.clients, self.findings = cluster, clients, []
+
+    def play(self, options):
+        """Returns the findings."""
+        try:
+            self.cluster.start()
+            for client in self.clients:
+                client.start()
+            self.faults(options)
+            self.finish()
+        finally:
+            self.cluster.kill_all()
+        return self.findings
 
     def find(self, text):
         say(f"FINDING: {text}")
@@ -74,6 +85,41 @@ class Run:
     def settle(self):
         self.cluster.wait_until_whole()
         time.sleep(random.uniform(0.1, 0.6))
+
+    def all_assigned(self):
+        return [a for client in self.clients for a in list(client.assigned)]
+
+    def judge(self, what, times):
+        if not times:
+            return
+        median, worst = statistics.median(times), max(times)
+        print(f"{what}: {len(times)} times, next fid after {median:.0f} ms (median), {worst:.0f} ms (worst)", flush=True)
+        record_cost(f"{what}: median, ms", median)
+        record_cost(f"{what}: worst, ms", worst)
+
+    def finish(self):
+        for client in self.clients:
+            client.stopping.set()
+        for client in self.clients:
+            client.join()
+        assigned = self.all_assigned()
+        twice = len(assigned) - len({a.key for a in assigned})
+        print(f"{len(assigned)} fids, {twice} twice", flush=True)
+        if twice:
+            self.find(f"{twice} keys were handed out twice")
+
+
+class ProcessFaults(Run):
+    """Clients try all masters, so each of their requests must get a fid."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, [AssignClient(cluster, n) for n in range(CLIENTS)])
+
+    def faults(self, options):
+        self.kills(options.kills)
+        self.pauses(options.pauses)
+        self.restarts(options.restarts)
+        self.transfers(options.transfers)
 
     def assigned_after(self, moment):
         """The first fid that a client had asked for after `moment`, once there is one."""
@@ -146,17 +192,6 @@ class Run:
             gaps.append((moment, time.monotonic()))
         self.judge_gaps("transfer of leadership", gaps)
 
-    def all_assigned(self):
-        return [a for client in self.clients for a in list(client.assigned)]
-
-    def judge(self, what, times):
-        if not times:
-            return
-        median, worst = statistics.median(times), max(times)
-        print(f"{what}: {len(times)} times, next fid after {median:.0f} ms (median), {worst:.0f} ms (worst)", flush=True)
-        if median > MEDIAN_MS or worst > WORST_MS:
-            self.find(f"{what}: over {MEDIAN_MS} ms (median) or {WORST_MS} ms (worst)")
-
     def judge_gaps(self, what, windows):
         """How long fids took to come that were asked for around an event."""
         if not windows:
@@ -168,22 +203,100 @@ class Run:
         )
         p99, worst = waits[int(len(waits) * 0.99)], waits[-1]
         print(f"{what}: {len(windows)} times, a fid took {p99:.1f} ms (p99), {worst:.0f} ms (worst)", flush=True)
-        if p99 > GAP_P99_MS or worst > GAP_WORST_MS:
-            self.find(f"{what}: over {GAP_P99_MS} ms (p99) or {GAP_WORST_MS} ms (worst)")
+        record_cost(f"{what}: p99, ms", p99, noise=50)
+        record_cost(f"{what}: worst, ms", worst, noise=150)
 
     def finish(self):
-        for client in self.clients:
-            client.stopping.set()
-        for client in self.clients:
-            client.join()
-        assigned = self.all_assigned()
-        twice = len(assigned) - len({a.key for a in assigned})
+        super().finish()
         failed = sum(len(client.failed) for client in self.clients)
-        print(f"{len(assigned)} fids, {twice} twice, {failed} asked for in vain", flush=True)
-        if twice:
-            self.find(f"{twice} keys were handed out twice")
         if failed:
             self.find(f"{failed} clients got no fid within their limit")
 
 
-main()
+class NamespacedCluster(Cluster):
+    """The masters and volume servers of a cluster, each in a namespace; they know each other by a secret."""
+
+    def __init__(self, network, program, directory):
+        # pylint: disable=super-init-not-called
+        secret = os.path.join(directory, "secret")
+        subprocess.run([program, "cluster", "new-secret", secret], check=True, capture_output=True)
+        hosts = {name: network.add(name) for name in (*MASTERS, *VOLUME_SERVERS, CLIENT)}
+        peers = ",".join(hosts[name] for name in MASTERS)
+
+        def node(name, role, port, flags):
+            flags = [f"--ip={hosts[name]}", f"--cluster-secret-file={secret}", *flags]
+            place, prefix = os.path.join(directory, name), network.command(name)
+            return Node(role, program, place, port, flags, host=hosts[name], prefix=prefix)
+
+        self.masters = [node(name, "master", 9333, [f"--peers={peers}"]) for name in MASTERS]
+        self.volume_servers = [
+            node(name, "volume", 8080, [f"--master={peers}", "--max-volumes=100"]) for name in VOLUME_SERVERS
+        ]
+
+
+class Partitions(Run):
+    """Cuts the leader off from the other masters. Clients reach all of them."""
+
+    def __init__(self, network, cluster):
+        super().__init__(cluster, [AssignClient(cluster, 0, enter=lambda: network.enter(CLIENT)) for _ in MASTERS])
+        self.network = network
+        for client, master in zip(self.clients, cluster.masters):
+            client.addresses = [master.address]
+
+    def faults(self, options):
+        for kind in ("both ways", "nothing leaves it", "nothing reaches it"):
+            self.cuts(kind, options.partitions)
+
+    def cuts(self, kind, rounds):
+        stops, nexts, changes = [], [], 0
+        for _ in range(rounds):
+            self.settle()
+            leader = self.cluster.masters.index(self.cluster.wait_for_leader())
+            stop, following, changed = self.one_cut(kind, leader)
+            stops.append(stop)
+            nexts.append(following)
+            changes += changed
+        self.judge(f"partition of the leader, {kind}", nexts)
+        print(f"  the old leader stopped after {max(stops):.0f} ms at most", flush=True)
+        record_cost(f"partition of the leader, {kind}: until it stops, ms", max(stops), noise=250)
+        if max(stops) > STOP_LIMIT_MS:
+            self.find(f"{kind}: a leader went on for over {STOP_LIMIT_MS} ms")
+        if changes:
+            self.find(f"{kind}: healing disturbed the new leader")
+
+    def one_cut(self, kind, leader):
+        ways = self.ways(kind, MASTERS[leader])
+        for sender, receiver in ways:
+            self.network.cut(sender, receiver)
+        moment = time.monotonic()
+        time.sleep(CUT_S)
+        old = [a for a in self.clients[leader].assigned if a.got >= moment]
+        others = [c for n, c in enumerate(self.clients) if n != leader]
+        new = min((a for c in others for a in c.assigned if a.asked >= moment), key=lambda a: a.got, default=None)
+        if new is None:
+            raise ScriptError(f"{kind}: no other master served within {CUT_S} s")
+        leads, term = self.present(others)
+        for sender, receiver in ways:
+            self.network.heal(sender, receiver)
+        time.sleep(QUIET_S)
+        changed = self.present(self.clients) != (leads, term)
+        stopped = max((a.got for a in old), default=moment)
+        return 1000 * (stopped - moment), 1000 * (new.got - moment), int(changed)
+
+    def ways(self, kind, leader):
+        others = [name for name in MASTERS if name != leader]
+        out = [(leader, other) for other in others]
+        back = [(other, leader) for other in others]
+        return {"both ways": out + back, "nothing leaves it": out, "nothing reaches it": back}[kind]
+
+    def present(self, clients):
+        """Leader and term, as the masters of these clients say; none if they differ."""
+        addresses = [client.addresses[0] for client in clients]
+        said = {(page["leader"], page["term"]) for page in (get_json(a, "/ui/status.json", 5) for a in addresses)}
+        return said.pop() if len(said) == 1 else (None, None)
+
+
+try:
+    main()
+except ScriptError as error:
+    sys.exit(f"error: {error}")
