@@ -7,13 +7,15 @@
 #   scripts/chaos.sh [RUNS]
 #
 # 10 runs unless told otherwise, two minutes each. For root on Linux with iproute2; disks fail only where
-# strace is installed. A failure prints the command that repeats it.
+# strace is installed. A failure prints the command that repeats it. DULSE names the program,
+# otherwise it is that of `cargo test`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 runs=${1:-10}
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 export DULSE_RIG=require
+[ -z "${DULSE:-}" ] || export DULSE_TEST_BINARY=$DULSE
 faults=0
 for run in $(seq 1 "$runs"); do
   if ! cargo test --quiet --workspace --test rig a_cluster_survives_random_faults -- --ignored --nocapture >"$log" 2>&1; then

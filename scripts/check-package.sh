@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # From the packages that scripts/package.sh made to a file that was stored and fetched, as somebody gets there who
-# has neither Rust nor a network: prints the seconds it took by tarball and by wheel. Exit 1 when one is over ten.
+# has neither Rust nor a network: prints the seconds it took by tarball and by wheel.
 #
 #   scripts/check-package.sh [ROOT]
 #
@@ -11,13 +11,12 @@ cd "$(dirname "$0")/.."
 root=${1:-}
 place=$(mktemp -d "$root/tmp/dulse-package.XXXXXX")
 trap 'rm -rf "$place"' EXIT
-cp target/package/dulse-* "$place"
+cp "${PACKAGE_PARENT:-target}"/package/dulse-* "$place"
 
 cat >"$place/check.sh" <<'CHECK'
 set -euo pipefail
 cd "$HOME"
 head -c 100000 /dev/urandom >file
-is_slow=0
 
 store_and_fetch() {
   local program=$1 answer url
@@ -33,7 +32,6 @@ store_and_fetch() {
 report() {
   local milliseconds=$(((${EPOCHREALTIME/./} - ${2/./}) / 1000))
   printf '%s: stored and fetched after %d.%03d s\n' "$1" $((milliseconds / 1000)) $((milliseconds % 1000))
-  [ "$milliseconds" -lt 10000 ] || is_slow=1
   kill %% && wait %%
 }
 
@@ -47,7 +45,6 @@ python3 -m venv venv
 venv/bin/pip install --quiet --no-index --disable-pip-version-check dulse-*.whl
 store_and_fetch venv/bin/dulse
 report wheel "$started"
-exit "$is_slow"
 CHECK
 
 # What is started there ends with it.

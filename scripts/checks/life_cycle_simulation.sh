@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the masters' life-cycle simulation for many seeds. Exit 1 at a violation, with the seed that repeats it.
 #
-#   scripts/check life-cycle-simulation [SEEDS] [--debug]    # 50000 by default
+#   scripts/check life-cycle-simulation [SEEDS] [--first=SEED] [--debug]    # 50000 by default
 #
 # --debug reuses the tests' build instead of making a release build, and runs slower.
 set -euo pipefail
@@ -11,10 +11,12 @@ profile=(--release)
 for argument in "$@"; do
   if [ "$argument" = --debug ]; then
     profile=()
+  elif [[ $argument =~ ^--first=[0-9]+$ ]]; then
+    export DULSE_LIFE_CYCLE_FIRST=${argument#*=}
   elif [[ $argument =~ ^[1-9][0-9]*$ ]]; then
     seeds=$argument
   else
-    echo "error: expected a positive number of seeds or --debug, not '$argument'" >&2
+    echo "error: expected a positive number of seeds, --first=SEED or --debug, not '$argument'" >&2
     exit 2
   fi
 done

@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # Runs the S3 simulation for many seeds, on all cores. Exit 1 at a violation, with the seed that repeats it.
 #
-#   scripts/check s3-simulation [SEEDS [PART]]    # 100000 by default; PART is events, forks, replication or runs
+#   scripts/check s3-simulation [SEEDS [PART [FIRST_SEED]]]
+#
+# 100000 seeds from 0 by default. PART is all, events, forks, replication or runs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seeds=${1:-100000}
-case ${2:-} in
-  "") filter=no_seed_violates_an_invariant ;;
+first=${3:-0}
+case ${2:-all} in
+  all) filter=no_seed_violates_an_invariant ;;
   runs) filter=simulation::runs::no_seed_violates_an_invariant ;;
   events | forks | replication) filter=simulation::$2::seeds::no_seed_violates_an_invariant ;;
   *) echo "unknown part: $2" >&2 && exit 2 ;;
@@ -20,7 +23,7 @@ options=(--locked --quiet --package dulse --package dulse-s3-gateway --lib
 cargo test "${options[@]}" --no-run
 pids=()
 for ((shard = 0; shard < shards; shard++)); do
-  DULSE_S3_SEEDS="$((seeds * shard / shards))..$((seeds * (shard + 1) / shards))" \
+  DULSE_S3_SEEDS="$((first + seeds * shard / shards))..$((first + seeds * (shard + 1) / shards))" \
     scripts/lib/selected_tests.sh "${options[@]}" -- --nocapture "$filter" &
   pids+=($!)
 done

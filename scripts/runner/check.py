@@ -42,10 +42,8 @@ class Check:
     # The Python packages that it needs, by default those of a requirements.txt beside it.
     requirements: str | None = None
     needs_dulse: bool = True
-    # It has no threshold, and fails only if it cannot measure.
-    only_measures: bool = False
-    # What only a person can provide.
-    asks_for: str | None = None
+    # Patterns of the files that it reads besides its scripts. A change to one revokes a pass.
+    reads: str = ""
     # For the list, in place of the description's first sentence.
     summary: str | None = None
 

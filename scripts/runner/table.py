@@ -20,11 +20,9 @@ PODMAN = f"{NETWORKS} cargo podman runc catatonit busybox curl"
 AWS_CLIENTS = "lib/aws_clients.txt"
 
 
-def standalone(
-    name: str, summary: str, small: Small | NoSmall, needs: str = "", asks_for: str | None = None
-) -> dict[str, Check]:
+def standalone(name: str, summary: str, small: Small | NoSmall, needs: str = "", reads: str = "") -> dict[str, Check]:
     """The script scripts/NAME.sh, which builds what it needs."""
-    return {name: Check(f"{name}.sh", small, needs, needs_dulse=False, asks_for=asks_for, summary=summary)}
+    return {name: Check(f"{name}.sh", small, needs, needs_dulse=False, reads=reads, summary=summary)}
 
 
 GROUPS = {
@@ -41,13 +39,7 @@ GROUPS = {
         "upgrade": Check(
             "checks/upgrade/upgrade.py", Small("--before $DULSE --scenario spread --watch 0 --requests 5")
         ),
-        **standalone(
-            "check-package",
-            "Installs the tarball and the wheel of scripts/package.sh, and stores a file",
-            OWN_BUILD,
-            f"{ISOLATED} curl",
-            asks_for="packages that scripts/package.sh has just made",
-        ),
+        "package": Check("checks/package.sh", DOWNLOAD, f"{ISOLATED} cargo curl", reads="README.md"),
     },
     "Deployment": {
         "chart": Check(
@@ -55,6 +47,7 @@ GROUPS = {
             Small(),
             "git helm|micromamba",
             requirements="checks/deployment/chart_requirements.txt",
+            reads="scripts/deploy/*",
             needs_dulse=False,
         ),
         "container": Check(
@@ -84,7 +77,10 @@ GROUPS = {
             "cargo",
         ),
         **standalone(
-            "mutations", "Seeds defects in the engine, and requires a test to catch each", Small("--patterns")
+            "mutations",
+            "Seeds defects in the engine, and requires a test to catch each",
+            Small("--patterns"),
+            reads="volume/*.rs",
         ),
     },
     "Cluster faults": {
@@ -107,7 +103,10 @@ GROUPS = {
             "checks/several_disks.py", Small("--objects 5 --replace 1 --refill-mib 0"), f"{LOOP_DEVICES} ip"
         ),
         "two-sites": Check(
-            "checks/mirror/two_sites.py", Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"), SLOW_LINKS
+            "checks/mirror/two_sites.py",
+            Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"),
+            SLOW_LINKS,
+            reads="docs/mirror.md",
         ),
     },
     "S3 faults": {
@@ -141,16 +140,19 @@ GROUPS = {
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, asks_for="a checkout of ceph/s3-tests"),
+        **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, "git"),
     },
     "The fid API": {
-        "client-examples": Check("checks/openapi_examples.py", Small()),
+        "client-examples": Check("checks/openapi_examples.py", Small(), reads="docs/clients.md docs/examples/*"),
         "openapi": Check("checks/openapi/openapi.py", DOWNLOAD, ISOLATED),
     },
     "SeaweedFS compatibility": {
         **standalone("clients", "Runs published SeaweedFS clients", DOWNLOAD, "npm go javac mvn"),
         **standalone(
-            "compare-with-weed", "Sends the same requests to SeaweedFS and dulse, and compares the responses", DOWNLOAD
+            "compare-with-weed",
+            "Sends the same requests to SeaweedFS and dulse, and compares the responses",
+            DOWNLOAD,
+            reads="docs/compatibility.md",
         ),
         "import-ec": Check("checks/import_ec.py", DOWNLOAD),
         **standalone("weed-reads-ours", "Has SeaweedFS serve volumes that dulse wrote", DOWNLOAD),
@@ -161,7 +163,13 @@ GROUPS = {
         "s3-policy-limit": Check("bench/policy_limit/policy_limit.py", SPEED, requirements=AWS_CLIENTS),
     },
     "Web pages and alerts": {
-        **standalone("alerts", "Makes each alert rule fire and resolve in Prometheus", Small(), "prometheus openssl"),
+        **standalone(
+            "alerts",
+            "Makes each alert rule fire and resolve in Prometheus",
+            Small(),
+            "prometheus openssl",
+            reads="scripts/deploy/*",
+        ),
         "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver"),
         "files-page": Check(
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver openssl"
@@ -178,31 +186,26 @@ GROUPS = {
         ),
     },
     "Benchmarks against other stores": {
-        "catalog-vs-weed": Check(
-            "bench/peers/catalog_vs_weed.py", DOWNLOAD, f"root {WRK} {POSTGRES}", only_measures=True
-        ),
+        "catalog-vs-weed": Check("bench/peers/catalog_vs_weed.py", DOWNLOAD, f"root {WRK} {POSTGRES}"),
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
-        "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK, only_measures=True),
+        "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
         "event-cost": Check(
             "bench/peers/event_cost.py",
             Small("--workloads backlog --backlog 100"),
             WRK,
             f"root micromamba {POSTGRES}",
-            only_measures=True,
         ),
         "parquet": Check(
             "bench/peers/parquet_cost.py",
             DOWNLOAD,
             WITH_MINIO,
             requirements="bench/peers/parquet_requirements.txt",
-            only_measures=True,
         ),
         "peers": Check(
             "bench/peers/peers.py",
             Small("--systems dulse --workloads submit,s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
             WRK,
             f"root micromamba {POSTGRES}",
-            only_measures=True,
         ),
         "s3-access-cost": Check(
             "bench/peers/access_cost.py",
@@ -210,7 +213,6 @@ GROUPS = {
             WRK,
             "micromamba",
             AWS_CLIENTS,
-            only_measures=True,
         ),
     },
     "Benchmarks of startup and scale": {
@@ -218,15 +220,12 @@ GROUPS = {
             "bench/peers/catalog_scale.py",
             Small("--small 2100 --large 2100 --deployments small --stages load,migrate"),
             f"root {WRK} {POSTGRES}",
-            only_measures=True,
         ),
-        "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False, only_measures=True),
+        "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False),
         **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
         **standalone("large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK),
         **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
-        "mark-cost": Check(
-            "bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK, only_measures=True
-        ),
+        "mark-cost": Check("bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
@@ -238,8 +237,8 @@ GROUPS = {
     },
     "Benchmarks of failover and background work": {
         "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1"), POSTGRES),
-        "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False, only_measures=True),
-        "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED, only_measures=True),
+        "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False),
+        "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED),
         **standalone(
             "failover",
             "Measures the failover after the leader is killed, paused, stopped or partitioned",

@@ -3,18 +3,25 @@
 import contextlib
 import io
 import os
-import re
 import signal
 import subprocess
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
+from . import members
 from .check import SCRIPTS, Check, NoSmall, Small
-from .inputs import IMPORTED, digest_of_inputs, unit_of
-from .plans import release_plan, small_plan
-from .suite import Skip, run_suite
+from .comparison import Cost, Measurement, compare
+from .inputs import digest_of_check, digest_of_product
+from .plans import Planner
+from .soak import run_soak
+from .suite import Skip, Step, run_suite
 from .table import CHECKS
+
+
+def shell(script, is_alone=False):
+    return Step("", ["sh", "-c", script], is_alone)
 
 
 class SuiteTest(unittest.TestCase):
@@ -28,7 +35,7 @@ class SuiteTest(unittest.TestCase):
         ran = self.directory / "ran"
         ran.write_text("")
         plan = {
-            name: script if isinstance(script, Skip) else ["sh", "-c", f"echo {name} >>{ran}; {script}"]
+            name: script if isinstance(script, Skip) else shell(f"echo {name} >>{ran}; {script}")
             for name, script in scripts.items()
         }
         with contextlib.redirect_stdout(io.StringIO()) as output:
@@ -69,72 +76,131 @@ class SuiteTest(unittest.TestCase):
         self.assertRegex(self.output, "skipped +a +needs root")
         self.assertEqual(self.run_fakes(a="true"), (0, ["a"]))
 
+    def test_a_required_check_that_cannot_run_fails_the_suite(self):
+        self.assertEqual(self.run_fakes(a=Skip("needs root", fails=True), b="true"), (1, ["b"]))
+
+    def test_nothing_runs_beside_a_step_that_is_alone(self):
+        script = f"mkdir {self.directory}/lock && sleep 0.5 && rmdir {self.directory}/lock"
+        for is_alone, status in ((True, 0), (False, 1)):
+            plan = {"a": shell(script), "b": shell(script, is_alone), "c": shell(script)}
+            with contextlib.redirect_stdout(io.StringIO()):
+                self.assertEqual(run_suite(plan, self.directory, 2, 60, lambda _: "", resumes=False), status)
+
+
+class SoakTest(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+
+    def logs(self, label):
+        return [log.read_text() for log in self.directory.glob(f"{label}*.log")]
+
+    def test_a_seeded_check_is_repeated_with_new_seeds_until_it_fails(self):
+        seeded = {"a": shell(f"echo $SEED; test ! -e {self.directory}/a.2.log")}
+        self.assertEqual(run_soak(seeded, {"b": shell("true")}, self.directory, 60), 1)
+        self.assertEqual((len(set(self.logs("a"))), len(self.logs("b"))), (3, 1))
+
+    def test_the_end_of_the_time_neither_passes_nor_fails_a_check(self):
+        began = time.monotonic()
+        self.assertEqual(run_soak({"a": shell("exec sleep 60")}, {}, self.directory, 0.2), 1)
+        second_hangs = shell(f"test ! -e {self.directory}/b.1.log || exec sleep 60")
+        self.assertEqual(run_soak({"b": second_hangs}, {}, self.directory, 2), 0)
+        self.assertLess(time.monotonic() - began, 60)
+
+
+class ComparisonTest(unittest.TestCase):
+    def failure(self, released, *current):
+        with contextlib.redirect_stdout(io.StringIO()):
+            return compare(lambda: released, iter(current).__next__)
+
+    def costing(self, value, noise=0, is_correct=True):
+        return Measurement(is_correct, {"start, s": Cost(value, noise)})
+
+    def test_a_cost_fails_if_it_has_doubled_in_every_round(self):
+        self.assertIsNone(self.failure(self.costing(1), self.costing(1.9)))
+        self.assertIsNone(self.failure(self.costing(1), *map(self.costing, (5, 5, 1))))
+        self.assertIn("start, s", self.failure(self.costing(1), *map(self.costing, (2, 3, 2))))
+
+    def test_noise_is_not_compared(self):
+        self.assertIsNone(self.failure(self.costing(0.1, noise=1), self.costing(1.5, noise=1)))
+
+    def test_only_a_wrong_result_of_this_tree_fails(self):
+        self.assertTrue(self.failure(self.costing(1), self.costing(1, is_correct=False)))
+        self.assertIsNone(self.failure(self.costing(1, is_correct=False), self.costing(1)))
+
+    def test_it_fails_if_nothing_was_compared(self):
+        self.assertTrue(self.failure(Measurement(False, {}), self.costing(1)))
+
 
 class InputsTest(unittest.TestCase):
-    PROGRAMS = ("own-check.sh", "other-check.sh", "checks/group/first.py", "power-cuts.sh")
-
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.root / "tracked").write_text("1")
-        script = "git init -q && git add ."
-        subprocess.run(script, shell=True, cwd=self.root, env={"PATH": os.environ["PATH"]}, check=True)
+        subprocess.run(["git", "init", "-q"], cwd=self.root, env={"PATH": os.environ["PATH"]}, check=True)
+        self.check = Check("own.sh", Small(), reads="docs/read.md")
+        self.counts("scripts/own.sh", "python3 scripts/checks/own.py")
+        self.counts("scripts/checks/own.py", "import sibling\nfrom used import name\nfrom flows import first")
+        self.counts("src/main.rs")
 
-    def digest(self, binary=None):
-        return digest_of_inputs(self.root, binary, "own-check.sh", self.PROGRAMS)
+    def digests(self):
+        return digest_of_product(self.root, None), digest_of_check(self.root, self.check)
 
-    def counts(self, name):
-        before, path = self.digest(), self.root / name
+    def counts(self, name, line="more"):
+        before, path = self.digests(), self.root / name
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("a") as file:
-            file.write("more")
-        return self.digest() != before
+            print(line, file=file)
+        return self.digests() != before
 
-    def test_sources_the_binary_and_the_scripts_that_a_check_may_use_count(self):
-        scripts = ["own-check.sh", "checks/own_check.py", "checks/power_cuts.py", "checks/unknown.py", "lib/group.py"]
-        for name in ("tracked", "untracked", "untracked", "docs/s3.md", *(f"scripts/{each}" for each in scripts)):
+    def test_sources_and_what_a_check_uses_count(self):
+        beside = ["own.py", "own.toml", "sibling.py", "flows/__init__.py", "flows/first.py"]
+        for name in ("src/main.rs", "docs/read.md", "scripts/lib/used.py", *(f"scripts/checks/{it}" for it in beside)):
             self.assertTrue(self.counts(name), name)
-        self.assertNotEqual(self.digest(Path(__file__)), self.digest())
 
-    def test_the_readme_counts_except_for_its_figures(self):
-        def digest_with(figure, command):
-            (self.root / "README.md").write_text(f"## Figures\n\n| Speed | {figure} |\n\n## Use\n\n| {command} |\n")
-            return self.digest()
+    def test_a_named_binary_counts(self):
+        binary = self.root / "docs/binary"
+        self.counts("docs/binary")
+        before = digest_of_product(self.root, binary)
+        self.counts("docs/binary")
+        self.assertNotEqual(digest_of_product(self.root, binary), before)
 
-        self.assertEqual(digest_with(1, "run"), digest_with(2, "run"))
-        self.assertNotEqual(digest_with(1, "run"), digest_with(1, "walk"))
-
-    def test_reports_and_the_scripts_of_other_checks_do_not_count(self):
-        scripts = ["other-check.sh", "checks/other_check.py", "checks/group/second.py"]
-        for name in ("docs/benchmarks.md", "docs/pictures/a.png", *(f"scripts/{each}" for each in scripts)):
+    def test_documents_and_other_scripts_do_not_count(self):
+        for name in ("README.md", "docs/s3.md", "scripts/checks/other.py", "scripts/lib/unused.py", ".ci/run"):
             self.assertFalse(self.counts(name), name)
 
-    def test_every_program_that_another_check_imports_is_listed(self):
-        units, imported = {unit_of(check.program) for check in CHECKS.values()}, set()
-        for script in (*SCRIPTS.glob("checks/*.py"), *SCRIPTS.glob("bench/*.py")):
-            modules = re.findall(r"^(?:from|import) (\w+)", script.read_text(), re.MULTILINE)
-            imported |= {name for name in modules if name in units and script.with_name(f"{name}.py").exists()}
-        self.assertEqual(imported, set(IMPORTED))
+    def test_comments_do_not_count(self):
+        for name, line in (("src/main.rs", "  // a"), ("scripts/own.sh", "# a"), ("scripts/checks/own.py", "# a")):
+            self.assertFalse(self.counts(name, line), name)
+
+    def test_rust_tests_count_only_for_a_check_that_runs_cargo(self):
+        self.assertFalse(self.counts("tests/rig/main.rs"))
+        self.check = Check("own.sh", Small(), "cargo")
+        self.assertTrue(self.counts("tests/rig/main.rs"))
 
 
 class PlanTest(unittest.TestCase):
     FAKES = {
-        "plain": Check("", Small("--before $DULSE"), "absent|sh"),
-        "lacking": Check("", Small(), "sh", "absent /absent/*"),
-        "asking": Check("", NoSmall("download"), asks_for="a checkout"),
-        "measuring": Check("", Small(), only_measures=True),
+        "plain": Check("", Small("--quick"), "absent|sh"),
+        "lacking": Check("", Small(), "absent /absent/*"),
+        "package": Check("", NoSmall("download"), "sh", "absent"),
     }
 
-    def outline(self, plan):
-        return [entry.reason if isinstance(entry, Skip) else " ".join(entry[1:]) for entry in plan.values()]
-
-    def test_the_release_suite_says_why_it_skips(self):
-        expected = ["plain", "needs absent, /absent/*", "needs a checkout: run it by itself"]
-        self.assertEqual(self.outline(release_plan(self.FAKES, True)), [*expected, "measuring"])
-        self.assertEqual(self.outline(release_plan(self.FAKES, False)), [*expected, "only measures: add --benchmarks"])
+    def test_the_gate_fails_on_a_skip_unless_it_was_asked_for(self):
+        for skipped, failing in (([], {"lacking.small", "package"}), (["package"], {"lacking.small"})):
+            plan = Planner(self.FAKES, skipped).release()
+            self.assertEqual({label for label, step in plan.items() if isinstance(step, Skip) and step.fails}, failing)
 
     def test_the_small_suite_runs_the_small_forms(self):
-        expected = ["plain --before /a/dulse", "lacking", "no small form: download", "measuring"]
-        self.assertEqual(self.outline(small_plan(self.FAKES, Path("/a/dulse"))), expected)
+        plain, *skips = Planner(self.FAKES).small().values()
+        self.assertEqual(plain.command[1:], ["plain", "--quick"])
+        self.assertEqual(skips, [Skip("needs absent, /absent/*"), Skip("no small form: download")])
+
+    def test_every_check_is_in_a_suite_and_every_member_is_planned(self):
+        planner = Planner(CHECKS, skipped=CHECKS)
+        labels = [label for plan in (planner.release(), *planner.soak(), planner.benchmarks()) for label in plan]
+        self.assertEqual({label.split(".")[0] for label in labels}, set(CHECKS) - {"side-by-side"})
+        lines = members.GATE + members.GATE_ALONE + members.SOAK_SEEDED + members.SOAK_ONCE
+        lines += members.BENCHMARKS_COMPARED + members.BENCHMARKS_REPORTED
+        self.assertEqual(sum(not label.endswith(".small") for label in labels), len(lines))
 
     def test_every_check_has_its_files_and_a_small_form_or_a_reason(self):
         for name, check in CHECKS.items():

@@ -1,0 +1,113 @@
+"""Which checks each suite has, as their command lines."""
+
+# The gate has these, and the small forms. They run side by side, the longest first.
+GATE = (
+    "applications",
+    "s3-tests",
+    "s3-differential",
+    "s3-policies",
+    "clients",
+    "compare-with-weed",
+    "weed-reads-ours",
+    "import-ec",
+    "copies --under-load 300",
+    "package",
+)
+# These build, or do as much as they can in their time.
+GATE_ALONE = (
+    "upgrade",
+    "disk-faults power-cuts --minutes 4",
+    # A run takes two minutes.
+    "chaos 2",
+    "operator --minutes 4",
+    "copies --minutes 4",
+)
+# The lines above include the small forms of these.
+GATE_COVERS = ("upgrade", "operator", "copies")
+
+# Repeated while there is time. $SEED and the range $SEEDS are new each time, and the others choose their own.
+# $MINUTES is a share of the time that is left.
+SOAK_SEEDED = (
+    "chaos 3",
+    "copies --seeds $SEEDS --minutes $MINUTES",
+    "copies --under-load 1000 --seeds $SEED",
+    "disk-faults --seed $SEED --minutes $MINUTES",
+    "engine-deep 1000000 $SEED",
+    "erasure-chaos 150",
+    "import-ec --seed $SEED",
+    "life-cycle-simulation --first=$SEED",
+    "mc-admin --seed $SEED",
+    "minio-policies --seed $SEED",
+    "openapi --seed $SEED",
+    "operator --seeds $SEEDS --minutes $MINUTES",
+    "parsers --minutes 1",
+    "s3-chaos 90",
+    "s3-differential --seed $SEED",
+    "s3-policies --seed $SEED",
+    "s3-simulation 20000 all $SEED",
+)
+SOAK_ONCE = (
+    "admin-pages",
+    "catalog-failover",
+    "catalog-migration",
+    "console",
+    "container",
+    "event-clients",
+    "event-deaths",
+    "exhaustive",
+    "files-page",
+    "hung-disks",
+    "iam-opentofu",
+    "install",
+    "kubernetes",
+    "life-cycle",
+    "memory-limit",
+    "mirror-transfer",
+    "model-deep",
+    "mutations",
+    "pages",
+    "platforms",
+    "s3-access",
+    "s3-import cut-over",
+    "s3-model",
+    "s3-replace-masters",
+    "s3-slow-network",
+    "semver",
+    "several-disks",
+    "sso",
+    "submit-flow",
+    "two-sites",
+)
+
+# These call `record_cost`, and run on the last release too.
+BENCHMARKS_COMPARED = (
+    "catalog-expiry",
+    "failover",
+    "full-scan",
+    "hostile",
+    "large-cluster",
+    "many-collections",
+    "needle-map",
+    "pages --only night --only many-volumes",
+    "peers --systems dulse",
+    "repair-rate",
+    "restart-million",
+    "s3-import benchmark",
+    "s3-policy-limit",
+    "start-time",
+    "vacuum-under-load",
+)
+BENCHMARKS_REPORTED = (
+    "catalog-scale",
+    "catalog-vs-weed",
+    "codec",
+    "compaction",
+    "copies-cost",
+    "erasure",
+    "event-cost",
+    "first-run",
+    "mark-cost",
+    "parquet",
+    "peers",
+    "s3-access-cost",
+)
