@@ -53,7 +53,7 @@ class Trial(ExitStack):
 
     def adopt(self, server: Server) -> Server:
         """Its log stays off the disk that fails."""
-        server.log_path = self.log_path
+        server.log_path = str(self.log_path)
         self.callback(server.kill9)
         return server
 

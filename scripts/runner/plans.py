@@ -24,7 +24,7 @@ class Planner:
             for name, check in self.checks.items()
             if not isinstance(check.small, NoSmall) and name not in members.GATE_COVERS
         }
-        full = self._full([*members.GATE, *members.GATE_ALONE], is_required=True, alone=members.GATE_ALONE)
+        full = self._full([*members.GATE_ALONE, *members.GATE], is_required=True, alone=members.GATE_ALONE)
         is_alone = {label for label, step in full.items() if isinstance(step, Step) and step.is_alone}
         return dict(sorted((full | small).items(), key=lambda entry: entry[0] in is_alone))
 
@@ -40,7 +40,9 @@ class Planner:
         check = self.checks[name]
         if isinstance(check.small, NoSmall):
             return Skip(f"no small form: {check.small.reason}")
-        return self._skip(name, check.needs, is_required) or Step(name, _command(f"{name} {check.small.arguments}"))
+        # A check may leave out a part for which it lacks something.
+        needs = f"{check.needs} {check.full_needs}" if is_required else check.needs
+        return self._skip(name, needs, is_required) or Step(name, _command(f"{name} {check.small.arguments}"))
 
     def _full(
         self, lines: Iterable[str], is_required: bool = False, alone: Collection[str] = (), through: str = ""

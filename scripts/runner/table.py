@@ -143,7 +143,9 @@ GROUPS = {
         **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, "git"),
     },
     "The fid API": {
-        "client-examples": Check("checks/openapi_examples.py", Small(), reads="docs/clients.md docs/examples/*"),
+        "client-examples": Check(
+            "checks/openapi_examples.py", Small(), full_needs="go node", reads="docs/clients.md docs/examples/*"
+        ),
         "openapi": Check("checks/openapi/openapi.py", DOWNLOAD, ISOLATED),
     },
     "SeaweedFS compatibility": {
