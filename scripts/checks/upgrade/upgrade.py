@@ -9,7 +9,7 @@ made once. The first two scenarios are the default:
     spread          Three servers and a volume server, each on its own machine.
     mixed           Three servers, three volume servers and two standalone gateways, with --objects and a sample of all
                     S3 features. Some volumes have a single replica, some a narrower erasure code than six servers
-                    allow, and one server is empty. The old binary must have a lower feature level, and is refused
+                    allow, and one server is empty. An old binary of a lower feature level must be refused
                     afterwards.
     shared-machine  The old binary has put both replicas of some volumes on the first machine. The final verdict and
                     findings are only printed. It needs a release before 0.1.1, since later ones move them apart.

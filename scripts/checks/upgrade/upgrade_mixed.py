@@ -4,6 +4,7 @@ import hashlib
 import time
 from contextlib import ExitStack
 from dataclasses import replace
+from pathlib import Path
 from xml.etree import ElementTree
 
 from upgrade_procedure import Upgrade
@@ -26,6 +27,12 @@ JOIN_S = 5
 CODING_LEVEL = 2
 # Volumes with one replica in collections whose default is two, as a server that grew into a cluster has them.
 SINGLE_REPLICA_QUERIES = ("replication=000", "replication=000&collection=s3", "replication=000&collection=single")
+
+
+def level_of_new_cluster(directory: Path) -> int:
+    """The highest feature level of the binary under test."""
+    with Dulse(directory) as server:
+        return int(get_json(server.master, "/cluster/health")["feature_level"])
 
 
 def add_volume_server(cluster: Deployment, label: str) -> None:
@@ -122,6 +129,8 @@ class MixedUpgrade(Upgrade):
     def start(self) -> None:
         cluster = self.cluster
         cluster.start()
+        old_level = get_json(cluster.leader().master, "/cluster/health")["feature_level"]
+        self.raises_level = level_of_new_cluster(cluster.directory / "new") > old_level
         for label in ("v1", "v2"):
             add_volume_server(cluster, label)
         self.gateway, self.forgotten = cluster.add("s3", "gateway"), cluster.add("s3", "forgotten-gateway")
@@ -160,7 +169,7 @@ class MixedUpgrade(Upgrade):
     def upgrade(self, host: Dulse) -> None:
         cluster = self.cluster
         cluster.binary = self.new
-        if host in (cluster.servers[-1], self.volume_hosts()[-1]):
+        if self.raises_level and host in (cluster.servers[-1], self.volume_hosts()[-1]):
             require_finalize_refused(cluster)
         host.settings["DULSE_S3_GC_GRACE"] = f"{GC_GRACE_S}s"
         super().upgrade(host)
@@ -175,8 +184,9 @@ class MixedUpgrade(Upgrade):
         super().finalize()
         self.wait_for_progress()
         self.watch()
-        require_gateway_refused(self.cluster, self.forgotten)
-        require_servers_refused(self.cluster, self.cluster.first_binary)
+        if self.raises_level:
+            require_gateway_refused(self.cluster, self.forgotten)
+            require_servers_refused(self.cluster, self.cluster.first_binary)
 
     def verify_placement(self) -> None:
         super().verify_placement()
