@@ -1,4 +1,4 @@
-# Runs the exhaustive tests, the long forms of the seeded checks, and the builds for other platforms.
+# Runs the soak with new seeds. The checks with long builds have jobs of their own, so that they run every night.
 name: nightly
 
 on:
@@ -10,20 +10,27 @@ permissions:
   contents: read
 
 jobs:
-  check:
+  soak:
     strategy:
       fail-fast: false
       matrix:
-        check: [engine-deep, exhaustive, life-cycle-simulation, model-deep, operator, platforms, s3-model, s3-simulation]
+        checks:
+          - exhaustive
+          - platforms
+          - model-deep mutations
+          - --skip exhaustive --skip platforms --skip model-deep --skip mutations
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 330
     steps:
       - uses: actions/checkout@v5
         with:
+          # Some checks read the last release's commit.
+          fetch-depth: 0
           persist-credentials: false
-      - run: sudo apt-get install -y postgresql pgbouncer
-      - if: matrix.check == 'platforms'
-        run: sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/check "$CHECK"
-        env:
-          CHECK: ${{ matrix.check }}
+      - uses: ./.github/actions/check-tools
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/check soak --minutes 300 ${{ matrix.checks }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ strategy.job-index }}
+          path: target/checks/soak/*.log

@@ -1,5 +1,5 @@
-# A tag vVERSION runs the tests on Linux and macOS, builds the packages, images and chart, pushes the last two to the
-# repository's registry, and drafts a release. A manual run on a branch publishes nothing.
+# A tag vVERSION runs the release gate and the tests on Linux and macOS, builds the packages, images and chart, pushes
+# the last two to the repository's registry, and drafts a release. A manual run on a branch publishes nothing.
 name: release
 
 on:
@@ -40,6 +40,22 @@ jobs:
           name: package-chart
           path: dulse-*.tgz
           if-no-files-found: error
+
+  gate:
+    needs: chart
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade builds the last release.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/check-tools
+      # The pinned versions of these two are Debian's.
+      - run: >-
+          sudo env "PATH=$PATH" "HOME=$HOME" PGBACKREST=/usr/bin/pgbackrest DOCKER_REGISTRY=/usr/bin/docker-registry
+          scripts/check release
 
   test:
     needs: chart
@@ -146,7 +162,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, build-linux, build-macos]
+    needs: [gate, test, build-linux, build-macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
