@@ -2,7 +2,7 @@
 
 # The gate has these, and the small forms. They run side by side, the longest first.
 GATE = (
-    "applications",
+    "applications --prefix mixed",
     "s3-tests",
     "s3-differential",
     "s3-policies",
@@ -48,6 +48,7 @@ SOAK_SEEDED = (
 )
 SOAK_ONCE = (
     "admin-pages",
+    "applications listings",
     "catalog-failover",
     "catalog-migration",
     "console",

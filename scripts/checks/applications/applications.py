@@ -7,7 +7,7 @@ obstore and django, whose settings are in docs/s3-applications.md, and those bel
 
     tools     the AWS CLI, boto3, rclone, s5cmd, s3cmd, restic, duplicity and DuckDB store data and read it back
     sdks      four AWS SDKs, minio-py and mc, with default settings, over each --transport of http, tls and nginx
-    listings  every client pages through 1,100 keys under each --prefix with special characters
+    listings  every client pages through 1,100 keys under each --prefix with special characters; `mixed` has all
     minio-go  its functional tests, over http, or with --transport tls, which adds those of SSE-C
 
 --client selects among the clients of the first three. The last three have a server of their own. For the last two,

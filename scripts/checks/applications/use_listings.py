@@ -16,7 +16,7 @@ from typing import NamedTuple
 from job import Job, chosen
 from listers import LISTERS, ask, build
 from repositories import REPOSITORIES
-from stored_keys import PREFIXES, Entry, Query, StoredKeys
+from stored_keys import MIXED_PREFIX, PREFIXES, Entry, Query, StoredKeys
 from tool_installation import install_tools
 
 from dulse_process import Dulse
@@ -80,7 +80,8 @@ def prepare(options: argparse.Namespace) -> None:
 
 
 def run(job: Job) -> None:
-    names, prefixes = chosen(job.options.client, CLIENTS), chosen(job.options.prefix, PREFIXES)
+    names = chosen(job.options.client, CLIENTS)
+    prefixes = chosen([MIXED_PREFIX if each == "mixed" else each for each in job.options.prefix or ()], PREFIXES)
     queries = {name: LISTERS[name].queries(prefixes) for name in names if name in LISTERS}
     commands, data = {name: build(name) for name in queries}, job.directory / "server"
     with Minio(data, find_program("minio")) if job.options.minio else Dulse(data) as server:
