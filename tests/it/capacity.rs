@@ -15,6 +15,7 @@ use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
     http,
     needles::{Needles, assign, body, grow, try_assign},
+    prerequisites::skip,
     s3_client::Caller,
 };
 
@@ -121,7 +122,7 @@ pub fn mount_point() -> Option<TempDir> {
     let mut probe = Command::new("unshare");
     probe.args(["--mount", "mount", "-t", "tmpfs", "dulse-test"]).arg(dir.path());
     if !probe.output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: cannot mount a tmpfs");
+        skip("root, to mount");
         return None;
     }
     Some(dir)

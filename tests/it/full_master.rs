@@ -19,6 +19,7 @@ use crate::{
     http::get,
     masters::{Addresses, ready},
     needles::{Needles, try_assign},
+    prerequisites::skip,
     s3_client::Caller,
 };
 
@@ -162,7 +163,7 @@ fn exhaustive_uploads_of_objects_resume_after_another_program_filled_the_disks_o
     let dirs = [0, 1, 2].map(|n| root.path().join(n.to_string()));
     let disks = dirs.iter().map(|dir| MasterDisk::mount(dir.join("master")));
     let Some(disks) = disks.collect::<Option<Vec<_>>>() else {
-        return eprintln!("skipped: mounting a file system needs root");
+        return skip("root, to mount");
     };
     let addresses = Addresses::choose();
     let start = |n: usize| addresses.both_builder(n).dir(&dirs[n]).spawn();

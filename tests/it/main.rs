@@ -60,6 +60,7 @@ mod missing_dirs;
 mod needles;
 mod offline;
 mod openapi;
+mod prerequisites;
 mod private_needles;
 mod process;
 mod readme;

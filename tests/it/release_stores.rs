@@ -28,7 +28,7 @@ use crate::{
 };
 
 pub const LIMIT: Duration = Duration::from_secs(90);
-/// The planners run many times meanwhile. `scripts/check s3-upgrade` watches for longer.
+/// The planners run many times meanwhile. `scripts/check upgrade` watches for longer.
 pub const WATCH: Duration = Duration::from_secs(3);
 /// On a busy machine, a server that starts late must not count as lost.
 const REPAIR_DELAY: &str = "--repair-delay=10m";

@@ -1,7 +1,7 @@
 //! The rig for chaos: real servers in network namespaces, faults by name, clients that write down
 //! what they were answered, and checks of that. [`chaos`] has the runs, the other files are the rig.
 //!
-//! Long runs of one kind of fault, with figures, are the scripts `failover.sh` and `partitions.sh`;
+//! Long runs of one kind of fault, with figures, are `scripts/check failover`;
 //! this is the part of every change's tests, and the library that further chaos grows on. One fixed
 //! schedule runs by default; the random ones are exhaustive tests.
 
@@ -26,6 +26,8 @@ mod history;
 mod http;
 mod nemesis;
 mod network;
+#[path = "../it/prerequisites.rs"]
+mod prerequisites;
 #[path = "../it/process.rs"]
 mod process;
 mod require;

@@ -1,9 +1,9 @@
 //! Whether the tests that need namespaces run: where none can be made they say so and pass, unless
 //! `DULSE_RIG=require` makes that an error.
 
-use std::{io::Write, sync::OnceLock};
+use std::sync::OnceLock;
 
-use crate::network::unavailable;
+use crate::{network::unavailable, prerequisites::skip};
 
 /// Whether namespaces can be made here. If not, says so past the test runner, which hides what a
 /// test that passes prints.
@@ -13,11 +13,6 @@ pub fn namespaces() -> bool {
     let Some(reason) = REASON.get_or_init(unavailable) else {
         return true;
     };
-    let is_required = std::env::var("DULSE_RIG").is_ok_and(|value| value == "require");
-    assert!(!is_required, "DULSE_RIG=require, but no network namespaces can be made: {reason}");
-    let test = std::thread::current().name().unwrap_or_default().to_owned();
-    let said = format!("\n{test} was NOT run: it needs root, iproute2 and util-linux ({reason})\n");
-    // Nobody is there to hear it.
-    let _ = std::io::stderr().write_all(said.as_bytes());
+    skip(&format!("root, iproute2 and util-linux ({reason})"));
     false
 }

@@ -22,6 +22,7 @@ use crate::{
     harness::Server,
     http::send,
     needles::{Assigned, Needles, try_assign},
+    prerequisites::skip,
     process::{program, run},
 };
 
@@ -29,8 +30,7 @@ fn can_trace() -> bool {
     let works =
         Command::new("strace").args(["-z", "true"]).output().is_ok_and(|it| it.status.success());
     if !works {
-        assert_ne!(std::env::var("DULSE_RIG").as_deref(), Ok("require"), "cannot run strace");
-        eprintln!("skipped: cannot run strace");
+        skip("strace");
     }
     works
 }

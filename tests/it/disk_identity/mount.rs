@@ -8,7 +8,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use crate::several_disks::Disks;
+use crate::{prerequisites::skip, several_disks::Disks};
 
 /// Of a sparse ext4 image.
 const IMAGE_BYTES: u64 = 1 << 30;
@@ -48,11 +48,7 @@ impl Mount {
         let source = dir.with_extension("source");
         [dir, &source].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
         if !succeeds(mount.arg(&source)) {
-            assert!(std::env::var("DULSE_RIG").as_deref() != Ok("require"), "{mount:?} failed");
-            let test = std::thread::current().name().unwrap_or_default().to_owned();
-            // Past the test runner, which hides the output of a test that passes.
-            let notice = format!("\n{test} was NOT run: it needs root, to mount\n");
-            std::io::stderr().write_all(notice.as_bytes()).unwrap();
+            skip(&format!("root, for {mount:?}"));
             return None;
         }
         let mount = Self { dir: dir.to_owned(), source };

@@ -8,7 +8,10 @@ use std::{
 };
 
 use super::{Checkout, document, first_screen, server_arguments, shell_blocks};
-use crate::harness::{Process, process};
+use crate::{
+    harness::{Process, process},
+    prerequisites::skip,
+};
 
 /// A network namespace, with a checkout and the servers that were started in it.
 struct Machine {
@@ -86,8 +89,7 @@ impl Drop for Machine {
 /// Machines at 10.0.0.1, 10.0.0.2 and so on, or `None` if namespaces cannot be created here.
 fn network<const N: usize>() -> Option<[Machine; N]> {
     let Some(machines) = (0..N).map(|_| Machine::create()).collect::<Option<Vec<_>>>() else {
-        assert!(std::env::var("DULSE_RIG").as_deref() != Ok("require"), "no network namespaces");
-        eprintln!("skipped: network namespaces need root, iproute2 and util-linux");
+        skip("root, iproute2 and util-linux");
         return None;
     };
     let configure =

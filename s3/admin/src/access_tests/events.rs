@@ -398,8 +398,10 @@ async fn a_listener_that_leaves_does_not_void_a_pass_of_lifecycle_rules() {
     cluster.as_root("PUT /bucket?lifecycle", EXPIRY).await;
     let _lines = cluster.listen(&cluster.root, LISTEN).await;
     let gateway = cluster.gateway.clone();
+    let (sender, departures) = std::sync::mpsc::channel();
     let route = Interposed::new(&cluster.catalog, move |call| {
         let is_due = matches!(call, Call::Get(keys) if keys.iter().any(|key| key == "obucket\0a"));
+        sender.send(is_due).unwrap();
         let gateway = gateway.clone();
         let leave = move |bucket: &mut Bucket| {
             bucket.listeners.retain(|_| !is_due);
@@ -408,6 +410,7 @@ async fn a_listener_that_leaves_does_not_void_a_pass_of_lifecycle_rules() {
         async move { buckets::edit(gateway.store(), "bucket", leave).await.unwrap() }.boxed()
     });
     lifecycle::expire(cluster.gateway_through(route).gateway.store()).await.unwrap();
+    assert!(departures.try_iter().any(|has_left| has_left), "the listener never left");
     cluster.plain(&cluster.root, "GET /bucket/c").await.refused(404, "NoSuchKey");
 }
 
