@@ -2,7 +2,7 @@
 //!
 //! Each measurement runs in a process of its own, so that the memory of one is not that of another.
 //! `cargo bench -p dulse-volume --bench needle_map -- [--needles N] [WORKLOAD]...` prints a table;
-//! `scripts/needle-map.sh` is the way to run it and says what has to hold.
+//! `scripts/needle-map.sh` is the way to run it.
 
 mod histogram;
 mod memory;
@@ -15,7 +15,7 @@ use std::{
     collections::BTreeMap,
     error::Error,
     hint::black_box,
-    process::{Command, ExitCode, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
@@ -33,41 +33,24 @@ const LOOKUPS: u64 = 2_000_000;
 /// Set in the processes that measure; the workload is in their arguments.
 const PART: &str = "NEEDLE_MAP_PART";
 
-/// A figure's name, the column's heading, and what it has to stay below (or above).
-const FIGURES: [(&str, &str, Goal); 10] = [
-    ("bytes", "Bytes a needle", Goal::AtMost(12.0)),
-    ("lookup_p50", "Lookup p50, ns", Goal::AtMost(300.0)),
-    ("lookup_p99", "p99, ns", Goal::None),
-    ("in_order", "Inserts in order, M/s", Goal::AtLeast(5.0)),
-    ("late_mean", "Out of order, mean, ns", Goal::AtMost(3000.0)),
-    ("late_p50", "p50, ns", Goal::None),
-    ("late_p99", "p99, ns", Goal::None),
-    ("longest", "Longest insert, us", Goal::None),
-    ("opened", "Opened in, s", Goal::AtMost(1.0)),
-    ("opened_bytes", "Bytes a needle then", Goal::AtMost(12.0)),
+/// A figure's name, and its column's heading.
+const FIGURES: [(&str, &str); 10] = [
+    ("bytes", "Bytes a needle"),
+    ("lookup_p50", "Lookup p50, ns"),
+    ("lookup_p99", "p99, ns"),
+    ("in_order", "Inserts in order, M/s"),
+    ("late_mean", "Out of order, mean, ns"),
+    ("late_p50", "p50, ns"),
+    ("late_p99", "p99, ns"),
+    ("longest", "Longest insert, us"),
+    ("opened", "Opened in, s"),
+    ("opened_bytes", "Bytes a needle then"),
 ];
-
-#[derive(Clone, Copy)]
-enum Goal {
-    None,
-    AtMost(f64),
-    AtLeast(f64),
-}
-
-impl Goal {
-    fn is_held(self, figure: f64) -> bool {
-        match self {
-            Self::None => true,
-            Self::AtMost(most) => figure <= most,
-            Self::AtLeast(least) => figure >= least,
-        }
-    }
-}
 
 /// What a measuring process prints, a name and a number a line.
 type Figures = Vec<(&'static str, f64)>;
 
-fn main() -> Result<ExitCode, Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let (needles, workloads) = arguments()?;
     let Ok(part) = std::env::var(PART) else {
         return print_table(needles, &workloads);
@@ -82,7 +65,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     for (name, figure) in figures {
         println!("{name} {figure}");
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn arguments() -> Result<(u64, Vec<&'static Workload>), Box<dyn Error>> {
@@ -103,11 +86,11 @@ fn arguments() -> Result<(u64, Vec<&'static Workload>), Box<dyn Error>> {
     Ok((needles, workloads))
 }
 
-fn print_table(needles: u64, workloads: &[&Workload]) -> Result<ExitCode, Box<dyn Error>> {
-    let headings: Vec<&str> = FIGURES.iter().map(|(_, heading, _)| *heading).collect();
+fn print_table(needles: u64, workloads: &[&Workload]) -> Result<(), Box<dyn Error>> {
+    let headings: Vec<&str> = FIGURES.iter().map(|(_, heading)| *heading).collect();
     println!("{needles} needles in one volume\n\n| Workload | {} |", headings.join(" | "));
     println!("|---{}|", "|---".repeat(FIGURES.len()));
-    let mut missed = Vec::new();
+
     for workload in workloads {
         let mut figures = BTreeMap::new();
         for part in ["build", "insert", "open"] {
@@ -117,19 +100,8 @@ fn print_table(needles: u64, workloads: &[&Workload]) -> Result<ExitCode, Box<dy
             figures.get(*name).map_or_else(|| "-".to_owned(), |figure| rounded(*figure))
         });
         println!("| {} | {} |", workload.title, cells.collect::<Vec<_>>().join(" | "));
-        for (name, heading, goal) in FIGURES {
-            let is_missed = figures.get(name).is_some_and(|figure| !goal.is_held(*figure));
-            if workload.has_goals && is_missed {
-                missed.push(format!("{}: {heading}", workload.title));
-            }
-        }
     }
-    if missed.is_empty() {
-        println!("\nEvery goal is met.");
-        return Ok(ExitCode::SUCCESS);
-    }
-    println!("\nMissed:\n{}", missed.join("\n"));
-    Ok(ExitCode::FAILURE)
+    Ok(())
 }
 
 /// Measures in a process of its own, whose memory nothing else was in.

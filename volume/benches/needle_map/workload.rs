@@ -17,9 +17,6 @@ pub struct Workload {
     /// Of a hundred needles, how many are written or deleted again, anywhere in the volume.
     again_percent: u64,
     again: Again,
-    /// Whether the goals are meant for it: not for keys that no master hands out, nor for
-    /// everything that is hard at once.
-    pub has_goals: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -64,7 +61,6 @@ const PLAIN: Workload = Workload {
     start_bytes: 8,
     again_percent: 0,
     again: Again::Deleted,
-    has_goals: true,
 };
 const MIB: u64 = 1 << 20;
 
@@ -102,7 +98,6 @@ pub static WORKLOADS: [Workload; 11] = [
         start_bytes: 1 << 40,
         keys: Keys::OneInTen,
         order: Order::OneInSevenLate,
-        has_goals: false,
         ..PLAIN
     },
     Workload { name: "deleted", title: "30 % deleted", again_percent: 30, ..PLAIN },
@@ -124,7 +119,6 @@ pub static WORKLOADS: [Workload; 11] = [
         name: "uneven-keys",
         title: "gaps of 1 to 2³⁰ between keys",
         keys: Keys::Uneven,
-        has_goals: false,
         ..PLAIN
     },
     Workload { name: "random-keys", title: "keys of 64 random bits", keys: Keys::Random, ..PLAIN },

@@ -1,7 +1,7 @@
 //! The limit on the work of all decisions of one request.
 //!
 //! Every loop that a policy or a request can lengthen spends steps here. The weights aim at a nanosecond
-//! per step at most, which `scripts/check s3-policy-limit` tests. Once the evaluation is aborted, matches
+//! per step at most, which `scripts/check s3-policy-limit` measures. Once the evaluation is aborted, matches
 //! return anything, so every decision must be a denial.
 
 use std::{
