@@ -3,14 +3,15 @@
     scripts/check semver
 
 Additions pass. Exit 1 for a removed item, a new field or variant of an exhaustive type, or any other change that the
-tool rejects in a minor release. It compares neither the types of fields and parameters nor re-exports of other crates.
-Internal crates promise no API, and are skipped.
+tool rejects in a minor release. It does not compare the types of fields and parameters. Internal crates promise no API,
+so their items are compared only where a released crate re-exports them.
 
 Needs the release's commit in the clone. Unless the pinned version of the tool is on PATH, the first run builds it.
 """
 
 import argparse
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -19,13 +20,16 @@ from pathlib import Path
 
 from process import ScriptError
 from release import RELEASE
+from rustdoc_json import join
 from servers import say
 
 ROOT = Path(__file__).resolve().parents[2]
 # It must read the rustdoc JSON of the compiler in rust-toolchain.toml.
 TOOL, TOOL_VERSION = "cargo-semver-checks", "0.50.0"
 TOOL_FOUND_VIOLATIONS = 100
-INTERNAL_CRATES = {"dulse_protocol"}
+RELEASED_CRATES = [
+    f"dulse_{name}" for name in ("catalog", "client", "codec", "master", "postgres", "s3", "shared", "volume")
+]
 # The tool's own flags. It needs the private items to tell which types a caller can construct or implement.
 RUSTDOC_FLAGS = (
     "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow"
@@ -66,7 +70,14 @@ def document(source: Path, build: Path, output: Path) -> None:
     subprocess.run(["cargo", "clean", *workspace], cwd=ROOT, env=env, check=True)
     shutil.rmtree(build / "doc", ignore_errors=True)
     subprocess.run(["cargo", "doc", "--lib", "--no-deps", *workspace], cwd=ROOT, env=env, check=True)
+    for crate in RELEASED_CRATES:
+        joined = join(crate, lambda name: json.loads((build / "doc" / f"{name}.json").read_text()), is_internal)
+        (build / "doc" / f"{crate}.json").write_text(json.dumps(joined))
     shutil.move(build / "doc", output)
+
+
+def is_internal(crate: str) -> bool:
+    return crate.startswith("dulse_") and crate not in RELEASED_CRATES
 
 
 def released_api(cache: Path, scratch: Path) -> Path:
@@ -85,9 +96,6 @@ def released_api(cache: Path, scratch: Path) -> Path:
 
 def is_compatible(tool: str | Path, released: Path, current: Path) -> bool:
     say(f"\n{released.stem}")
-    if not current.exists():
-        say("the crate no longer exists")
-        return False
     # An explicit release type selects the lints by itself. Only one that is derived from 0.x versions is shifted.
     options = ["--release-type=minor", f"--baseline-rustdoc={released}", f"--current-rustdoc={current}"]
     status = subprocess.run([tool, "semver-checks", *options], check=False).returncode
@@ -100,11 +108,8 @@ def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
     cache, scratch = Path(os.environ["CHECK_CACHE"]), Path(os.environ["SCRATCH"])
     tool = find_tool(cache, scratch)
-    # The workspace's other library stands in for a third party's crate.
-    documented = released_api(cache, scratch).glob("dulse_*.json")
-    crates = sorted(crate for crate in documented if crate.stem not in INTERNAL_CRATES)
-    if not crates:
-        raise ScriptError(f"no crate of release {RELEASE} was documented: remove {cache} and try again")
+    released = released_api(cache, scratch)
+    crates = [released / f"{crate}.json" for crate in RELEASED_CRATES]
     say("documenting the working tree")
     current = scratch / "current"
     document(ROOT, cache / "build", current)
