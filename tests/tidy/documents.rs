@@ -10,9 +10,13 @@ use syn::visit::{self, Visit};
 
 use crate::source::{RustFile, TextFile};
 
-/// The document that traces what the program does through its code, and the words of the headings.
-const TRACES: &str = "ARCHITECTURE.md";
-const TRACED: [&str; 4] = ["one write", "one read", "assign", "opening a volume"];
+/// The documents that trace what the program does through its code, and the words of the headings.
+const TRACES: [(&str, &str); 4] = [
+    ("ARCHITECTURE.md", "one write"),
+    ("ARCHITECTURE.md", "one read"),
+    ("master/README.md", "assign"),
+    ("volume/README.md", "opening a volume"),
+];
 /// A trace with fewer stations skips some.
 const MIN_TRACE_NAMES: usize = 5;
 /// One with more steps is not followed to its end.
@@ -153,7 +157,7 @@ fn trace(text: &str, word: &str) -> Vec<String> {
     let is_start = |line: &&str| line.starts_with('#') && line.to_lowercase().contains(word);
     let Some(start) = text.lines().position(|line| is_start(&line)) else {
         return vec![format!(
-            "{TRACES}: no heading says `{word}`: trace one through file and function names"
+            "no heading says `{word}`: trace one through file and function names"
         )];
     };
     let section: Vec<&str> =
@@ -166,7 +170,7 @@ fn trace(text: &str, word: &str) -> Vec<String> {
         return Vec::new();
     }
     vec![format!(
-        "{TRACES}: the trace of `{word}` names {functions} functions in {steps} steps; wanted are at \
+        "the trace of `{word}` names {functions} functions in {steps} steps; wanted are at \
          least {MIN_TRACE_NAMES} in at most {MAX_TRACE_STEPS}"
     )]
 }
@@ -248,9 +252,9 @@ mod tests {
 
     #[test]
     fn what_the_program_does_is_traced_through_the_code() {
-        let text = std::fs::read_to_string(root().join(TRACES))
-            .unwrap_or_else(|error| panic!("{TRACES}: {error}"));
-        assert_tidy(TRACED.iter().flat_map(|word| trace(&text, word)).collect());
+        for (path, word) in TRACES {
+            assert_tidy(trace(&std::fs::read_to_string(root().join(path)).unwrap(), word));
+        }
     }
 
     #[test]
