@@ -12,7 +12,10 @@ use dulse_catalog::{
     placement::{Placement, State},
 };
 use dulse_shared::{clock::Clock, id::ClusterId, wire::Code};
-use futures_util::{TryStreamExt, future::try_join};
+use futures_util::{
+    TryStreamExt,
+    future::{BoxFuture, try_join},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{copy::Target, digest::digest};
@@ -271,62 +274,66 @@ async fn begin<'a>(
     Ok((source.change(frozen, Vec::new()).await?, target))
 }
 
-async fn copy(
-    source: &dyn Catalog,
-    target: Target<'_>,
+fn copy<'a>(
+    source: &'a dyn Catalog,
+    target: Target<'a>,
     saved: Option<Cursor>,
-    progress: &(dyn Fn(Progress) + Sync),
-) -> Result<Cursor, Problem> {
-    let mut cursor =
-        saved.inspect(|saved| progress(Progress::Resumed(saved.rows))).unwrap_or_default();
-    let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
-    let mut saved_at = Clock::System.boot();
-    while let Some(copied) = ranges.try_next().await? {
-        let is_last = copied.is_last();
-        cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows, verified: None };
-        if is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
-            cursor.save(target).await?;
-            progress(Progress::Copied(cursor.rows));
-            saved_at = Clock::System.boot();
-        }
-    }
-    Ok(cursor)
-}
-
-async fn verify(
-    source: Target<'_>,
-    target: Target<'_>,
-    progress: &(dyn Fn(Progress) + Sync),
-) -> Result<Migrated, Problem> {
-    let (source_rows, target_rows) = (AtomicU64::new(0), AtomicU64::new(0));
-    let mut digests = std::pin::pin!(try_join(
-        digest(source.catalog, &source_rows),
-        digest(target.catalog, &target_rows)
-    ));
-    let (expected, found) = loop {
-        match tokio::time::timeout(PROGRESS_INTERVAL, &mut digests).await {
-            Ok(digests) => break digests?,
-            Err(_) => {
-                progress(Progress::Verified(target_rows.load(std::sync::atomic::Ordering::Relaxed)))
+    progress: &'a (dyn Fn(Progress) + Sync),
+) -> BoxFuture<'a, Result<Cursor, Problem>> {
+    Box::pin(async move {
+        let mut cursor =
+            saved.inspect(|saved| progress(Progress::Resumed(saved.rows))).unwrap_or_default();
+        let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
+        let mut saved_at = Clock::System.boot();
+        while let Some(copied) = ranges.try_next().await? {
+            let is_last = copied.is_last();
+            cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows, verified: None };
+            if is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
+                cursor.save(target).await?;
+                progress(Progress::Copied(cursor.rows));
+                saved_at = Clock::System.boot();
             }
         }
-    };
-    if expected == found {
-        return Ok(Migrated { rows: found.0, digest: found.1 });
-    }
-    target.write(vec![(CURSOR_KEY.to_owned(), None)]).await?;
-    let remedy = match source.placement.state() {
-        Some(State::Frozen) => "run the command again to repeat the copy",
-        _ => "see `dulse s3 catalog replace --help`",
-    };
-    Err(Problem::new(
-        Code::Corrupt,
-        format!(
-            "the copy differs from the source ({} rows with digest {}, instead of {} with {}), so it is not \
+        Ok(cursor)
+    })
+}
+
+fn verify<'a>(
+    source: Target<'a>,
+    target: Target<'a>,
+    progress: &'a (dyn Fn(Progress) + Sync),
+) -> BoxFuture<'a, Result<Migrated, Problem>> {
+    Box::pin(async move {
+        let (source_rows, target_rows) = (AtomicU64::new(0), AtomicU64::new(0));
+        let mut digests = std::pin::pin!(try_join(
+            digest(source.catalog, &source_rows),
+            digest(target.catalog, &target_rows)
+        ));
+        let (expected, found) = loop {
+            match tokio::time::timeout(PROGRESS_INTERVAL, &mut digests).await {
+                Ok(digests) => break digests?,
+                Err(_) => progress(Progress::Verified(
+                    target_rows.load(std::sync::atomic::Ordering::Relaxed),
+                )),
+            }
+        };
+        if expected == found {
+            return Ok(Migrated { rows: found.0, digest: found.1 });
+        }
+        target.write(vec![(CURSOR_KEY.to_owned(), None)]).await?;
+        let remedy = match source.placement.state() {
+            Some(State::Frozen) => "run the command again to repeat the copy",
+            _ => "see `dulse s3 catalog replace --help`",
+        };
+        Err(Problem::new(
+            Code::Corrupt,
+            format!(
+                "the copy differs from the source ({} rows with digest {}, instead of {} with {}), so it is not \
              used: {remedy}",
-            found.0, found.1, expected.0, expected.1
-        ),
-    ))
+                found.0, found.1, expected.0, expected.1
+            ),
+        ))
+    })
 }
 
 /// An outdated source makes the target outdated.

@@ -11,7 +11,7 @@ use std::{
 
 use dulse_catalog::Export;
 use dulse_shared::wire::FileDigest;
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, future::BoxFuture};
 use tokio::io::{AsyncWriteExt, BufWriter};
 
 use super::{
@@ -24,23 +24,25 @@ const OWNER_ONLY: u32 = 0o600;
 /// Far more than the largest commit with every character escaped.
 const MAX_LINE_BYTES: u64 = 16 << 20;
 
-pub(crate) async fn write(dir: &Path, mut export: Export) -> io::Result<CatalogEntry> {
-    let mut options = tokio::fs::File::options();
-    let file =
-        options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
-    let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
-    let (mut written, mut rows) = (FileDigest::default(), 0);
-    let failed = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
-    while let Some((key, row)) = export.try_next().await.map_err(failed)? {
-        let mut line = serde_json::to_vec(&(key, row.value))?;
-        line.push(b'\n');
-        digest::append(&mut written, &line);
-        file.write_all(&line).await?;
-        rows += 1;
-    }
-    file.flush().await?;
-    file.into_inner().sync_all().await?;
-    Ok(CatalogEntry { file: written.into(), rows, references: 0, missing: 0 })
+pub(crate) fn write(dir: &Path, mut export: Export) -> BoxFuture<'_, io::Result<CatalogEntry>> {
+    Box::pin(async move {
+        let mut options = tokio::fs::File::options();
+        let file =
+            options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
+        let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
+        let (mut written, mut rows) = (FileDigest::default(), 0);
+        let failed = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
+        while let Some((key, row)) = export.try_next().await.map_err(failed)? {
+            let mut line = serde_json::to_vec(&(key, row.value))?;
+            line.push(b'\n');
+            digest::append(&mut written, &line);
+            file.write_all(&line).await?;
+            rows += 1;
+        }
+        file.flush().await?;
+        file.into_inner().sync_all().await?;
+        Ok(CatalogEntry { file: written.into(), rows, references: 0, missing: 0 })
+    })
 }
 
 /// The keys and values of an export.

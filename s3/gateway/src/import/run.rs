@@ -8,6 +8,7 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{encryption::activation, identity::IdentityKind, outdated, restore},
 };
+use futures_util::future::LocalBoxFuture;
 
 use super::{
     bucket, destination,
@@ -49,7 +50,7 @@ impl Import {
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
         self.check_cluster().await.map_err(|error| error.to_string())?;
         let outcome = tokio::select! {
-            outcome = Box::pin(self.import(buckets)) => outcome,
+            outcome = self.import(buckets) => outcome,
             never = self.keep_up() => match never {},
         };
         if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
@@ -79,22 +80,24 @@ impl Import {
         self.follow_master_keys().await
     }
 
-    async fn import(&self, named: &[String]) -> Outcome<()> {
-        let mut buckets = self.source.0.list_buckets().await?;
-        let named: BTreeSet<&String> = named.iter().collect();
-        if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
-            return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
-        }
-        if buckets.is_empty() && !self.options.accepts_empty_source {
-            return Err(Failure::Refused(
-                "the source lists no bucket for this access key".to_owned(),
-            ));
-        }
-        buckets.retain(|name, _| named.is_empty() || named.contains(name));
-        for (name, created_ms) in buckets {
-            self.import_bucket(&name, created_ms).await?;
-        }
-        Ok(())
+    fn import<'a>(&'a self, named: &'a [String]) -> LocalBoxFuture<'a, Outcome<()>> {
+        Box::pin(async move {
+            let mut buckets = self.source.0.list_buckets().await?;
+            let named: BTreeSet<&String> = named.iter().collect();
+            if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
+                return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
+            }
+            if buckets.is_empty() && !self.options.accepts_empty_source {
+                return Err(Failure::Refused(
+                    "the source lists no bucket for this access key".to_owned(),
+                ));
+            }
+            buckets.retain(|name, _| named.is_empty() || named.contains(name));
+            for (name, created_ms) in buckets {
+                self.import_bucket(&name, created_ms).await?;
+            }
+            Ok(())
+        })
     }
 
     async fn import_bucket(&self, name: &str, created_ms: u64) -> Outcome<()> {

@@ -1,5 +1,5 @@
 //! The cost of a large cluster, measured and held to limits that allow for slow machines. Run with
-//! `cargo test -p dulse-master --lib scale -- --ignored --nocapture`.
+//! `cargo test -p dulse-master-core --lib scale -- --ignored --nocapture`.
 
 use std::{hint::black_box, time::Duration};
 

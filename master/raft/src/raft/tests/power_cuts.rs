@@ -192,7 +192,7 @@ impl Tally {
     }
 }
 
-/// Another life: `DULSE_SEED=17 cargo test -p dulse-master power_cuts`.
+/// Another life: `DULSE_SEED=17 cargo test -p dulse-master-raft power_cuts`.
 #[test]
 fn what_was_acknowledged_survives_power_cuts_and_failing_disks() {
     let seed = std::env::var("DULSE_SEED").ok().map(|seed| seed.parse().unwrap());

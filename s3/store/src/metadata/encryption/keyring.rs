@@ -78,6 +78,7 @@ impl Keyring {
 }
 
 #[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 impl Keyring {
     /// Each key repeats one byte. The first of each name is active, whatever the catalog says.
     pub fn use_keys(&self, keys: &[(&str, u8)]) {
