@@ -273,6 +273,11 @@ impl AccessAdmin {
             Described::parse(context.iter().map(|(key, it)| (&**key, &**it))).map_err(bad_request)
         };
         let request = match Action::named(action) {
+            Some(Action::AssumeRoleWithWebIdentity) if question.session_policy.is_some() => {
+                return Err(bad_request(
+                    "a token has no session yet: ask without a session policy".to_owned(),
+                ));
+            }
             Some(Action::AssumeRoleWithWebIdentity) => {
                 let issuer = question.caller.as_deref().unwrap_or_default();
                 let (is_allowed, reason) =

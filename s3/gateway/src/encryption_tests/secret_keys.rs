@@ -2,13 +2,19 @@
 
 use dulse_s3_store::{
     auth::{
-        accounts, accounts::Holder, entities, identities::Identities, role_sessions::RoleClaims,
-        roles, roles::RoleChange,
+        accounts,
+        accounts::Holder,
+        entities,
+        identities::Identities,
+        role_sessions::RoleClaims,
+        roles,
+        roles::RoleChange,
+        service_accounts::{self, Existing},
     },
     error::{Error, Result},
     metadata::{
         access_keys,
-        access_keys::{Identity, put_access_key},
+        access_keys::{AccessKey, Identity, Keys, put_access_key},
         keys::Table,
     },
 };
@@ -112,4 +118,19 @@ async fn a_roles_sessions_survive_the_sealing_of_its_secret_and_a_rotation() {
     let mut references = References::default();
     references.add("Rapp", &cluster.catalog.snapshot()["Rapp"].value).unwrap();
     assert_eq!(references.master_keys(), store.keyring.file().unwrap().versions());
+}
+
+#[tokio::test]
+async fn a_revoked_key_whose_secret_cannot_be_read_is_not_revived() {
+    let cluster = Cluster::new().await;
+    cluster.activate(&[("default", 1)]).await;
+    let keys = Keys { access_key: "app".to_owned(), secret_key: "the same secret".to_owned() };
+    let add =
+        async || service_accounts::put_user(cluster.store(), &keys, Existing::Update, |_| ()).await;
+    add().await.unwrap();
+    let revoke = |key| Some(AccessKey { is_inactive: true, ..key });
+    service_accounts::edit(cluster.store(), ("app", "app"), None, revoke).await.unwrap();
+    cluster.activate(&[("default", 1), ("default", 2)]).await;
+    cluster.use_keys(&[("default", 2)]);
+    assert!(matches!(add().await, Err(Error::MasterKeyUnavailable(_))));
 }

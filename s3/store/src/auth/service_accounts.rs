@@ -167,12 +167,17 @@ pub enum Existing {
 
 /// A new secret makes a working key. The same one must not undo a revocation, because set-up scripts are repeated.
 fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> Result<AccessKey> {
-    let is_new = !key.secret(&store.keyring, name).is_ok_and(|old| old == secret_key);
+    let is_revoked = key.is_inactive || key.has_expired(registry::now_ms(store));
+    let is_new = match key.secret(&store.keyring, name) {
+        // It may be the same.
+        Err(error) if is_revoked => return Err(error),
+        old => !old.is_ok_and(|old| old == secret_key),
+    };
     let key = AccessKey { secret_key: secret_key.to_owned(), ..key };
     if is_new {
         return Ok(AccessKey { expires_ms: None, is_inactive: false, ..key });
     }
-    match key.is_inactive || key.has_expired(registry::now_ms(store)) {
+    match is_revoked {
         true => Err(invalid(format!(
             "the access key {name} has expired or was deactivated: give it a new secret key"
         ))),

@@ -24,7 +24,7 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:getgroup", &[GetGroup]),
     // MinIO asks for the first of these also to remove.
     ("admin:addusertogroup", &[AddUserToGroup, CreateGroup, RemoveUserFromGroup, DeleteGroup]),
-    ("admin:removeuserfromgroup", &[RemoveUserFromGroup, DeleteGroup]),
+    (ONLY_RESTRICTS, &[RemoveUserFromGroup, DeleteGroup]),
     ("admin:listuserpolicies", &[ListPolicies, ListEntitiesForPolicy]),
     ("admin:getpolicy", &[GetPolicy]),
     ("admin:createpolicy", &[CreatePolicy, CreatePolicyVersion]),
@@ -32,6 +32,8 @@ const ADMINISTRATION: [(&str, &[Action]); 18] = [
     ("admin:updatepolicyassociation", ASSOCIATION),
     ("admin:attachuserorgrouppolicy", ASSOCIATION),
 ];
+/// MinIO never asks for it, so allowing it grants nothing.
+const ONLY_RESTRICTS: &str = "admin:removeuserfromgroup";
 const ASSOCIATION: &[Action] =
     &[AttachUserPolicy, DetachUserPolicy, AttachGroupPolicy, DetachGroupPolicy];
 const ALL_ADMINISTRATION: [&str; 2] = ["admin:*", "iam:*"];
@@ -76,7 +78,9 @@ fn actions_for(name: &str, restricts: bool) -> Vec<String> {
             return ALL_ADMINISTRATION.map(str::to_owned).into();
         }
         let pattern = Pattern::wildcards(&lower);
-        let matching = ADMINISTRATION.iter().filter(|(known, _)| pattern.matches_plain(known));
+        let matching = ADMINISTRATION.iter().filter(|(known, _)| {
+            pattern.matches_plain(known) && (restricts || *known != ONLY_RESTRICTS)
+        });
         let mut actions: Vec<Action> =
             matching.flat_map(|(_, actions)| *actions).copied().collect();
         if restricts && actions.iter().any(|action| action.changes_identities()) {
@@ -98,4 +102,18 @@ fn other_ways_to_grant() -> impl Iterator<Item = Action> {
             && !matches!(action, CreateAccessKey | UpdateAccessKey | DeleteAccessKey)
             && !ADMINISTRATION.iter().any(|(_, named)| named.contains(action))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_action_that_minio_asks_for_allows_removing_a_member() {
+        let covers = |name, restricts| {
+            actions_for(name, restricts).contains(&RemoveUserFromGroup.to_string())
+        };
+        assert!(covers("admin:AddUserToGroup", false) && covers("admin:RemoveUserFromGroup", true));
+        assert!(!covers("admin:RemoveUserFromGroup", false));
+    }
 }
