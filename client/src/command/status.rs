@@ -3,10 +3,7 @@
 use std::fmt::Write;
 
 use dulse_client_core::{
-    admin::{
-        cluster_health,
-        cluster_health::{ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
-    },
+    admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
     deprecated::status_json,
     error::ClientError,
     files::client::Client,

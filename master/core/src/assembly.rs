@@ -32,8 +32,7 @@ use crate::{
     assign::{Assigner, Combiner},
     catalog_service::CatalogService,
     cluster::{Cluster, boards::Settings},
-    coding,
-    coding::Coordinator,
+    coding::{self, Coordinator},
     control::{
         growth::Provisioner, liveness::Watches, marks, master_probes, reachability,
         replication::ReplicationController,

@@ -7,15 +7,17 @@ use std::{
 };
 
 use dulse_catalog::{Catalog, Problem};
-use dulse_s3_gateway::workers::{bucket_metrics, bucket_metrics::BucketUsage, recount};
+use dulse_s3_gateway::workers::{
+    bucket_metrics::{self, BucketUsage},
+    recount,
+};
 use dulse_s3_store::{
     auth::{
-        accounts,
-        accounts::Holder,
+        accounts::{self, Holder},
         admission,
         dry_run::{Described, DryRun},
-        dry_run_sts, entities,
-        entities::Dependents,
+        dry_run_sts,
+        entities::{self, Dependents},
         identities::{find_user, policy_of, user_of},
         policy::action::Action,
         principals::{Credential, Principal, Session},
@@ -23,11 +25,9 @@ use dulse_s3_store::{
     },
     error::Result,
     metadata::{
-        access_keys,
-        access_keys::AccessKey,
+        access_keys::{self, AccessKey},
         encryption::key_file::KeyFile,
-        identity,
-        identity::{Entity, IdentityKind::User},
+        identity::{self, Entity, IdentityKind::User},
         level::require_access_control,
         permissions::Permission,
         root_keys,
@@ -39,7 +39,7 @@ use dulse_s3_store::{
 use dulse_shared::{clock::Clock, wire::Code};
 use rand::{SeedableRng, rngs::StdRng};
 
-use crate::{declaration, declaration::Declaration};
+use crate::declaration::{self, Declaration};
 
 /// A user, without its keys.
 #[derive(Clone, Debug)]

@@ -4,8 +4,13 @@ use dulse_catalog::Problem;
 use dulse_s3_gateway::import::ImportSource;
 use dulse_s3_store::{
     auth::{
-        accounts, entities, entities::Dependents, managed_policies, policy::arn::iam_arn,
-        providers, registry, registry::invalid, roles,
+        accounts,
+        entities::{self, Dependents},
+        managed_policies,
+        policy::arn::iam_arn,
+        providers,
+        registry::{self, invalid},
+        roles,
     },
     error::Result,
     metadata::identity::{Entity, IdentityKind, ManagedPolicy, Provider},

@@ -10,7 +10,9 @@ use dulse_s3_gateway::workers::{
         transport::Transport,
     },
     replication::{
-        check, check::ReplicationReport, destination::CopyError, remote_bucket::RemoteBucket,
+        check::{self, ReplicationReport},
+        destination::CopyError,
+        remote_bucket::RemoteBucket,
     },
 };
 use dulse_s3_store::{
@@ -19,8 +21,8 @@ use dulse_s3_store::{
     metadata::{
         encryption::key_file::KeyFile,
         events::{
-            subscriptions, targets,
-            targets::{Pause, S3Endpoint, Target, TargetSettings},
+            subscriptions,
+            targets::{self, Pause, S3Endpoint, Target, TargetSettings},
         },
         store::Store,
     },

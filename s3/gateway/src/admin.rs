@@ -13,8 +13,8 @@ use dulse_shared::id::Fid;
 use crate::{
     gateway::Gateway,
     workers::{
-        check, quarantine,
-        quarantine::{InProgress, PurgeReport},
+        check,
+        quarantine::{self, InProgress, PurgeReport},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
         recount,
         references::Suspects,

@@ -17,10 +17,8 @@ use crate::{
     flags::{S3Settings, ServerArgs, server_dirs},
     roles::{
         gateway::start_in_server,
-        lifetime,
-        lifetime::Running,
-        listening,
-        listening::default_dir,
+        lifetime::{self, Running},
+        listening::{self, default_dir},
         minio_data, mounts,
         ready::ReadyText,
         s3_listener::{GatewayPorts, S3Listener},

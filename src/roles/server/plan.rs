@@ -14,8 +14,7 @@ use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
 use crate::{
     flags::{ServerArgs, VolumeDir},
     roles::{
-        listening,
-        listening::cluster_port,
+        listening::{self, cluster_port},
         master::{master_config, master_options},
         volume::{volume_config, volume_options, with_limits},
     },

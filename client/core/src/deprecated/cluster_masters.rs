@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use serde::{Serialize, Serializer, ser::Error};
 
 use crate::{
-    admin::{cluster_health, cluster_health::ClusterHealth},
+    admin::cluster_health::{self, ClusterHealth},
     error::ClientError,
     files::client::Client,
 };

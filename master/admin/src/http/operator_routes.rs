@@ -19,11 +19,10 @@ use dulse_shared::wire::{
     FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery, route,
 };
 
-use super::{actions, actions::MAX_ACTION_BYTES};
+use super::actions::{self, MAX_ACTION_BYTES};
 use crate::{
     commands::{
-        colocation,
-        colocation::{COLOCATIONS, MOVE_MASTER},
+        colocation::{self, COLOCATIONS, MOVE_MASTER},
         dispatch,
     },
     recovery::{continuation, takeover},

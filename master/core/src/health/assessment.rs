@@ -16,8 +16,7 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, upgrade},
-    coding,
-    coding::ClusterView,
+    coding::{self, ClusterView},
     convergence::served_layouts,
     volume_layout::Layouts,
 };

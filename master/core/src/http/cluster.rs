@@ -27,8 +27,8 @@ use super::{
 };
 use crate::{
     assign::{
-        Assignment, forward,
-        forward::{ASSIGN, AssignCall, GROW, GrowCall, Grown},
+        Assignment,
+        forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     },
     cluster::boards::ProcessInfo,
     control::master_probes::PROCESS_ROUTE,

@@ -23,7 +23,8 @@ use super::{disk_usage::DiskUsage, overview::Overview, state::HttpState, status}
 use crate::{
     cluster::boards::{GatewayView, NumberedEvent, Scope},
     health::{
-        Assessment, Health, Tolerance, absences, disks, finding_code, processes, processes::Process,
+        Assessment, Health, Tolerance, absences, disks, finding_code,
+        processes::{self, Process},
     },
     placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},

@@ -18,10 +18,9 @@ use dulse_s3_store::{
         codec,
         encryption::{envelope::Sse, secret::Secret},
         events::{
-            queue,
-            queue::{Counts, PAGE_ENTRIES, Queued},
-            subscriptions, targets,
-            targets::{S3Endpoint, TargetEndpoint, TargetSettings},
+            queue::{self, Counts, PAGE_ENTRIES, Queued},
+            subscriptions,
+            targets::{self, S3Endpoint, TargetEndpoint, TargetSettings},
         },
         keys::{ObjectPath, Table},
         objects,

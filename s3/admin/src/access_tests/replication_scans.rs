@@ -8,9 +8,11 @@ use dulse_s3_gateway::workers::{
 };
 use dulse_s3_store::metadata::{
     codec,
-    events::{subscriptions, targets, targets::Target},
-    keys,
-    keys::Table,
+    events::{
+        subscriptions,
+        targets::{self, Target},
+    },
+    keys::{self, Table},
     rows::{Bucket, Object},
 };
 use dulse_shared::wire::EventTargetStatus;

@@ -3,8 +3,7 @@
 use dulse_s3_store::{
     auth::identities::Identities,
     metadata::{
-        access_keys,
-        access_keys::{AccessKey, Keys},
+        access_keys::{self, AccessKey, Keys},
         identity::Entity,
         keys::Table,
     },

@@ -3,16 +3,15 @@
 use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, response::xml::Xml};
 use dulse_s3_store::{
     auth::{
-        entities,
-        entities::no_such_policy,
+        entities::{self, no_such_policy},
         policy::{
-            action::{Action, Action::*},
+            action::Action::{self, *},
             arn::iam_arn,
         },
     },
     metadata::identity::{
-        Entity, IdentityKind,
-        IdentityKind::{Group, Policy},
+        Entity,
+        IdentityKind::{self, Group, Policy},
     },
 };
 

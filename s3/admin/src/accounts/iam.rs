@@ -2,12 +2,8 @@
 
 use dulse_s3_gateway::api::{errors::S3Result, response::xml::Xml};
 use dulse_s3_store::{
-    auth,
-    auth::{authorize::Resource, decision::Decision, policy::action::Action},
-    metadata::identity::{
-        IdentityKind,
-        IdentityKind::{Group, Policy, Provider, Role, User},
-    },
+    auth::{self, authorize::Resource, decision::Decision, policy::action::Action},
+    metadata::identity::IdentityKind::{self, Group, Policy, Provider, Role, User},
 };
 
 use super::{

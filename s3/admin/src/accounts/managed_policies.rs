@@ -3,12 +3,16 @@
 use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, response::xml::Xml};
 use dulse_s3_store::{
     auth::{
-        built_in_policies, managed_policies,
-        managed_policies::Holder,
+        built_in_policies,
+        managed_policies::{self, Holder},
         policy::{action::Action, arn::iam_arn},
     },
     error::{AccountFault, Error},
-    metadata::identity::{Dialect, IdentityKind, IdentityKind::Policy, ManagedPolicy},
+    metadata::identity::{
+        Dialect,
+        IdentityKind::{self, Policy},
+        ManagedPolicy,
+    },
 };
 
 use super::{

@@ -4,8 +4,8 @@ use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, resp
 use dulse_s3_store::{
     auth::{
         policy::{action::Action, arn::iam_arn},
-        providers, registry,
-        registry::CONSOLE_TAGS,
+        providers,
+        registry::{self, CONSOLE_TAGS},
     },
     metadata::identity::{IdentityKind, Provider},
 };

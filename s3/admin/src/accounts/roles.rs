@@ -4,12 +4,11 @@ use std::iter;
 
 use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, response::xml::Xml};
 use dulse_s3_store::{
-    auth,
     auth::{
+        self,
         policy::{action::Action, arn::iam_arn, trust::TrustPolicy},
         role_sessions::role_id,
-        roles,
-        roles::{MAX_SESSION_SECS, RoleChange},
+        roles::{self, MAX_SESSION_SECS, RoleChange},
     },
     error::Error,
     metadata::identity::{Entity, IdentityKind::Role},

@@ -2,10 +2,9 @@
 
 use dulse_s3_gateway::api::{errors::S3Result, request::origin::format_time, response::xml::Xml};
 use dulse_s3_store::{
-    auth,
     auth::{
-        accounts,
-        accounts::{Holder, KeyChange},
+        self,
+        accounts::{self, Holder, KeyChange},
         policy::action::Action,
     },
     error::{AccountFault, Error},

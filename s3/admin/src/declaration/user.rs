@@ -11,10 +11,8 @@ use dulse_s3_store::{
     },
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys,
-        access_keys::{AccessKey, Keys},
-        identity,
-        identity::{Entity, IdentityKind::User},
+        access_keys::{self, AccessKey, Keys},
+        identity::{self, Entity, IdentityKind::User},
         keys::Table,
         permissions::{ALL_BUCKETS, Rights},
         store::Store,

@@ -2,14 +2,15 @@
 
 use dulse_s3_gateway::api::errors::{S3Error, S3Result};
 use dulse_s3_store::{
-    auth::{entities, entities::Dependents, policy::action::Action, registry},
+    auth::{
+        entities::{self, Dependents},
+        policy::action::Action,
+        registry,
+    },
     error::{AccountFault, Error},
-    metadata::{
-        identity,
-        identity::{
-            Entity,
-            IdentityKind::{Group, User},
-        },
+    metadata::identity::{
+        self, Entity,
+        IdentityKind::{Group, User},
     },
 };
 use serde::Deserialize;

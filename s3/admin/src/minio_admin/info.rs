@@ -2,7 +2,7 @@
 
 use dulse_s3_gateway::{
     api::errors::S3Result,
-    workers::{bucket_metrics, bucket_metrics::BucketUsage},
+    workers::bucket_metrics::{self, BucketUsage},
 };
 use dulse_s3_store::auth::{authorize::Resource, policy::action::Action};
 use dulse_shared::version;

@@ -8,13 +8,12 @@ use dulse_s3_store::{
     auth::{
         accounts::no_such_key,
         policy::action::Action,
-        registry, service_accounts,
-        service_accounts::{is_empty_policy, parse_expiration},
+        registry,
+        service_accounts::{self, is_empty_policy, parse_expiration},
     },
     error::Result,
     metadata::{
-        access_keys,
-        access_keys::{AccessKey, Keys},
+        access_keys::{self, AccessKey, Keys},
         identity::{Entity, IdentityKind::User, MAX_NAME_BYTES},
         root_keys,
     },

@@ -9,13 +9,10 @@ use dulse_s3_gateway::api::{
 use dulse_s3_store::{
     auth::{built_in_policies, entities, managed_policies, policy::action::Action, registry},
     error::{AccountFault, Error, Result},
-    metadata::{
-        identity,
-        identity::{
-            Dialect, Entity, IdentityKind,
-            IdentityKind::{Group, Policy, User},
-            ManagedPolicy,
-        },
+    metadata::identity::{
+        self, Dialect, Entity,
+        IdentityKind::{self, Group, Policy, User},
+        ManagedPolicy,
     },
 };
 use serde::Deserialize;

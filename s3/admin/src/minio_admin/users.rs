@@ -3,8 +3,11 @@
 use dulse_s3_gateway::api::errors::S3Result;
 use dulse_s3_store::{
     auth::{
-        accounts, entities, entities::Dependents, policy::action::Action, registry,
-        service_accounts, service_accounts::Existing,
+        accounts,
+        entities::{self, Dependents},
+        policy::action::Action,
+        registry,
+        service_accounts::{self, Existing},
     },
     metadata::{
         access_keys::Keys,

@@ -6,8 +6,7 @@ use dulse_s3_store::{
     error::Error,
     metadata::{
         acl::{Acl, Grantee},
-        rows,
-        rows::ObjectMetadata,
+        rows::{self, ObjectMetadata},
     },
 };
 

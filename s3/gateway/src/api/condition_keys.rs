@@ -6,7 +6,11 @@
 use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
 use dulse_s3_store::{
-    auth::policy::{action::Action, key, key::Key, work::Work},
+    auth::policy::{
+        action::Action,
+        key::{self, Key},
+        work::Work,
+    },
     metadata::rows::Tags,
     protocol::{
         headers::{LEGAL_HOLD, LOCK_MODE, RETAIN_UNTIL, TAGGING},

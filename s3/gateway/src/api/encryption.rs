@@ -7,10 +7,9 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         encryption::{
-            bucket_default,
-            bucket_default::{AES256, AWS_KMS},
-            digests, envelope,
-            envelope::{DataKey, Envelope, Sse, Wrapping},
+            bucket_default::{self, AES256, AWS_KMS},
+            digests,
+            envelope::{self, DataKey, Envelope, Sse, Wrapping},
             key_file,
             secret::Secret,
         },

@@ -17,8 +17,8 @@ use dulse_s3_store::{
     },
     metadata::events::{
         kind::Dialect,
-        listeners, queue,
-        queue::{Counts, PAGE_ENTRIES, Page, Queued},
+        listeners,
+        queue::{self, Counts, PAGE_ENTRIES, Page, Queued},
         rules::Rule,
     },
 };

@@ -5,7 +5,7 @@
 
 use dulse_s3_store::{
     auth::{
-        policy::{key, key::Key},
+        policy::key::{self, Key},
         principals::Credential,
     },
     metadata::rows::Tags,

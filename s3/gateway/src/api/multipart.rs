@@ -4,8 +4,7 @@ use axum::response::{IntoResponse, Response};
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     data::{
-        completion,
-        completion::{Completion, Expected, ListedPart},
+        completion::{self, Completion, Expected, ListedPart},
         encryption::{completion::unlock, read::read_plaintext},
         ingest::Payload,
         write::put_part,
@@ -17,8 +16,7 @@ use dulse_s3_store::{
         },
         keys,
         objects::{Purpose, read_history},
-        rows,
-        rows::Upload,
+        rows::{self, Upload},
         store::Store,
         uploads,
         xml::Element,

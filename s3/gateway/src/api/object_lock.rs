@@ -3,8 +3,7 @@
 use axum::response::Response;
 use dulse_s3_store::{
     metadata::{
-        object_lock,
-        object_lock::Governance,
+        object_lock::{self, Governance},
         rows::{ObjectMetadata, Retention},
         xml::Element,
     },

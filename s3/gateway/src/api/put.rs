@@ -3,8 +3,7 @@
 use axum::response::Response;
 use dulse_s3_store::{
     data::{
-        amendment,
-        amendment::SelfCopy,
+        amendment::{self, SelfCopy},
         encryption::read::read_plaintext,
         ingest::{Payload, VersionHook},
         write,

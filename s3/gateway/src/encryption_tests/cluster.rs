@@ -16,10 +16,8 @@ use bytes::Bytes;
 use dulse_catalog::MemoryCatalog;
 use dulse_s3_store::{
     data::{
-        amendment,
-        amendment::SelfCopy,
-        completion,
-        completion::{Completion, Expected, ListedPart},
+        amendment::{self, SelfCopy},
+        completion::{self, Completion, Expected, ListedPart},
         encryption::{read::read_plaintext, segments::SEGMENT_BYTES},
         ingest::Payload,
         needles::{FidRequest, Needle, NeedleStore},
@@ -30,10 +28,13 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         buckets,
-        encryption::{digests, envelope, envelope::Sse, secret::Secret},
+        encryption::{
+            digests,
+            envelope::{self, Sse},
+            secret::Secret,
+        },
         history::Preconditions,
-        keys,
-        keys::ObjectPath,
+        keys::{self, ObjectPath},
         objects,
         rows::{Bucket, Object, ObjectMetadata, Part, Upload},
         store::Store,
@@ -46,8 +47,7 @@ use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng};
 
 use crate::workers::{
-    quarantine,
-    quarantine::InProgress,
+    quarantine::{self, InProgress},
     rebuild::{OnConflict, RebuildReport, RebuildRun},
     references::Suspects,
 };

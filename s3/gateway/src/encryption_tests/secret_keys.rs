@@ -2,19 +2,16 @@
 
 use dulse_s3_store::{
     auth::{
-        accounts,
-        accounts::Holder,
+        accounts::{self, Holder},
         entities,
         identities::Identities,
         role_sessions::RoleClaims,
-        roles,
-        roles::RoleChange,
+        roles::{self, RoleChange},
         service_accounts::{self, Existing},
     },
     error::{Error, Result},
     metadata::{
-        access_keys,
-        access_keys::{AccessKey, Identity, Keys, put_access_key},
+        access_keys::{self, AccessKey, Identity, Keys, put_access_key},
         keys::Table,
     },
 };

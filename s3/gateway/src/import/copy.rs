@@ -10,7 +10,10 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         encryption::{bucket_default, envelope::Sse},
-        events::{kind::Kind, outbox, outbox::Change},
+        events::{
+            kind::Kind,
+            outbox::{self, Change},
+        },
         objects::read_history,
         rows::{NULL_VERSION, Object, ObjectMetadata, Origin},
     },

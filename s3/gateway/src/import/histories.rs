@@ -8,8 +8,7 @@ use dulse_s3_store::{
     metadata::{
         codec,
         history::StoredVersion,
-        keys,
-        keys::{ObjectPath, Table},
+        keys::{self, ObjectPath, Table},
         objects,
         rows::Object,
         walk::Walk,

@@ -6,19 +6,16 @@ use dulse_s3_store::{
     data::{
         arrival::Imported,
         checksums::verify_one,
-        completion,
-        completion::{Completion, Expected, ListedPart},
+        completion::{self, Completion, Expected, ListedPart},
         write::put_part,
     },
     error::Error,
     metadata::{
         encryption::envelope::Sse,
         history::Preconditions,
-        keys,
-        keys::{ObjectPath, Table},
+        keys::{self, ObjectPath, Table},
         rows::{Object, Part, Upload},
-        uploads,
-        uploads::Parts,
+        uploads::{self, Parts},
     },
     remote::{
         description::{Description, part_count},

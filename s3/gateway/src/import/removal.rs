@@ -4,7 +4,10 @@
 //! also deny each version, and nothing is deleted before the whole bucket was listed.
 
 use dulse_s3_store::{
-    metadata::{object_lock::Governance, objects, objects::Deleter},
+    metadata::{
+        object_lock::Governance,
+        objects::{self, Deleter},
+    },
     remote::request::Request,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};

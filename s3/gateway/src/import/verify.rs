@@ -5,8 +5,12 @@ use dulse_s3_store::{
     data::{encryption::read::read_plaintext, http_needles::is_absent},
     error::{Error, Result},
     metadata::{
-        buckets, encryption::envelope, events::kind::Kind, object_lock, object_lock::Governance,
-        objects, rows::Object,
+        buckets,
+        encryption::envelope,
+        events::kind::Kind,
+        object_lock::{self, Governance},
+        objects,
+        rows::Object,
     },
     remote::{
         description::{Description, Difference},

@@ -8,8 +8,7 @@ use dulse_s3_store::{
     metadata::{
         codec::decode,
         garbage::{Garbage, QUEUES},
-        keys,
-        keys::{ObjectPath, Table},
+        keys::{self, ObjectPath, Table},
         rows::{Bucket, Metering, Object, Part, Piece, fids},
         usage::Usage,
     },

@@ -8,8 +8,8 @@ use dulse_catalog::Commit;
 use dulse_s3_store::{
     error::Result,
     metadata::{
-        codec, keys,
-        keys::{ObjectPath, Table},
+        codec,
+        keys::{self, ObjectPath, Table},
         rows::{Part, fids},
     },
 };

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use axum::body::to_bytes;
 use dulse_s3_store::{
     data::{
-        amendment,
-        amendment::SelfCopy,
-        checksums, completion,
-        completion::{Completion, ListedPart},
+        amendment::{self, SelfCopy},
+        checksums,
+        completion::{self, Completion, ListedPart},
         ingest::Payload,
         read::read,
         storage::Storage,
@@ -21,8 +20,8 @@ use dulse_s3_store::{
         events::kind::Kind,
         history::{EtagPattern, Preconditions},
         keys::ObjectPath,
-        lifecycle, object_lock,
-        object_lock::Governance,
+        lifecycle,
+        object_lock::{self, Governance},
         objects,
         rows::{ObjectMetadata, Retention, Tags, Upload, Versioning},
         store::Store,

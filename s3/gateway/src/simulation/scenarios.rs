@@ -18,8 +18,8 @@ use dulse_s3_store::{
     metadata::{
         buckets,
         clock::DAY_MS,
-        codec, keys,
-        keys::ObjectPath,
+        codec,
+        keys::{self, ObjectPath},
         objects,
         rows::{Bucket, Object, Upload},
         uploads,

@@ -7,7 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use dulse_catalog::{Catalog, Commit, CommitOutcome, FeatureLevel, MemoryCatalog};
 use dulse_s3_store::{
     data::record::Record,
-    metadata::{codec, keys, keys::Table, rows},
+    metadata::{
+        codec,
+        keys::{self, Table},
+        rows,
+    },
 };
 use dulse_shared::id::Fid;
 use futures_util::FutureExt;

@@ -5,12 +5,10 @@ use std::collections::HashMap;
 use dulse_s3_store::{
     error::Result,
     metadata::{
-        keys,
-        keys::Table,
+        keys::{self, Table},
         rows::{Bucket, Quota},
         store::Store,
-        usage,
-        usage::Usage,
+        usage::{self, Usage},
     },
 };
 use dulse_shared::{net::metrics::Metrics, wire::S3Totals};

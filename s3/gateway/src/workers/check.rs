@@ -10,10 +10,9 @@ use dulse_s3_store::{
     data::{record::Record, storage::Storage},
     error::Result,
     metadata::{
-        codec, garbage,
-        garbage::Garbage,
-        keys,
-        keys::{ObjectPath, Table},
+        codec,
+        garbage::{self, Garbage},
+        keys::{self, ObjectPath, Table},
         rows::{Object, Part, Piece},
         store::Store,
         uploads,

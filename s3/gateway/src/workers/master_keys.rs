@@ -12,8 +12,7 @@ use dulse_s3_store::{
     metadata::{
         codec::Stored,
         encryption::{
-            activation,
-            activation::{Activations, KeyState, MAX_GATEWAYS, Registration},
+            activation::{self, Activations, KeyState, MAX_GATEWAYS, Registration},
             key_file::{KeyFile, KeyVersion},
         },
         keys::Table,

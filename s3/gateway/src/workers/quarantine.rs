@@ -11,8 +11,14 @@ use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
     metadata::{
-        batches, batches::Batch, clock::Time, codec, codec::Stored, garbage::Garbage, keys,
-        keys::Table, object_lock, object_lock::Governance, outdated, restore, store::Store,
+        batches::{self, Batch},
+        clock::Time,
+        codec::{self, Stored},
+        garbage::Garbage,
+        keys::{self, Table},
+        object_lock::{self, Governance},
+        outdated, restore,
+        store::Store,
         walk::Walk,
     },
 };

@@ -7,8 +7,8 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         acl::PublicAccessBlock,
-        bucket_policies, keys,
-        keys::{ObjectPath, Table},
+        bucket_policies,
+        keys::{self, ObjectPath, Table},
         object_lock,
         rows::{Bucket, Object, Versioning},
         store::Store,

@@ -9,17 +9,15 @@ use dulse_s3_store::{
     data::{encryption::segments, storage::Storage},
     error::{Error, Result},
     metadata::{
-        codec,
-        codec::Stored,
+        codec::{self, Stored},
         encryption::envelope::Envelope,
-        garbage, keys,
-        keys::ObjectPath,
+        garbage,
+        keys::{self, ObjectPath},
         objects,
         rows::{Object, Part, Piece, Upload, fids},
         store::Store,
         transaction::Transaction,
-        uploads,
-        uploads::{CLOSED_BY_REBUILD, Parts},
+        uploads::{self, CLOSED_BY_REBUILD, Parts},
     },
 };
 use dulse_shared::id::Fid;

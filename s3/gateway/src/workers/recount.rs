@@ -9,10 +9,9 @@ use dulse_catalog::{FeatureLevel, Row};
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        buckets, codec,
-        codec::Stored,
-        keys,
-        keys::Table,
+        buckets,
+        codec::{self, Stored},
+        keys::{self, Table},
         rows::{Bucket, Metering, Object},
         store::Store,
         usage::Usage,

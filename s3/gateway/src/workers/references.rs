@@ -14,10 +14,9 @@ use dulse_s3_store::{
     data::{needles::Needle, storage::Storage},
     error::Result,
     metadata::{
-        codec, garbage,
-        garbage::Garbage,
-        keys,
-        keys::ObjectPath,
+        codec,
+        garbage::{self, Garbage},
+        keys::{self, ObjectPath},
         objects,
         rows::{Object, Part, Piece},
         store::Store,

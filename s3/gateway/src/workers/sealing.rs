@@ -3,7 +3,12 @@
 use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
-    metadata::{batches, batches::Batch, codec::Stored, keys::Table, store::Store},
+    metadata::{
+        batches::{self, Batch},
+        codec::Stored,
+        keys::Table,
+        store::Store,
+    },
 };
 
 use super::{quarantine, references::unreferenced, retained};

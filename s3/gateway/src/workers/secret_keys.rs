@@ -3,17 +3,15 @@
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        access_keys,
-        access_keys::AccessKey,
+        access_keys::{self, AccessKey},
         codec::{RowValue, Stored},
         encryption::{
             key_file::KeyVersion,
             secret_keys::{Owner, StoredSecret, sealing_version},
         },
-        events::{targets, targets::Target},
+        events::targets::{self, Target},
         identity::Entity,
-        keys,
-        keys::Table,
+        keys::{self, Table},
         store::Store,
     },
 };

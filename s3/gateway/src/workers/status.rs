@@ -3,8 +3,12 @@
 use dulse_s3_store::{
     error::Result,
     metadata::{
-        codec, codec::RowValue, garbage::Garbage, holds::Hold, keys, keys::Table, outdated,
-        restore, store::Store,
+        codec::{self, RowValue},
+        garbage::Garbage,
+        holds::Hold,
+        keys::{self, Table},
+        outdated, restore,
+        store::Store,
     },
 };
 use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};

@@ -7,7 +7,11 @@ use super::{
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        identity::{self, Dialect, Entity, IdentityKind, IdentityKind::Policy, ManagedPolicy},
+        identity::{
+            self, Dialect, Entity,
+            IdentityKind::{self, Policy},
+            ManagedPolicy,
+        },
         store::Store,
     },
 };

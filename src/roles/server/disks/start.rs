@@ -9,8 +9,7 @@ use std::{
 
 use dulse_process::{Exit, one_line};
 use dulse_routing::{
-    disks,
-    disks::{AnyMaster, LiveRoles, LocalDisks},
+    disks::{self, AnyMaster, LiveRoles, LocalDisks},
     remote::remote_masters,
 };
 use dulse_s3::GatewayConfig;

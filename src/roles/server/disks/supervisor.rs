@@ -19,8 +19,7 @@ use tokio::{
 };
 
 use super::{
-    directory,
-    directory::MASTER_DIR,
+    directory::{self, MASTER_DIR},
     discovery::name_of,
     evacuation,
     machine::{Machine, TICK},

@@ -44,8 +44,7 @@ use crate::{
     convergence::{ConvergencePlanner, Movable, Step},
     health::{Assessment, Vantage, assess},
     plan::{creation::fully_created, expiry::plan_deletions},
-    testing,
-    testing::LoneLog,
+    testing::{self, LoneLog},
 };
 
 const REPAIR_DELAY: Duration = Duration::from_secs(10);

@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use dulse_s3_store::metadata::{
-    codec, keys,
-    keys::Table,
+    codec,
+    keys::{self, Table},
     rows::{Bucket, Upload},
 };
 use dulse_shared::wire::Item;

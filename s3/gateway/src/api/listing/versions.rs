@@ -9,10 +9,8 @@ use axum::response::Response;
 use dulse_s3_store::metadata::{
     codec,
     encryption::digests,
-    keys,
-    keys::{ObjectPath, Table},
-    objects,
-    objects::Purpose,
+    keys::{self, ObjectPath, Table},
+    objects::{self, Purpose},
     rows::{Bucket, NULL_VERSION, Object},
     store::Store,
 };

@@ -5,7 +5,10 @@ use std::{io, sync::Arc};
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use dulse_s3_store::{
-    data::{checksums, checksums::Hasher, ingest::Payload},
+    data::{
+        checksums::{self, Hasher},
+        ingest::Payload,
+    },
     metadata::rows::Checksums,
 };
 use futures_util::{

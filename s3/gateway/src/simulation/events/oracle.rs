@@ -6,8 +6,7 @@ use dulse_catalog::{Commit, MemoryCatalog, counter};
 use dulse_s3_store::metadata::{
     codec,
     events::queue::Counts,
-    keys,
-    keys::{ObjectPath, Table},
+    keys::{self, ObjectPath, Table},
     rows::Bucket,
 };
 use serde_json::Value;

@@ -14,14 +14,12 @@ use dulse_s3_store::{
         events::{
             entry::Requester,
             kind::Dialect,
-            queue,
-            queue::Counts,
+            queue::{self, Counts},
             rules::Rule,
-            subscriptions, targets,
-            targets::{TargetEndpoint, TargetSettings},
+            subscriptions,
+            targets::{self, TargetEndpoint, TargetSettings},
         },
-        keys,
-        keys::ObjectPath,
+        keys::{self, ObjectPath},
         objects,
         rows::{Bucket, Upload, Versioning},
         store::Store,
@@ -40,8 +38,7 @@ use super::{
 use crate::{
     simulation::{
         backends::{Network, yield_now},
-        model,
-        model::{Attributes, Operation},
+        model::{self, Attributes, Operation},
         requests::{BUCKET, change},
         runs::Coverage,
         scheduler::{DAY, GRACE, finish},

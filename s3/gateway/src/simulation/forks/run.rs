@@ -36,8 +36,8 @@ use crate::{
     },
     workers::{
         collector::Collector,
-        lifecycle, quarantine,
-        quarantine::InProgress,
+        lifecycle,
+        quarantine::{self, InProgress},
         rebuild::{OnConflict, RebuildRun},
         references::Suspects,
     },

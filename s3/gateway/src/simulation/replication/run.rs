@@ -6,10 +6,8 @@ use dulse_catalog::Commit;
 use dulse_s3_store::metadata::{
     buckets, codec,
     events::{
-        queue,
-        queue::{Counts, PAGE_ENTRIES, Queued},
-        targets,
-        targets::{S3Endpoint, TargetEndpoint, TargetSettings},
+        queue::{self, Counts, PAGE_ENTRIES, Queued},
+        targets::{self, S3Endpoint, TargetEndpoint, TargetSettings},
     },
     history::StoredVersion,
     keys::{ObjectPath, Table},

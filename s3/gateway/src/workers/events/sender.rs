@@ -9,10 +9,8 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         events::{
-            queue,
-            queue::{Page, Queued},
-            targets,
-            targets::Target,
+            queue::{self, Page, Queued},
+            targets::{self, Target},
         },
         keys, outdated,
         store::Store,

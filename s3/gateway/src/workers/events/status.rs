@@ -4,7 +4,10 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec::Stored,
-        events::{queue, queue::Counts, targets, targets::Target},
+        events::{
+            queue::{self, Counts},
+            targets::{self, Target},
+        },
         keys,
         replication::configuration,
         store::Store,

@@ -7,8 +7,7 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         events::{listeners::Expiry, targets},
-        keys,
-        keys::Table,
+        keys::{self, Table},
         outdated,
     },
 };

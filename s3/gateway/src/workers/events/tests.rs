@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_catalog::{Commit, MemoryCatalog};
 use dulse_s3_store::metadata::{
-    events::{
-        targets,
-        targets::{Pause, TargetEndpoint, TargetSettings},
-    },
+    events::targets::{self, Pause, TargetEndpoint, TargetSettings},
     keys,
     store::Store,
 };

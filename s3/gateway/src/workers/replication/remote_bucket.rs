@@ -7,10 +7,7 @@ use dulse_s3_store::{
         access_keys::Keys,
         buckets,
         encryption::secret_keys::Owner,
-        events::{
-            targets,
-            targets::{S3Endpoint, Target},
-        },
+        events::targets::{self, S3Endpoint, Target},
         keys::ObjectPath,
         object_lock,
         rows::NULL_VERSION,

@@ -9,8 +9,7 @@ use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
-        codec,
-        codec::Stored,
+        codec::{self, Stored},
         events::{
             queue::Counts,
             targets::{Link, Scans, Target},
