@@ -86,8 +86,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         let cluster_view = ClusterView { state, topology };
         servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
         let coding = &erasure_coding;
-        let counts =
-            examine_storage(&mut report, cluster_view, marks, &layouts, coding, has_leader);
+        let counts = examine_storage(&mut report, cluster_view, marks, &layouts, coding, vantage);
         if has_leader {
             let takes_uploads =
                 uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
@@ -142,14 +141,16 @@ fn examine_storage(
     marks: &Marks,
     layouts: &Layouts,
     erasure_coding: &CodingStatus,
-    has_leader: bool,
+    vantage: &Vantage<'_>,
 ) -> volumes::Counts {
     let need = |id| match layouts.volumes.get(&id) {
         Some(volume) if !volume.holders.is_empty() => disks::Need::Replica,
         None if cluster_view.state.deleted.contains(id) => disks::Need::None,
         _ => disks::Need::LastReplica,
     };
-    let explained = replicas::examine(report, cluster_view, marks);
+    let explained =
+        replicas::examine(report, cluster_view, marks, matches!(vantage, Vantage::Leader { .. }));
+    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
     let counts =
         volumes::examine(report, cluster_view, layouts, erasure_coding, &explained, has_leader);
     report.extend(disks::findings(cluster_view.topology, need));

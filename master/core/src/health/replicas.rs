@@ -40,6 +40,7 @@ pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
     marks: &Marks,
+    is_leader: bool,
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
     let (mut explained, mut choices) = (BTreeSet::new(), Vec::new());
@@ -60,6 +61,8 @@ pub(super) fn examine(
             let is_best = best.is_some_and(|best| std::ptr::eq(best, replica));
             let cause = match replica.standing {
                 Standing::Current => continue,
+                // This master may have missed the epoch that left it out.
+                Standing::Stale if !is_leader => continue,
                 // It is about to be imported.
                 Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
                 Standing::Stale if current.is_some() => Cause::AwaitsRepair,

@@ -6,11 +6,15 @@ use dulse_master_raft::{
     cluster_state::{Command, desired::DefaultReplication},
     finding::{Verdict, named},
 };
+use dulse_protocol::heartbeat::ServerFacts;
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
-    wire::{Condition, DirReport, GatewayReport, Incarnation, Member, VolumeReport},
+    wire::{
+        Condition, DirReport, Epoch, FeatureLevel, GatewayReport, Incarnation, Member, VolumeReport,
+    },
 };
+use futures_util::FutureExt;
 
 use super::*;
 use crate::{
@@ -157,4 +161,16 @@ fn the_status_of_s3_ages_until_a_gateway_measures_it_again() {
     assert_eq!(age(), Some(205));
     hear(Some(1));
     assert_eq!(age(), Some(1));
+}
+
+#[test]
+fn only_the_leader_calls_a_replica_stale() {
+    let cluster = cluster("001", 2, &[dir(8, 1), dir(8, 1)], report(1));
+    cluster.log.propose(Command::RaiseFeatureLevel { level: FeatureLevel::MARKS }).now_or_never();
+    let facts = ServerFacts { stale: vec![(volume(1), Epoch(1))], ..ServerFacts::default() };
+    cluster.update_topology(|topology, _| ((), topology.note_replicas(server(2), &facts)));
+    let has_finding =
+        |it: Assessment| it.health.findings.iter().any(|it| it.code == "VOLUME_STALE");
+    assert!(has_finding(assessed(&cluster)));
+    assert!(!has_finding(assess(&cluster, &Vantage::Follower { reachable: &[] })));
 }
