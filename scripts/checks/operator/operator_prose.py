@@ -20,6 +20,7 @@ KEEP_MASTER = "aside, except for a directory named master"
 UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
 REMAINS = re.compile(rf"volume (\d+) on ({ADDRESS.pattern}) is not served:.*?its remaining files can be moved away")
 FOREIGN_SIDECAR = re.compile(r"(/\S+\.dulse) does not list this server as a replica.*?move that file aside")
+OTHER_CLUSTERS = re.compile(r"(/\S+)\.dat: the volume belongs to cluster .*?move only its \.dulse file aside")
 TWINS = re.compile(rf"({ADDRESS.pattern}) and ({ADDRESS.pattern}) run on copies of one data directory")
 
 
@@ -27,6 +28,9 @@ def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
     for finding in findings:
         for node in _to_be_emptied(site, finding):
             yield f"{finding.code}: move the files of {node} aside", partial(_move_files_aside, site, node)
+        for sidecar in (Path(f"{stem}.dulse") for stem in OTHER_CLUSTERS.findall(finding.text)):
+            for node in (node for node in site.nodes if sidecar.parent in node.disks and sidecar.exists()):
+                yield f"{finding.code}: import {sidecar.name} of {node}", partial(_import_volume, site, node, sidecar)
         remains = [(address, volume) for volume, address in REMAINS.findall(finding.text)]
         for address, volume in UNASSIGNED.findall(finding.text) + remains:
             for node in _at(site, [address]):
@@ -51,8 +55,12 @@ def import_copied_volumes(site: Site, refusal: str) -> None:
         holders = [node for node in site.nodes if any((disk / sidecar.name).exists() for disk in node.disks)]
         if len(holders) == 1 and sidecar.parent in holders[0].disks:
             site.note(f"    move {sidecar.name} away from {holders[0]}")
-            with site.stopped(holders[0]):
-                _move_aside(site, holders[0], [sidecar])
+            _import_volume(site, holders[0], sidecar)
+
+
+def _import_volume(site: Site, node: Node, sidecar: Path) -> None:
+    with site.stopped(node):
+        _move_aside(site, node, [sidecar])
 
 
 def stop_older_copy(site: Site, refusal: str) -> None:

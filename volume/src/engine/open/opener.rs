@@ -61,7 +61,8 @@ impl Opener {
         {
             let reason = format!(
                 "the volume belongs to cluster {found}, but the data directory belongs to cluster \
-                 {ours}: move the volume's files out of the directory"
+                 {ours}: move the volume's files out of the directory. To import it into this \
+                 cluster instead, move only its .dulse file aside, and restart the server"
             );
             return Err(OpenError::at(&name.dat(dir.path()))(reason));
         }
