@@ -190,6 +190,33 @@ fn a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writ
 }
 
 #[test]
+fn the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_server() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let mut original = machines.volume_server(1, 1).start();
+    assert!(master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    machines.upload(0, 1);
+    assert!(original.terminate().success());
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    original.restart();
+    machines.upload(0, 2);
+    original.kill9();
+    master.kill9();
+    roll_back(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    let _copy = machines.volume_server(2, 2).spawn();
+    machines.await_finding(0, "SERVER_COPY", "accept-copy");
+    machines.succeed(&["cluster", "accept-copy", &machines.volume(2), "--yes"]);
+    machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(2)));
+
+    fs::remove_file(machines.dir(1).join("dulse.json")).unwrap();
+    original.restart();
+    machines.await_finding(0, "REPLICA_SET_ASIDE", "3 files");
+}
+
+#[test]
 fn restored_masters_do_not_deny_a_volume_of_a_server_that_they_refuse() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();

@@ -31,6 +31,7 @@
 
 mod event;
 mod history;
+mod role;
 mod standing;
 mod state;
 

@@ -9,32 +9,9 @@ use dulse_shared::{
 use super::{
     event::{Action, Event, Message, MessageBody},
     history::{LogExtent, Segment},
+    role::{Access, Role, access, begins_committed, role},
     standing::{Disposal, Standing, StoredStanding},
 };
-
-/// A member's role in its epoch.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Role {
-    /// Orders the writes. It is the first member of a writable epoch.
-    Primary,
-    /// Appends what the first member sends.
-    Follower,
-    /// Catching up in a repair epoch. It becomes a follower once its log is truncated where it
-    /// diverges from the first member's.
-    Joiner,
-    /// Does not change its log.
-    Idle,
-}
-
-/// Under which condition this member may serve reads.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Access {
-    Nobody,
-    WithLease,
-    /// There never was another replica, so no lease is needed. (An old directory that is restored
-    /// after its volume was moved also believes this, until a master corrects it.)
-    Always,
-}
 
 /// What a read may return.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -177,7 +154,11 @@ impl Replica {
             log,
         };
         replica.adopt(config);
-        if replica.access == Access::Always {
+        // That also holds for such a member's files under another server's identity.
+        let was_written_alone =
+            config.members.len() == 1 && replica.log.history.newest() == Some(config.epoch);
+        if replica.access == Access::Always || (was_written_alone && !config.has_member(me.server))
+        {
             replica.committed = replica.log.end;
         }
         replica
@@ -460,41 +441,6 @@ impl Replica {
             }
             _ => {}
         }
-    }
-}
-
-/// Whether the members' entire logs count as committed when this epoch begins.
-fn begins_committed(config: &VolumeConfig) -> bool {
-    let is_repairing = matches!(config.state, VolumeState::Repairing { .. });
-    !is_repairing && config.last_writable.as_ref().is_none_or(|last| last.epoch == config.epoch)
-}
-
-fn role(me: Member, config: &VolumeConfig) -> Role {
-    let is_first = config.members.first() == Some(&me);
-    let is_member = config.members.contains(&me);
-    match config.state {
-        VolumeState::Writable if is_first => Role::Primary,
-        VolumeState::Writable if is_member => Role::Follower,
-        VolumeState::Repairing { target } if !is_first && (is_member || target == me.server) => {
-            Role::Joiner
-        }
-        _ => Role::Idle,
-    }
-}
-
-/// Only a run that was a member of the last writable epoch may serve reads: any other may have an
-/// outdated replica.
-fn access(me: Member, config: &VolumeConfig) -> Access {
-    let last = config.last_writable.as_ref();
-    let is_alone = matches!(config.members.as_slice(), [only] if only.server == me.server);
-    let was_ever_alone = config.placement.copies() == 1 || last.is_none();
-    let was_there = last.is_none_or(|last| last.members.contains(&me));
-    if is_alone && was_ever_alone && begins_committed(config) {
-        Access::Always
-    } else if was_there && config.members.contains(&me) {
-        Access::WithLease
-    } else {
-        Access::Nobody
     }
 }
 
