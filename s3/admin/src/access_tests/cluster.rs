@@ -28,7 +28,7 @@ use dulse_s3_store::{
     data::http_needles::HttpTransport,
     metadata::{access_keys::Keys, permissions::Permission},
 };
-use dulse_shared::{clock::Clock, net::server::Answer as _};
+use dulse_shared::clock::Clock;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request};
 use parking_lot::Mutex;

@@ -1,5 +1,7 @@
 //! A destination in memory, for tests.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dulse_s3_store::{
