@@ -147,6 +147,9 @@ impl Discovery {
         {
             tracing::warn!("cannot record the new addresses of masters: {error}");
         }
+        if let Err(error) = self.raft.members.remove_displaced_learners(&heard).await {
+            tracing::warn!("cannot remove a master that never finished joining: {error}");
+        }
         if membership.get_joint_config().len() > 1
             && let Err(error) = self.raft.members.finish_change().await
         {

@@ -228,6 +228,25 @@ impl Members {
         Ok(())
     }
 
+    /// Removes the learners that were to replace a voter which has returned, and was `heard` at their address.
+    pub(super) async fn remove_displaced_learners(
+        &self,
+        heard: &BTreeMap<NodeId, Peer>,
+    ) -> Result<(), Problem> {
+        let membership = self.status.membership();
+        let is_displaced = |learner: &NodeId| {
+            let mut addresses = membership.voter_ids().filter_map(|voter| heard.get(&voter));
+            !heard.contains_key(learner)
+                && addresses.any(|it| membership.get_node(learner) == Some(it))
+        };
+        let displaced: BTreeSet<NodeId> = membership.learner_ids().filter(is_displaced).collect();
+        if displaced.is_empty() {
+            return Ok(());
+        }
+        let _change = self.begin_change().await?;
+        self.change(ChangeMembers::RemoveNodes(displaced)).await
+    }
+
     /// Completes a joint membership that a previous leader left.
     pub(super) async fn finish_change(&self) -> Result<(), Problem> {
         let _change = self.begin_change().await?;

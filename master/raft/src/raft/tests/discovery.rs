@@ -1,5 +1,6 @@
 //! Masters that meet by their `--peers`: founding, lost directories, moves, changes at run time.
 
+use crate::raft::type_config::{NodeId, Peer};
 use std::{path::PathBuf, time::Duration};
 
 use dulse_shared::{
@@ -279,4 +280,18 @@ async fn a_master_with_a_past_is_not_taken_in() {
     let error = one.raft.members.add(&place.addresses[2]).await.unwrap_err();
     assert!(error.message.contains("it is unreachable"), "{error}");
     stop_all(vec![one, other]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_is_removed_once_the_voter_that_it_was_to_replace_has_returned() {
+    let place = ServerLocation::new(3);
+    let masters = place.three().await;
+    let raft =
+        eventually("a leader", || masters.iter().find(|it| it.leads()).map(|it| &it.raft)).await;
+    let learner = (NodeId::random(), Peer { address: place.addresses[1].clone() });
+    raft.members.set_learners(&[learner].into()).await.unwrap();
+    // A later commit, so that the status has the learner.
+    draw(&masters, 1).await;
+    eventually("three nodes", || (raft.status.masters().len() == 3).then_some(())).await;
+    stop_all(masters).await;
 }
