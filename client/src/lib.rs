@@ -31,25 +31,10 @@ pub use dulse_client_core::admin::catalog::S3Catalog;
 #[expect(deprecated, reason = "released names stay exported")]
 pub use dulse_client_core::admin::volume_work::WorkAt;
 #[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::Assigned;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::ClusterMasters;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::ClusterStatus;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::DiskStatus;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::MAX_NEEDLE_BYTES;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::MasterRole;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::ServerStatus;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::UnservedStatus;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::VolumeState;
-#[expect(deprecated, reason = "released names stay exported")]
-pub use dulse_client_core::deprecated::VolumeStatus;
+pub use dulse_client_core::deprecated::{
+    Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
+    ServerStatus, UnservedStatus, VolumeState, VolumeStatus,
+};
 pub use dulse_client_core::{
     admin::{
         cluster_health::{ClusterHealth, Finding, HealthyServer},
