@@ -2,8 +2,13 @@
 
 #![expect(deprecated, reason = "it prints the deprecated types")]
 
+use dulse_client_core::{
+    deprecated::{ClusterMasters, MasterRole},
+    error::ClientError,
+    files::client::Client,
+};
+
 use super::{Outcome, say, status, table::add_table};
-use crate::{Client, ClientError, ClusterMasters, MasterRole};
 
 /// Prints the cluster's health, its masters and its volume servers.
 #[deprecated(note = "use `command::status`")]
