@@ -59,6 +59,9 @@ pub struct SetAsideReplica {
     pub contents: Contents,
 }
 
+/// Part of the reason why a volume is not served, if its id means nothing in this cluster.
+pub const OF_OTHER_CLUSTER: &str = "the volume belongs to cluster";
+
 /// What an operator needs to choose between replicas. It is stored beside those that are set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Contents {

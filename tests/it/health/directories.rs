@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, fs};
 
 use super::{
     LIMIT,
-    machines::{Machines, copy_dir, roll_back, volume_of},
+    machines::{Machines, copy_dir, remove_volume, roll_back, volume_of},
+    stale_replicas::upload_beside,
 };
 use crate::{harness::eventually, http::get};
 
@@ -184,7 +185,7 @@ fn a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writ
 
     // The directory in service then has more writes, and later ones.
     machines.upload(0, 8);
-    let volume = format!("writes to volume {} that", volume_of(&files[0]));
+    let volume = format!("data of volume {} that", volume_of(&files[0]));
     let finding = machines.await_finding(0, "SERVER_COPY", &volume);
     assert_eq!(finding["commands"], serde_json::json!([]));
 }
@@ -214,6 +215,64 @@ fn the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_
     fs::remove_file(machines.dir(1).join("dulse.json")).unwrap();
     original.restart();
     machines.await_finding(0, "REPLICA_SET_ASIDE", "3 files");
+}
+
+#[test]
+fn both_replicas_keep_the_writes_that_a_restored_cluster_lacks_under_new_identities() {
+    let machines = Machines::new();
+    let master = machines.only_master().flag("--default-replication=001").start();
+    let mut all =
+        [master, machines.volume_server(1, 1).start(), machines.volume_server(2, 2).start()];
+    let first = machines.upload(0, 1);
+    let backups = tempfile::tempdir().unwrap();
+    let backup = |n: usize| backups.path().join(n.to_string());
+    all.iter_mut().rev().for_each(|server| assert!(server.terminate().success()));
+    (0..3).for_each(|n| copy_dir(&machines.dir(n), &backup(n)));
+    all.iter_mut().for_each(|server| server.restart());
+    machines.await_healthy(2);
+    // A follower learns of a commit with the next write.
+    for _ in 0..2 {
+        upload_beside(&machines, &first[0]);
+    }
+    all.iter_mut().for_each(|server| server.kill9());
+    (1..3).for_each(|n| copy_dir(&machines.dir(n), &machines.dir(n + 2)));
+    (0..3).for_each(|n| roll_back(&machines.dir(n), &backup(n)));
+    all.iter_mut().for_each(|server| server.restart());
+    // The restored masters pass the epochs that they lost.
+    for _ in 0..2 {
+        machines.await_healthy(2);
+        assert!(all[1].terminate().success());
+        all[1].restart();
+    }
+    machines.await_healthy(2);
+
+    let _newer = [3, 4].map(|n| {
+        fs::remove_file(machines.dir(n).join("dulse.json")).unwrap();
+        machines.volume_server(n, n).start()
+    });
+    for n in [3, 4] {
+        machines.await_finding(
+            0,
+            "REPLICA_SET_ASIDE",
+            &format!("{}/{}.", machines.volume(n), volume_of(&first[0])),
+        );
+    }
+}
+
+#[test]
+fn a_copy_is_not_moved_away_with_the_only_files_of_a_volume_even_without_their_sidecar() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut server = machines.volume_server(1, 1).start();
+    let files = machines.upload(0, 1);
+    assert!(server.terminate().success());
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    let volume = volume_of(&files[0]);
+    remove_volume(volume, &machines.dir(1));
+    fs::remove_file(machines.dir(2).join(format!("{volume}.dulse"))).unwrap();
+    server.restart();
+    let _copy = machines.volume_server(2, 2).spawn();
+    machines.await_finding(0, "SERVER_COPY", &format!("has its volume {volume}"));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn backed_up_pair(machines: &Machines, repair_rate: &str) -> ([Server; 3], Files
 }
 
 /// Uploads until the volume of `known` has one more file.
-fn upload_beside(machines: &Machines, known: &(String, String)) -> (String, String) {
+pub(super) fn upload_beside(machines: &Machines, known: &(String, String)) -> (String, String) {
     eventually("an upload to that volume", LIMIT, || {
         machines.upload(0, 1).pop().filter(|file| volume_of(file) == volume_of(known))
     })

@@ -291,14 +291,21 @@ impl Replica {
     /// batch.
     fn commit_stored(&mut self, actions: &mut Vec<Action>) {
         let stored = self.stored.iter().copied().fold(self.synced, LogIndex::min);
-        let is_first_commit = self.log.history.epoch_before(self.committed) != Some(self.epoch);
+        let before = self.committed;
         if self.commit(stored, actions) {
             let nothing = Segment { written: self.epoch, first: self.log.end, count: 0 };
             self.broadcast(nothing, actions);
-            // Masters that are restored may not know this epoch. Its records must not pass for an uncommitted tail.
-            if is_first_commit && self.standing.is_some() && self.access != Access::Always {
-                actions.push(Action::Fence);
-            }
+            self.store_first_commit(before, actions);
+        }
+    }
+
+    /// Masters that are restored may not know this epoch, and its records must not pass for an uncommitted tail.
+    /// `before` is the previous commit index.
+    fn store_first_commit(&self, before: LogIndex, actions: &mut Vec<Action>) {
+        let is_own = |end| self.log.history.epoch_before(end) == Some(self.epoch);
+        let is_first = !is_own(before) && is_own(self.committed);
+        if is_first && self.standing.is_some() && self.access != Access::Always {
+            actions.push(Action::Fence);
         }
     }
 
@@ -402,7 +409,9 @@ impl Replica {
             self.append(segment, actions);
             actions.push(Action::Sync);
         }
+        let before = self.committed;
         self.commit(committed.min(self.synced), actions);
+        self.store_first_commit(before, actions);
     }
 
     /// Tells a joiner where their logs diverge, and sends it all records from there on.

@@ -49,6 +49,7 @@ pub(super) fn admit(
         is_beside_master: facts.is_beside_master,
         outdated_volumes: facts.outdated_volumes.clone(),
         redundant_volumes: facts.redundant_volumes.iter().copied().collect(),
+        set_aside: facts.set_aside.iter().map(|replica| replica.volume).collect(),
     };
     // What is listed if the sender is refused.
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);

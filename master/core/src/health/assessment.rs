@@ -10,8 +10,8 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress, racks,
-    replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
+    Health, Report, copies, disks, event_targets, machines, masters, mirrors, processes, progress,
+    racks, replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
     tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
@@ -84,8 +84,11 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
-        servers::examine(&mut report, cluster_view, marks, &layouts, &masters);
+        servers::examine(&mut report, cluster_view, &layouts);
         let coding = &erasure_coding;
+        for copy in topology.copies.iter() {
+            report.add(copies::finding(cluster_view, marks, coding, copy, &masters));
+        }
         let counts = examine_storage(&mut report, cluster_view, marks, &layouts, coding, vantage);
         if has_leader {
             let takes_uploads =

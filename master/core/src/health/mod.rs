@@ -16,6 +16,7 @@ pub mod absences;
 mod assessment;
 mod assessor;
 pub mod backups;
+mod copies;
 pub(crate) mod disks;
 mod event_targets;
 pub(crate) mod forecast;

@@ -62,7 +62,7 @@ pub(super) fn examine(
             let cause = match replica.standing {
                 Standing::Current => continue,
                 // This master may have missed the epoch that left it out.
-                Standing::Stale if !is_leader => continue,
+                Standing::Stale if !is_leader && replica.has_sidecar => continue,
                 // It is about to be imported.
                 Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
                 Standing::Stale if current.is_some() => Cause::AwaitsRepair,

@@ -2,28 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use dulse_master_raft::{
-    cluster_state::marks::Marks,
-    finding::{Finding, Verdict, move_aside, named, shell_word},
-};
+use dulse_master_raft::finding::{Finding, Verdict, shell_word};
 use dulse_shared::{
     capacity::Work,
-    id::VolumeId,
     size::ByteSize,
-    wire::{DirReport, FeatureLevel, FindingCode, MasterReport, bounded_sentence},
+    wire::{DirReport, FeatureLevel, FindingCode, bounded_sentence},
 };
 
 use super::Report;
 use crate::{
     coding::ClusterView,
-    control::enrollment::level_4::{diverged, older_files},
     placement::has_left,
     plan::new_volumes::listed,
     topology::{
-        RefusedCopy, Topology, Unreachable, VolumeServer,
+        Topology, Unreachable, VolumeServer,
         contradiction::{Contradiction, Disagreement},
-        full_address, host_of,
-        replicas::{find_replicas, needed_from},
+        full_address,
+        replicas::find_replicas,
         usable_bytes,
     },
     volume_layout::Layouts,
@@ -32,13 +27,7 @@ use crate::{
 /// Contradictions quoted in their finding; the status page lists the rest.
 const MAX_CONTRADICTIONS: usize = 3;
 
-pub(super) fn examine(
-    report: &mut Report,
-    cluster_view: ClusterView<'_>,
-    marks: &Marks,
-    layouts: &Layouts,
-    masters: &[MasterReport],
-) {
+pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
     let ClusterView { state, topology } = cluster_view;
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
@@ -50,9 +39,6 @@ pub(super) fn examine(
     });
     report.extend(gone.map(|server| gone_finding(topology, server)));
     report.extend(topology.alive().filter_map(unreachable_finding));
-    report.extend(
-        topology.copies.iter().map(|copy| copy_finding(cluster_view, marks, copy, masters)),
-    );
     // With marks, the files on other servers have a finding of their own.
     let is_unassigned = |found: &Contradiction| {
         state.feature_level >= FeatureLevel::MARKS
@@ -121,104 +107,6 @@ fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
         if *is_cluster_port { "" } else { "; if only S3 is used, give all servers --s3-only" }
     );
     Some(Finding::new(FindingCode::ServerUnreachable, sentence))
-}
-
-/// A refused directory whose original runs, and that must not simply be moved away.
-fn valuable_copy_finding(
-    cluster_view: ClusterView<'_>,
-    marks: &Marks,
-    copy: &RefusedCopy,
-) -> Option<Finding> {
-    let ClusterView { state, topology } = cluster_view;
-    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
-    let fact = format!(
-        "volume server {url} is refused, because its directory has the identity of {original}"
-    );
-    let commands: Vec<_> =
-        copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
-    let separation = format!(
-        "stop {url}, run `{}` there, and start it as a new server; the status then gives the command that \
-         serves its volumes",
-        commands.join("` and `")
-    );
-    let needed = needed_from(state, topology, marks, copy);
-    if !needed.is_empty() {
-        let sentence =
-            format!("{fact}, but no server in service has its {}: {separation}", named(needed));
-        return Some(
-            Finding::new(FindingCode::ServerCopy, sentence)
-                .with_commands(commands)
-                .on_host(host_of(url)),
-        );
-    }
-    let may_be_unique =
-        |id: &VolumeId| !copy.facts.redundant_volumes.contains(id) && !state.deleted.contains(*id);
-    let unique: Vec<_> = copy.volumes.iter().copied().filter(may_be_unique).collect();
-    (!unique.is_empty()).then(|| {
-let sentence = format!(
-            "{fact}, and it may have writes to {} that the cluster lacks. If they are from a rehearsal, stop \
-             {url}. If they are wanted, {separation}",
-            named(unique)
-        );
-        Finding::new(FindingCode::ServerCopy, sentence)
-    })
-}
-
-fn copy_finding(
-    cluster_view: ClusterView<'_>,
-    marks: &Marks,
-    copy: &RefusedCopy,
-    masters: &[MasterReport],
-) -> Finding {
-    let ClusterView { state, topology } = cluster_view;
-    let has_marks = state.feature_level >= FeatureLevel::MARKS;
-    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
-    let fact =
-        format!("volume server {url} is refused, because it runs on a copy of the directory");
-    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
-    let known = topology.roster().entry(copy.server).filter(|_| !has_marks);
-    if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
-        let command = (fork.other.entry.url == *url).then_some(accept);
-        return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
-    }
-    if topology.server(copy.server).is_some_and(|server| server.is_alive) {
-        if has_marks && let Some(finding) = valuable_copy_finding(cluster_view, marks, copy) {
-            return finding;
-        }
-        let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
-        // An earlier release does not say, and a master of another process may be in there too.
-        let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
-        if copy.facts.is_beside_master || has_master {
-            let sentence = format!(
-                "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
-                 directory named master; {reversed}",
-                copy.dirs.join(" and ")
-            );
-            return Finding::new(FindingCode::ServerCopy, sentence);
-        }
-        let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
-        let sentence = format!(
-            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there; {reversed}",
-            commands.join("` and `")
-        );
-        let finding = Finding::new(FindingCode::ServerCopy, sentence);
-        return finding.with_commands(commands).on_host(host_of(url));
-    }
-    if let Some(newer) = topology.copies.newer_than(copy) {
-        let sentence = format!(
-            "{fact} that last ran at {original}, and {} runs on a newer one: stop {url}, unless you \
-             can start it on the original",
-            newer.entry.url
-        );
-        return Finding::new(FindingCode::ServerCopy, sentence);
-    }
-    let sentence = older_files(copy).unwrap_or_else(|| {
-        format!(
-            "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
-             permanently lost"
-        )
-    });
-    Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
 }
 
 /// A full disk is ordinary while others take the uploads. It is a risk once its reserve is gone too.

@@ -27,6 +27,7 @@ pub struct DirectoryFacts {
     pub(crate) outdated_volumes: Vec<VolumeId>,
     /// Those of which a member has every record.
     pub(crate) redundant_volumes: BTreeSet<VolumeId>,
+    pub(crate) set_aside: BTreeSet<VolumeId>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -38,8 +39,8 @@ pub struct RefusedCopy {
     /// The paths of its data directories.
     pub dirs: Vec<String>,
     pub(crate) facts: DirectoryFacts,
-    /// Those that were ever written. A refused server sends only full reports.
-    pub volumes: Vec<VolumeId>,
+    /// Those of which it has files, unless they are known to be empty. A refused server sends only full reports.
+    pub volumes: BTreeSet<VolumeId>,
     last_seen: BootTime,
 }
 
@@ -58,8 +59,12 @@ impl RefusedCopy {
     pub fn of(heartbeat: &Heartbeat, claim: &Claim, facts: DirectoryFacts, now: BootTime) -> Self {
         let written =
             heartbeat.volumes.iter().filter(|it| heartbeat.since == 0 && !it.was_never_written());
+        let mut volumes = facts.set_aside.clone();
+        volumes.extend(written.map(|report| report.id));
+        volumes.extend(heartbeat.foreign.iter().map(|file| file.id));
+        volumes.extend(heartbeat.unserved.iter().map(|file| file.id));
         Self {
-            volumes: written.map(|report| report.id).collect(),
+            volumes,
             server: heartbeat.server,
             entry: entry_of(heartbeat, claim),
             claim: claim.clone(),

@@ -6,7 +6,10 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use dulse_protocol::marks::{Mark, VolumeMark};
+use dulse_protocol::{
+    marks::{Mark, VolumeMark},
+    replicas::OF_OTHER_CLUSTER,
+};
 use dulse_shared::{
     id::{ClusterId, LogIndex},
     wire::{Condition, Epoch, FeatureLevel, Member, ReadOnlyReason, VolumeConfig, VolumeState},
@@ -60,9 +63,9 @@ impl Opener {
             && ours != found
         {
             let reason = format!(
-                "the volume belongs to cluster {found}, but the data directory belongs to cluster \
-                 {ours}: move the volume's files out of the directory. To import it into this \
-                 cluster instead, move only its .dulse file aside, and restart the server"
+                "{OF_OTHER_CLUSTER} {found}, but the data directory belongs to cluster {ours}: move its \
+                 files out of the directory, and keep them for `dulse export`. If this cluster never had \
+                 that id, move only its .dulse file aside and restart, to import it"
             );
             return Err(OpenError::at(&name.dat(dir.path()))(reason));
         }
@@ -86,9 +89,10 @@ impl Opener {
             stub.follow(&sidecar.config);
         }
         let volume = self.assemble(dir, &files, sidecar, facts, recovered);
-        if FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
-            let stored = read_standing(&**dir.files(), dir.path(), name);
-            let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
+        let stored = read_standing(&**dir.files(), dir.path(), name);
+        let stored = stored.map_err(OpenError::at(&name.sidecar(dir.path())))?;
+        // A directory with a new identity does not know its level yet.
+        if stored.is_some() || FeatureLevel(dir.identity().version) >= FeatureLevel::MARKS {
             recover_standing(&volume, stored.unwrap_or_default());
         }
         for stray in stray_names(name) {

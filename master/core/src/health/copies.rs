@@ -1,0 +1,140 @@
+//! Findings about servers that are refused because they run on a copy of another's directory.
+
+use dulse_master_raft::{
+    cluster_state::marks::Marks,
+    finding::{Finding, move_aside, named, shell_word},
+};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{CodingStatus, FeatureLevel, FindingCode, MasterReport, ShardState},
+};
+
+use crate::{
+    coding::ClusterView,
+    control::enrollment::level_4::{diverged, older_files},
+    topology::{RefusedCopy, has_healthy_replica, host_of, replicas::needed_from},
+};
+
+/// The volumes of which a copy may have the last intact data.
+fn at_stake(
+    cluster_view: ClusterView<'_>,
+    coding: &CodingStatus,
+    copy: &RefusedCopy,
+) -> Vec<VolumeId> {
+    let ClusterView { state, topology } = cluster_view;
+    let is_intact = |id: VolumeId| {
+        let mut members = state.volume(id).into_iter().flat_map(|it| topology.reports_of(it));
+        members.any(|(server, report)| has_healthy_replica(server, id) && !report.has_bad_needles)
+    };
+    let is_spare = |id: &VolumeId| {
+        state.deleted.contains(*id) || (copy.facts.redundant_volumes.contains(id) && is_intact(*id))
+    };
+    let mut ids = copy.facts.set_aside.clone();
+    ids.extend(copy.volumes.iter().filter(|id| !is_spare(id)));
+    let degraded = coding
+        .volumes
+        .iter()
+        .filter(|it| it.shards.iter().any(|shard| shard.state != ShardState::Intact));
+    let configs = degraded.filter_map(|volume| state.volume(volume.id));
+    ids.extend(configs.filter(|config| config.has_shard_on(copy.server)).map(|config| config.id));
+    ids.into_iter().collect()
+}
+
+/// A refused directory whose original runs, and that must not simply be moved away.
+fn valuable_copy_finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    coding: &CodingStatus,
+    copy: &RefusedCopy,
+) -> Option<Finding> {
+    let ClusterView { state, topology } = cluster_view;
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact = format!(
+        "volume server {url} is refused, because its directory has the identity of {original}"
+    );
+    let commands: Vec<_> =
+        copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
+    let separation = format!(
+        "stop {url}, run `{}` there, and start it as a new server; the status then gives the command that \
+         serves its volumes",
+        commands.join("` and `")
+    );
+    let needed = needed_from(state, topology, marks, copy);
+    if !needed.is_empty() {
+        let sentence =
+            format!("{fact}, but no server in service has its {}: {separation}", named(needed));
+        return Some(
+            Finding::new(FindingCode::ServerCopy, sentence)
+                .with_commands(commands)
+                .on_host(host_of(url)),
+        );
+    }
+    let unique = at_stake(cluster_view, coding, copy);
+    (!unique.is_empty()).then(|| {
+let sentence = format!(
+            "{fact}, and it may have data of {} that the cluster lacks. If that is from a rehearsal, stop \
+             {url}. If it is wanted, {separation}",
+            named(unique)
+        );
+        Finding::new(FindingCode::ServerCopy, sentence)
+    })
+}
+
+pub(super) fn finding(
+    cluster_view: ClusterView<'_>,
+    marks: &Marks,
+    coding: &CodingStatus,
+    copy: &RefusedCopy,
+    masters: &[MasterReport],
+) -> Finding {
+    let ClusterView { state, topology } = cluster_view;
+    let has_marks = state.feature_level >= FeatureLevel::MARKS;
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact =
+        format!("volume server {url} is refused, because it runs on a copy of the directory");
+    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let known = topology.roster().entry(copy.server).filter(|_| !has_marks);
+    if let Some(fork) = known.and_then(|known| topology.copies.fork(copy, known)) {
+        let command = (fork.other.entry.url == *url).then_some(accept);
+        return Finding::new(FindingCode::ServerCopy, diverged(copy, &fork)).with_commands(command);
+    }
+    if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+        if has_marks && let Some(finding) = valuable_copy_finding(cluster_view, marks, coding, copy)
+        {
+            return finding;
+        }
+        let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
+        // An earlier release does not say, and a master of another process may be in there too.
+        let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
+        if copy.facts.is_beside_master || has_master {
+            let sentence = format!(
+                "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
+                 directory named master; {reversed}",
+                copy.dirs.join(" and ")
+            );
+            return Finding::new(FindingCode::ServerCopy, sentence);
+        }
+        let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
+        let sentence = format!(
+            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there; {reversed}",
+            commands.join("` and `")
+        );
+        let finding = Finding::new(FindingCode::ServerCopy, sentence);
+        return finding.with_commands(commands).on_host(host_of(url));
+    }
+    if let Some(newer) = topology.copies.newer_than(copy) {
+        let sentence = format!(
+            "{fact} that last ran at {original}, and {} runs on a newer one: stop {url}, unless you \
+             can start it on the original",
+            newer.entry.url
+        );
+        return Finding::new(FindingCode::ServerCopy, sentence);
+    }
+    let sentence = older_files(copy).unwrap_or_else(|| {
+        format!(
+            "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
+             permanently lost"
+        )
+    });
+    Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
+}
