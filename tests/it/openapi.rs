@@ -79,8 +79,7 @@ impl Visit<'_> for AxumRoutes {
                 assert!(!methods.is_empty(), "cannot tell the methods of {path}");
                 self.routes.extend(methods.into_iter().map(|method| (path.clone(), method)));
             }
-            // A parameter is the other file's router.
-            "merge" => self.merged.extend(called(&call.args[0]).into_iter().next()),
+            "merge" => self.merged.push(called(&call.args[0]).remove(0)),
             name @ ("nest" | "nest_service" | "route_service") => panic!("cannot follow {name}"),
             _ => {}
         }
@@ -93,7 +92,8 @@ fn master_routes() -> BTreeSet<(String, String)> {
     for path in ["master/core/src/http/routes.rs", "master/admin/src/http/page_routes.rs"] {
         let text = source(path);
         found.visit_file(&syn::parse_file(&text).unwrap());
-        for name in found.merged.drain(..) {
+        // That parameter is the second file's router.
+        for name in found.merged.drain(..).filter(|name| name != "administration") {
             assert!(text.contains(&format!("fn {name}(")), "move the routes of {name} to {path}");
         }
     }

@@ -207,13 +207,13 @@ fn the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_
     master.kill9();
     roll_back(&machines.dir(0), &machines.dir(3));
     master.restart();
-    let _copy = machines.volume_server(2, 2).spawn();
-    machines.await_finding(0, "SERVER_COPY", "accept-copy");
-    machines.succeed(&["cluster", "accept-copy", &machines.volume(2), "--yes"]);
-    machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(2)));
-
-    fs::remove_file(machines.dir(1).join("dulse.json")).unwrap();
+    copy_dir(&machines.dir(1), &machines.dir(4));
+    roll_back(&machines.dir(1), &machines.dir(2));
     original.restart();
+    machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(1)));
+
+    fs::remove_file(machines.dir(4).join("dulse.json")).unwrap();
+    let _newer = machines.volume_server(4, 4).start();
     machines.await_finding(0, "REPLICA_SET_ASIDE", "3 files");
 }
 
