@@ -1,8 +1,8 @@
 //! Operator commands, which only the leader serves. A command validates its request and commits the intent. The
 //! loops in `control` and `coding` then copy the data, so the work survives a change of leader.
 //!
-//! `dispatch` is the entry point for commands on replicas, servers and collections, and `coding` for erasure
-//! coding. `actions` adds previews and progress to them, for the admin pages.
+//! `dispatch` is the entry point for commands on replicas, servers and collections. `actions` adds previews
+//! and progress to them, for the admin pages.
 
 pub(crate) mod actions;
 pub mod colocation;

@@ -41,7 +41,7 @@ pub struct GrowCall {
     #[serde(rename = "wish")]
     pub location: LocationFilter,
     pub volumes: usize,
-    /// As in [`AssignRequest`].
+    /// As in `AssignRequest`.
     #[serde(default)]
     pub follows_default: bool,
 }

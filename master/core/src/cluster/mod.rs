@@ -1,9 +1,9 @@
 //! This master's knowledge of the cluster, which every loop and route shares as a [`Cluster`].
 //!
 //! - `handle`: the replicated state, the topology and the layouts built from both, within `rebuild_budget`.
-//! - `log`: reads and proposes changes to the replicated state. `forward`: takes a request to the leader.
+//! - `forward`: takes a request to the leader.
 //! - `deaths`: ends the wait for a volume server that was declared dead.
-//! - `leases`, `key_range`: what the leader grants from memory.
+//! - `leases`: the read leases that the leader grants from memory.
 //! - `boards`, `events`, `activity`: what the loops publish.
 //! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
 //! - `volume_ids`: skips the ids that a lost history may have used.

@@ -64,7 +64,7 @@ impl Watches {
         Self { cluster, peers, tasks, permits: Arc::new(Semaphore::new(MAX_WATCHES)) }
     }
 
-    /// Responds once there is an update for the server, after [`HOLD`], or when this master stops.
+    /// Responds once there is an update for the server, after `HOLD`, or when this master stops.
     pub async fn hold(&self, watch: Watch) -> Result<WatchAnswer, Problem> {
         let _permit = self.permits.try_acquire().map_err(|_| {
             let message = format!(

@@ -1,4 +1,4 @@
-//! The master's routes: the client API and status pages on the public port, and the cluster port.
+//! The master's routes for clients and servers, and its status as JSON.
 //!
 //! Handlers parse, call the layers below and render. They decide nothing. Errors are `Problem`s,
 //! which the listener turns into responses.

@@ -4,7 +4,7 @@
 //! ten thousand small collections are a normal load. It grows when no volume is writable, and ahead
 //! of need when its volumes are nearly full, counting both reported and recently assigned bytes.
 //! Assigned fids may never be used, so those alone grow a layout only up to a limit. A busy layout
-//! gets volumes on every server: see [`idle_server`]. [`newcomers`] get theirs at once.
+//! gets volumes on every server: see `idle_server`. `newcomers` get theirs at once.
 
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{

@@ -1,10 +1,10 @@
 //! The embedded catalog: ordered rows, the same on every master.
 //!
-//! Commits are entries of the Raft log. [`state`] applies them in memory, and [`persist`] later flushes
+//! Commits are entries of the Raft log. `state` applies them in memory, and `persist` later flushes
 //! them to `catalog.redb` ([`file`]), always up to one log position. A start replays the log from there.
 //!
-//! Every read of the file is verified ([`view`]). A damaged catalog serves and decides nothing until it
-//! is replaced by another master's ([`transfer`]) or, as a last resort, salvaged ([`salvage`]).
+//! Every read of the file is verified (`view`). A damaged catalog serves and decides nothing until it
+//! is replaced by another master's (`transfer`) or, as a last resort, salvaged (`salvage`).
 
 mod checked_file;
 mod commit_size;

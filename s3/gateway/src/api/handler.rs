@@ -23,7 +23,7 @@ pub struct Route {
 pub enum Handler {
     /// The request has no body.
     Plain(Plain),
-    /// The body is in [`Context::document`].
+    /// The body is in `Context::document`.
     Xml(Plain),
     Upload(WithBody<Payload>),
     Policy(WithBody<Vec<u8>>),

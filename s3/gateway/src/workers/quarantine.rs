@@ -2,7 +2,7 @@
 //!
 //! A needle leaves quarantine only by a commit that claims its row: a rebuild's or a purge's. A row may be
 //! stale, so both first confirm that its needle is still unreferenced. What is known to be garbage has no
-//! row here: see [`super::retained`].
+//! row here: see `retained`.
 
 use std::collections::{HashMap, HashSet};
 

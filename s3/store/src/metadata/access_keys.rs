@@ -232,7 +232,7 @@ pub async fn all(catalog: &dyn Catalog) -> Result<Vec<(String, AccessKey)>> {
 
 /// All access keys, in order, with the built-in permissions of their users. Policies are not shown.
 ///
-/// A secret that is stored encrypted is empty here. [`dulse_s3_admin::access_admin::AccessAdmin`] can decrypt it.
+/// A secret that is stored encrypted is empty here. `AccessAdmin` can decrypt it.
 pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Identity)>, Problem> {
     let mut listed = Vec::new();
     for (access_key, row) in all(catalog).await? {
@@ -244,7 +244,7 @@ pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Iden
 
 /// Creates or replaces an access key that is its own user.
 ///
-/// It fails once secrets are stored encrypted: use [`dulse_s3_admin::access_admin::AccessAdmin`] with the key file then.
+/// It fails once secrets are stored encrypted: use `AccessAdmin` with the key file then.
 pub async fn put_access_key(
     catalog: &dyn Catalog,
     access_key: &str,

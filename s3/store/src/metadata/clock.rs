@@ -1,7 +1,7 @@
 //! Trusted time: a persisted time that advances no faster than the monotonic clock. Pure.
 //!
 //! Retention, lifecycle rules and garbage collection go by it, so that a wall clock which jumps ahead
-//! deletes nothing. It leaps in three cases only: over downtime of at most [`MAX_DOWNTIME_MS`], when two
+//! deletes nothing. It leaps in three cases only: over downtime of at most `MAX_DOWNTIME_MS`, when two
 //! machines' wall clocks agree, and when an operator confirms a clock.
 
 use std::time::Duration;

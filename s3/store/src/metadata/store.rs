@@ -85,7 +85,7 @@ impl Store {
         Self { catalog, shared: Arc::new(shared), requester: None }
     }
 
-    /// The same store behind a [`BucketScope`].
+    /// The same store behind a `BucketScope`.
     pub fn confined_to(&self, name: &str, bucket: &Bucket, revision: Option<u64>) -> Self {
         let catalog = Arc::new(BucketScope::new(self.catalog.clone(), name, bucket, revision));
         Self { catalog, shared: self.shared.clone(), requester: None }

@@ -9,7 +9,7 @@
 //! - [`directory`], [`monitor`]: whether a disk works, and when an empty one is a replacement.
 //! - [`supervisor`]: starts, stops and restarts each role.
 //! - [`evacuation`]: how a master leaves a drained disk.
-//! - [`routing`]: which role gets a request.
+//! - [`dulse_routing::disks`]: which role gets a request.
 //! - [`maintenance`]: reports failed disks, and refills replaced ones.
 
 mod directory;
