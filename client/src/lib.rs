@@ -25,6 +25,8 @@
 pub mod backup;
 #[cfg(feature = "commands")]
 pub mod command;
+#[cfg(doctest)]
+mod guide;
 
 #[cfg(feature = "commands")]
 pub use dulse_client_core::admin::catalog::S3Catalog;

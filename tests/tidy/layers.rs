@@ -26,7 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "contract",
         ],
     ),
-    ("client/src/", &["command", "backup"]),
+    ("client/src/", &["guide", "command", "backup"]),
     ("client/backup/directory/src/", &[]),
     (
         "client/backup/rounds/src/",

@@ -47,11 +47,6 @@ const MAX_RESPONSE_BYTES: usize = 4 << 10;
 const REPAIR_LIMIT: Duration = Duration::from_secs(30);
 const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 
-/// Compiles the manual's example as a documentation test.
-#[cfg(doctest)]
-#[doc = include_str!("../../../../docs/rust-client.md")]
-struct Guide;
-
 /// A client for one cluster. Cheap to clone; clones share connection pools and caches.
 #[derive(Clone, Debug)]
 pub struct Client {
