@@ -144,7 +144,9 @@ def import_users(comparison: Comparison, dulse: Dulse, destination: Server) -> s
     expect.contains("the first import", first_output, "policy writeonly: copied as minio-writeonly")
     before = identities()
     second, second_output = run_import()
-    expect.equal("the second import", second, [f"{line.partition(':')[0]}: unchanged" for line in first])
+    # A notice describes the policy, so every import repeats it.
+    repeated = [line if ": stricter than" in line else f"{line.partition(':')[0]}: unchanged" for line in first]
+    expect.equal("the second import", second, repeated)
     untimed = [re.sub(r'"timestamp":"[^"]*"', "", str(listings)) for listings in (identities(), before)]
     expect.equal("the identities after the second import", *untimed)
     comparison.compare_decisions("after the import", destination, comparison.everything())
