@@ -7,18 +7,21 @@ import http.client
 import re
 import urllib.parse
 
+from servers import connection_to
+
 REGION = "us-east-1"
 
 
 class S3:
-    """A caller of one gateway, `host:port`."""
+    """A caller of one gateway, `host:port`. `tls` is an SSL context."""
 
-    def __init__(self, address, access_key, secret_key):
+    def __init__(self, address, access_key, secret_key, tls=None):
         self.address, self.access_key, self.secret_key = address, access_key, secret_key
+        self.tls = tls
 
     def at(self, address):
         """The same caller at another gateway."""
-        return S3(address, self.access_key, self.secret_key)
+        return S3(address, self.access_key, self.secret_key, self.tls)
 
     def links(self, method, paths, query="", hours=24):
         """Targets `path?query` that are signed for everybody, one for each path, without the first slash."""
@@ -45,25 +48,25 @@ class S3:
             key = hmac.new(key, part.encode(), hashlib.sha256).digest()
         return key
 
-    def call(self, method, path, body=b"", headers=None, query="", timeout=60):
+    def call(self, method, path, body=b"", headers=None, query="", timeout=60, sha256=None):
         """One request on its own connection: (status, headers, body). Whoever cannot be reached is an OSError."""
         now = datetime.datetime.now(datetime.timezone.utc)
         date, stamp = now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ")
         signed = {name.lower(): value for name, value in (headers or {}).items()}
-        signed |= {"host": self.address, "x-amz-date": stamp, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
+        payload = sha256 or "UNSIGNED-PAYLOAD"
+        signed |= {"host": self.address, "x-amz-date": stamp, "x-amz-content-sha256": payload}
         names = ";".join(sorted(signed))
         lines = "".join(f"{name}:{signed[name]}\n" for name in sorted(signed))
         path = "/" + urllib.parse.quote(path, safe="/-_.~")
         query = _query(dict(urllib.parse.parse_qsl(query, keep_blank_values=True)))
-        request = f"{method}\n{path}\n{query}\n{lines}\n{names}\nUNSIGNED-PAYLOAD"
+        request = f"{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}"
         scope = f"{date}/{REGION}/s3/aws4_request"
         text = f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
         signature = hmac.new(self._key(date), text.encode(), hashlib.sha256).hexdigest()
         signed["authorization"] = (
             f"AWS4-HMAC-SHA256 Credential={self.access_key}/{scope}, SignedHeaders={names}, Signature={signature}"
         )
-        host, port = self.address.rsplit(":", 1)
-        connection = http.client.HTTPConnection(host, int(port), timeout=timeout)
+        connection = connection_to(self.address, timeout, self.tls)
         try:
             connection.request(method, f"{path}?{query}" if query else path, body=body, headers=signed)
             response = connection.getresponse()

@@ -9,6 +9,7 @@ import json
 import os
 import random
 import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -40,10 +41,16 @@ def _is_free(port):
     return True
 
 
-def request(address, method, path, body=None, headers=None, timeout=60):
-    """One request on its own connection: (status, headers, body)."""
+def connection_to(address: str, timeout: float, tls: ssl.SSLContext | None) -> http.client.HTTPConnection:
     host, port = address.rsplit(":", 1)
-    connection = http.client.HTTPConnection(host, int(port), timeout=timeout)
+    if tls:
+        return http.client.HTTPSConnection(host, int(port), timeout=timeout, context=tls)
+    return http.client.HTTPConnection(host, int(port), timeout=timeout)
+
+
+def request(address, method, path, body=None, headers=None, timeout=60, tls=None):
+    """One request on its own connection: (status, headers, body)."""
+    connection = connection_to(address, timeout, tls)
     try:
         connection.request(method, path, body=body, headers=headers or {})
         response = connection.getresponse()
@@ -52,9 +59,9 @@ def request(address, method, path, body=None, headers=None, timeout=60):
         connection.close()
 
 
-def get_json(address, path, timeout=60):
+def get_json(address, path, timeout=60, tls=None):
     """The JSON body of a GET that must succeed."""
-    status, _, body = request(address, "GET", path, timeout=timeout)
+    status, _, body = request(address, "GET", path, timeout=timeout, tls=tls)
     if status != 200:
         raise ScriptError(f"GET http://{address}{path}: {status} {body[:200]!r}")
     return json.loads(body)
