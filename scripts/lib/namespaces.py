@@ -5,9 +5,11 @@ refused and nothing arrives. Needs root. All names begin with the id of this pro
 them.
 """
 
+import contextlib
 import ctypes
 import os
 import subprocess
+from collections.abc import Iterator
 
 from servers import ScriptError
 
@@ -55,6 +57,17 @@ class Network:
         with open(f"/run/netns/{self.members[name][0]}", encoding="ascii") as namespace:
             if LIBC.setns(namespace.fileno(), CLONE_NEWNET) != 0:
                 raise ScriptError(f"cannot enter the namespace of {name}: {os.strerror(ctypes.get_errno())}")
+
+    @contextlib.contextmanager
+    def inside(self, name: str) -> Iterator[None]:
+        """Puts the calling thread into a namespace, and back. Sockets stay where they were created."""
+        with open("/proc/thread-self/ns/net", encoding="ascii") as previous:
+            self.enter(name)
+            try:
+                yield
+            finally:
+                if LIBC.setns(previous.fileno(), CLONE_NEWNET) != 0:
+                    raise ScriptError(f"cannot leave the namespace of {name}: {os.strerror(ctypes.get_errno())}")
 
     def cut(self, sender, receiver):
         """Nothing that `sender` sends reaches `receiver`."""

@@ -49,9 +49,21 @@ def latency(network: Network, names: list[str], round_trip_ms: float) -> Iterato
 def limit_rate(network: Network, name: str, mbit_per_s: int) -> None:
     """Limits both directions of a host's link to the bridge."""
     bucket = ("root", "tbf", "rate", f"{mbit_per_s}mbit", "burst", "128k", "latency", "50ms")
-    port = f"port{list(network.members).index(name) + 1}"
-    for namespace, device in ((network.bridge, port), (network.members[name][0], "eth0")):
+    for namespace, device in _link_ends(network, name):
         run("tc", "-n", namespace, "qdisc", "replace", "dev", device, *bucket)
+
+
+def shape_rate(network: Network, name: str, mbit_per_s: int) -> None:
+    """Like `limit_rate`, but with htb, whose long queue drops no packet of a few TCP streams."""
+    rate = ("rate", f"{mbit_per_s}mbit", "burst", "64k", "cburst", "64k", "quantum", "65536")
+    for namespace, device in _link_ends(network, name):
+        run("tc", "-n", namespace, "qdisc", "add", "dev", device, "root", "handle", "1:", "htb", "default", "1")
+        run("tc", "-n", namespace, "class", "add", "dev", device, "parent", "1:", "classid", "1:1", "htb", *rate)
+
+
+def _link_ends(network: Network, name: str) -> list[tuple[str, str]]:
+    """The namespace and the device of each."""
+    return [(network.bridge, f"port{list(network.members).index(name) + 1}"), (network.members[name][0], "eth0")]
 
 
 def received_bytes(network: Network, name: str) -> int:
