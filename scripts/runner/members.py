@@ -90,7 +90,7 @@ BENCHMARKS_COMPARED = (
     "many-collections",
     "needle-map",
     "pages --only night --only many-volumes",
-    "peers --systems dulse",
+    "peers --systems dulse --idle-seconds 1",
     "repair-rate",
     "restart-million",
     "s3-import benchmark",

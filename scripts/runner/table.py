@@ -207,7 +207,7 @@ GROUPS = {
             "bench/peers/peers.py",
             Small("--systems dulse --workloads submit,s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
             WRK,
-            f"root micromamba {POSTGRES}",
+            f"root micromamba tc strace openssl {POSTGRES}",
         ),
         "s3-access-cost": Check(
             "bench/peers/access_cost.py",

@@ -1,5 +1,6 @@
 """The requests of the S3 and fid workloads. Every upload creates an object, and GETs read only acknowledged ones."""
 
+import math
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -126,6 +127,41 @@ class S3Client(Client):
 class OneGatewayClient(S3Client):
     def gateways(self) -> list[S3]:
         return [self.store.client()]
+
+
+class LoneClient(S3Client):
+    """One request at a time, and equally many at each gateway, so that it does not matter which server leads."""
+
+    # For each gateway and each second of a round.
+    REQUESTS = {"PUT": 200, "GET": 500}
+
+    def run(self, method: str, seconds: float) -> Round:
+        if method == "GET" and not self.written:
+            raise ScriptError("no objects to read, because every PUT round failed")
+        if method == "GET" and not self.working_set:
+            self._warm()
+        count, gateways = math.ceil(self.REQUESTS[method] * seconds), self.gateways()
+        shares = [
+            self.new_names(count) if method == "PUT" else random.choices(self.working_set, k=count) for _ in gateways
+        ]
+        limit_s = TIMEOUT_S * max(seconds, 1)
+        loads = [
+            Load(gateway.address, method, list(gateway.links(method, names)), self.size_bytes, 1, limit_s, once=True)
+            for gateway, names in zip(gateways, shares, strict=True)
+        ]
+        result, _ = measure_each(self.store, loads, in_turn=True)
+        if result.requests != count * len(loads):
+            result.errors.append(f"only {result.requests} of {count * len(loads)} requests were answered")
+        if method == "PUT" and not result.errors:
+            self.written += (name for names in shares for name in names)
+        return result
+
+    def _warm(self) -> None:
+        """On one connection too: a burst would leave the servers with threads and connections to spare."""
+        self.working_set = self.written[-self.REQUESTS["GET"] :]
+        for gateway in self.gateways():
+            targets = list(gateway.links("GET", self.working_set))
+            send(Load(gateway.address, "GET", targets, self.size_bytes, 1, TIMEOUT_S, once=True))
 
 
 class FidClient(Client):

@@ -1,13 +1,11 @@
 """One round of load on one store: what it cost, and whether every response was correct."""
 
-import contextlib
 import itertools
 import json
 import math
 import os
 import random
 import shutil
-import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -86,13 +84,14 @@ def measure(store: Store, *loads: Load) -> Round:
     return measure_each(store, loads)[0]
 
 
-def measure_each(store: Store, loads: Sequence[Load]) -> tuple[Round, list[Delivery]]:
-    """Sends the loads together. They differ only in their addresses, targets and connections."""
+def measure_each(store: Store, loads: Sequence[Load], in_turn: bool = False) -> tuple[Round, list[Delivery]]:
+    """Sends the loads together or in turn. They differ only in their addresses, targets and connections."""
     leader, meter, load = store.leader(), Meter(store), loads[0]
-    reports = _run_together(loads)
+    reports = [_run_together([each])[0] for each in loads] if in_turn else _run_together(loads)
     requests = sum(report["requests"] for report in reports)
-    seconds, p99_ms = (max(report[name] for report in reports) for name in ("elapsed", "p99_ms"))
-    result = meter.finish(requests, load.size_bytes, seconds, p99_ms)
+    elapsed, p99_ms = [report["elapsed"] for report in reports], max(report["p99_ms"] for report in reports)
+    result = meter.finish(requests, load.size_bytes, sum(elapsed) if in_turn else max(elapsed), p99_ms)
+    result.mean_ms = 1e3 * sum(report["busy_seconds"] for report in reports) / max(requests, 1)
     for each, report in zip(loads, reports, strict=True):
         # After the round, because it brings an object into the page cache.
         min_response_bytes = _spot_check(each) if each.method == "GET" and not each.marker else 0
@@ -181,17 +180,3 @@ def _errors(report: Any, min_response_bytes: int) -> Iterator[str]:
         yield f"{report['errors']} socket errors or timeouts"
     if not report["elapsed"] or not report["requests"]:
         yield f"requests were still in flight {TIMEOUT_S} s after the round"
-
-
-@contextlib.contextmanager
-def profiled(store: Store, output: Path) -> Iterator[None]:
-    """Samples the store's processes with perf."""
-    pids = ",".join(str(process.pid) for process in store.processes)
-    # perf starts cat once it is recording, and stops when cat exits.
-    command = ["perf", "record", "--quiet", "-F", "4999", "-o", str(output), "-p", pids, "--", "cat"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as perf:
-        assert perf.stdin and perf.stdout
-        perf.stdin.write(b"\n")
-        if not perf.stdout.readline():
-            raise ScriptError("perf record failed: check kernel.perf_event_paranoid")
-        yield

@@ -1,23 +1,29 @@
 """The workloads of `peers`: which systems each one deploys, and which requests they get."""
 
+import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from clients import FidClient, OneGatewayClient, S3Client, SubmitClient
+from clients import FidClient, LoneClient, OneGatewayClient, S3Client, SubmitClient
 from cold_ranges import RANGE_BYTES, ColdRanges
+from counted_uploads import SIGNED_CASE, TLS_CASE, CountedUploads
 from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
 from first_reads import read_cold, read_fresh
 from gateway_scaling import BatchCounter, Gateways, slow_database
+from idle import counting_idle_writes, measure_idle_cpu
 from large_object import Location, put_in_parts, put_needle, put_whole
+from limited_links import LINK_PUT, LINK_SUBMIT, LINKED_STORES, LoneUploads, linked_network
 from metadata_copy import COPIED_BYTES, MetadataCopy
 from results import DATABASE_GATEWAYS, DULSE_BUILDS, KIB, MIB, Case, Round
 from schedule import Schedule
+from slow_syncs import SYNCS_CASE, SlowSyncClient, SlowSyncDulse
 from store import Store
 from systems import STORES
+from tls_stores import TLS_STORES
 from uploads import MEMORY_CASE, measure_uploads
 
-S3_STORES = {name: kind for name, kind in STORES.items() if name != "first-release"}
+S3_STORES = {name: kind for name, kind in STORES.items() if name not in ("first-release", "garage-sync")}
 OWN_STORES = {name: STORES[name] for name in ("dulse", "before")}
 FID_STORES = {name: STORES[name] for name in (*DULSE_BUILDS, "seaweedfs")}
 
@@ -27,13 +33,15 @@ class Selection:
     schedule: Schedule
     servers: Sequence[int]
     sizes: Sequence[int]
+    idle_seconds: float
 
 
 def _s3(selection: Selection, workload: str) -> None:
     schedule, sizes = selection.schedule, selection.sizes
+    kinds = S3_STORES | {"garage-sync": STORES["garage-sync"]}
     for servers in selection.servers:
         puts = [Case(workload, servers, "PUT", size) for size in sizes]
-        with schedule.deployed(S3_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
+        with schedule.deployed(kinds, [case for put in puts for case in schedule.cases(put)]) as stores:
             at_start = [store.cpu_seconds() for store in stores]
             for put in puts:
                 limit = schedule.round_limit_bytes(len(stores) * min(servers, 2))
@@ -128,6 +136,64 @@ def _memory(selection: Selection, _workload: str) -> None:
                 selection.schedule.run_once(store, MEMORY_CASE, partial(measure_uploads, store))
 
 
+def _link(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    if "PUT" not in schedule.operations:
+        return
+    for case, names in ((LINK_PUT, LINKED_STORES), (LINK_SUBMIT, OWN_STORES)):
+        with (
+            linked_network() as network,
+            schedule.deployed({name: LINKED_STORES[name] for name in names}, [case]) as stores,
+        ):
+            schedule.take_turns({store: LoneUploads(store, network, case).run for store in stores}, case)
+
+
+def _syncs(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    if "PUT" in schedule.operations:
+        with schedule.deployed(dict.fromkeys(OWN_STORES, SlowSyncDulse), [SYNCS_CASE]) as stores:
+            limit = schedule.round_limit_bytes(len(stores) * 2)
+            schedule.take_turns(
+                {store: SlowSyncClient(store, SYNCS_CASE.size_bytes, limit).put for store in stores}, SYNCS_CASE
+            )
+
+
+def _lone(selection: Selection, workload: str) -> None:
+    schedule, put = selection.schedule, Case(workload, 3, "PUT", KIB)
+    with schedule.deployed(S3_STORES, schedule.cases(put)) as stores:
+        limit = schedule.round_limit_bytes(len(stores) * 2)
+        schedule.compare([LoneClient(store, put.size_bytes, limit) for store in stores], put)
+
+
+def _tls(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    if "PUT" in schedule.operations:
+        with schedule.deployed(TLS_STORES, [TLS_CASE]) as stores:
+            limit = schedule.round_limit_bytes(len(stores) * 2)
+            schedule.take_turns({store: CountedUploads(store, limit).put for store in stores}, TLS_CASE)
+
+
+def _signed(selection: Selection, _workload: str) -> None:
+    schedule = selection.schedule
+    if "PUT" in schedule.operations:
+        with schedule.deployed(OWN_STORES | {"minio": STORES["minio"]}, [SIGNED_CASE]) as stores:
+            # Two replicas, of signed and of unsigned uploads.
+            limit = schedule.round_limit_bytes(len(stores) * 4)
+            schedule.take_turns({store: CountedUploads(store, limit).put_signed for store in stores}, SIGNED_CASE)
+
+
+def _idle(selection: Selection, _workload: str) -> None:
+    measure_idle_cpu(selection.schedule, S3_STORES, selection.idle_seconds)
+
+
+def run_workloads(selection: Selection, names: Sequence[str]) -> None:
+    with contextlib.ExitStack() as stack:
+        if "idle" in names:
+            stack.enter_context(counting_idle_writes(selection.schedule, S3_STORES, selection.idle_seconds))
+        for name in names:
+            WORKLOADS[name](selection, name)
+
+
 WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "submit": _submit,
     "s3": _s3,
@@ -144,4 +210,10 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "fid-large": partial(_fid, 64 * MIB),
     "fid-range": partial(_ranges, put_needle),
     "memory": _memory,
+    "link": _link,
+    "syncs": _syncs,
+    "lone": _lone,
+    "tls": _tls,
+    "signed": _signed,
+    "idle": _idle,
 }

@@ -14,9 +14,11 @@ LABELS = {
     "seaweedfs": "SeaweedFS",
     "minio": "MinIO",
     "garage": "Garage",
+    "garage-sync": "Garage (syncs on)",
 }
 DULSE_BUILDS = ("dulse", "before", "first-release")
 DATABASE_GATEWAYS = 4
+SECONDS_PER_DAY = 86_400
 
 Metric = Literal[
     "throughput",
@@ -30,6 +32,11 @@ Metric = Literal[
     "read_per_byte",
     "written_kib",
     "batches_per_second",
+    "wire_times",
+    "sync_times",
+    "added_cpu_ms",
+    "core_percent",
+    "mb_per_day",
 ]
 # What sets a workload's requests apart from others of their operation and size.
 CONDITIONS = {
@@ -43,6 +50,11 @@ CONDITIONS = {
     "fid-range": "cold range",
     "metadata": "copy that replaces the metadata",
     "memory": "concurrent uploads",
+    "link": "limited links",
+    "syncs": "slow syncs",
+    "lone": "three servers, one connection",
+    "tls": "three servers, TLS",
+    "signed": "three servers, signed payload",
 }
 
 
@@ -68,6 +80,10 @@ class Case(NamedTuple):
         if self.workload == "submit":
             request = "/submit" if self.operation == "PUT" else "GET of a fileUrl"
             return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
+        if self.workload == "link" and self.operation == "POST":
+            return f"/submit {size_label(self.size_bytes)}, {CONDITIONS[self.workload]}"
+        if self.workload == "idle":
+            return f"Idle, {servers_label(self.servers)}"
         if self.workload == "database":
             return f"S3 PUT {size_label(self.size_bytes)}, {self.servers} of {DATABASE_GATEWAYS} gateways on PostgreSQL"
         condition = CONDITIONS.get(self.workload, servers_label(self.servers))
@@ -92,8 +108,19 @@ class Round:
     disk_written_bytes: int = 0
     # Write transactions of the catalog's database.
     batches: int = 0
+    # The mean latency, and what it is compared with. Zero where they are not measured.
+    mean_ms: float = 0
+    wire_ms: float = 0
+    sync_ms: float = 0
+    # Of as many requests with an unsigned payload.
+    unsigned_cpu_seconds: float = 0
 
     def value(self, metric: Metric) -> float:
+        # An idle round has no requests, and may use no CPU.
+        if metric == "core_percent":
+            return 100 * self.cpu_seconds / self.seconds
+        if metric == "mb_per_day":
+            return self.disk_written_bytes / 1e6 / self.seconds * SECONDS_PER_DAY
         return {
             "throughput": self.requests / self.seconds,
             "cpu_us": self.cpu_seconds / self.requests * 1e6,
@@ -107,6 +134,9 @@ class Round:
             "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
             "written_kib": self.disk_written_bytes / KIB / self.requests,
             "batches_per_second": self.batches / self.seconds,
+            "wire_times": self.mean_ms / self.wire_ms if self.wire_ms else 0,
+            "sync_times": self.mean_ms / self.sync_ms if self.sync_ms else 0,
+            "added_cpu_ms": (self.cpu_seconds - self.unsigned_cpu_seconds) / self.requests * 1e3,
         }[metric]
 
 
@@ -118,10 +148,13 @@ class Figure:
     errors: list[str] = field(default_factory=list)
 
     def value(self, metric: Metric) -> float | None:
-        """The median of the rounds, or the maximum for peak memory. None if the figure is invalid."""
+        """The median of the rounds, the maximum for peak memory, or the mean for wire times. None if invalid."""
         if self.errors or not self.rounds:
             return None
         values = [each.value(metric) for each in self.rounds]
+        # A median would hide the occasional upload that takes a longer path.
+        if metric == "wire_times":
+            return statistics.mean(values)
         return max(values) if metric == "peak_mib" else statistics.median(values)
 
 
@@ -154,6 +187,10 @@ class Results:
     def value(self, system: str, case: Case, metric: Metric) -> float | None:
         figure = self.find(system, case)
         return figure.value(metric) if figure else None
+
+    def under_load(self) -> list[Figure]:
+        """The figures that have requests."""
+        return [figure for figure in self.figures if figure.case.workload != "idle"]
 
     def save(self, path: Path) -> None:
         path.write_text(json.dumps(asdict(self), indent=1) + "\n")

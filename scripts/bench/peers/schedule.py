@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from clients import Client
-from measurement import profiled
+from perf_record import profiled
 from results import LABELS, Case, Figure, Results, Round, size_label
 from store import Store
 
@@ -52,18 +52,19 @@ class Schedule:
         # Sampling costs CPU, so the profiled round is an extra one.
         for store, figure in turns:
             if self.profile_directory and store.name == "dulse" and not figure.errors:
-                with self._profiler(store, case):
+                with self.profiler(store, case):
                     _attempt(figure, "profiled round", partial(runs[store], self.results.seconds))
 
     def run_once(self, store: Store, case: Case, run: Callable[[], Round]) -> None:
-        with self._profiler(store, case):
+        with self.profiler(store, case):
             _record(self.results.add(store.name, case), run)
 
-    def _profiler(self, store: Store, case: Case) -> contextlib.AbstractContextManager[None]:
+    def profiler(self, store: Store, case: Case) -> contextlib.AbstractContextManager[None]:
         if not self.profile_directory or store.name != "dulse":
             return contextlib.nullcontext()
         size = size_label(case.size_bytes).replace(" ", "")
-        name = f"{case.workload}-{case.servers}-{case.operation.lower()}-{size}.data"
+        request = f"-{case.operation.lower()}-{size}" if case.operation else ""
+        name = f"{case.workload}-{case.servers}{request}.data"
         return profiled(store, self.profile_directory / name)
 
     def round_limit_bytes(self, shares: int) -> int:
@@ -72,12 +73,15 @@ class Schedule:
         return budget // (max(shares, 1) * (self.results.rounds + 1))
 
     @contextlib.contextmanager
-    def deployed(self, kinds: Mapping[str, type[Store]], cases: Sequence[Case]) -> Iterator[list[Store]]:
-        """The stores that started. The figures of the others are invalid."""
+    def deployed(
+        self, kinds: Mapping[str, type[Store]], cases: Sequence[Case], prefix: str = ""
+    ) -> Iterator[list[Store]]:
+        """The stores that started. The figures of the others are invalid. `prefix` is for their directories."""
         with contextlib.ExitStack() as stack:
             names = [name for name in self.programs if name in kinds]
             stores = [kinds[name](name, self.programs[name], cases[0].servers, cases[0].is_s3) for name in names]
             for store in stores:
+                store.directory = store.directory.with_name(prefix + store.name)
                 store.directory.mkdir()
                 stack.callback(store.stop)
             launched = [store for store in stores if self._start(store, store.launch, cases)]

@@ -5,6 +5,7 @@ import os
 import re
 import secrets
 import shutil
+import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -28,6 +29,7 @@ class Store(ABC):
     # Whether it syncs before it acknowledges a PUT, as strace shows for the releases that programs.py installs.
     SYNC: ClassVar[str]
     REDUNDANCY: ClassVar[str]
+    HOST: ClassVar[str] = "127.0.0.1"
 
     def __init__(self, name: str, program: str, servers: int, s3: bool = True) -> None:
         self.name, self.program, self.servers, self.s3 = name, program, servers, s3
@@ -39,6 +41,10 @@ class Store(ABC):
         self.gateways: list[str] = []
         self.masters: list[str] = []
         self.counted_cpu_seconds = 0.0
+        # The IP address of each server.
+        self.hosts = [self.HOST] * servers
+        # For clients, if it serves HTTPS.
+        self.tls: ssl.SSLContext | None = None
 
     @abstractmethod
     def launch(self) -> None:
@@ -59,11 +65,11 @@ class Store(ABC):
             )
 
     def client(self) -> S3:
-        return S3(self.s3_address, ACCESS_KEY, SECRET_KEY)
+        return S3(self.s3_address, ACCESS_KEY, SECRET_KEY, self.tls)
 
     def clients(self) -> list[S3]:
         """One for each gateway."""
-        return [S3(address, ACCESS_KEY, SECRET_KEY) for address in self.gateways]
+        return [S3(address, ACCESS_KEY, SECRET_KEY, self.tls) for address in self.gateways]
 
     def leader(self) -> str | None:
         """For a system whose figures depend on which server leads."""
@@ -73,10 +79,14 @@ class Store(ABC):
         """The size of each server's volumes. Empty where that is not reported."""
         return []
 
+    def wrapper(self, number: int) -> Sequence[str]:
+        """The command that starts a server. It must exec the server, which is measured by that process id."""
+        return ()
+
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
-        process = Process(
-            self.directory / f"{len(self.processes)}.log", [self.program, *arguments], self.environment(env)
-        )
+        number = len(self.processes)
+        command = [*self.wrapper(number), self.program, *arguments]
+        process = Process(self.directory / f"{number}.log", command, self.environment(env))
         process.options["cwd"] = self.directory
         process.launch()
         self.processes.append(process)

@@ -3,8 +3,12 @@
 from dataclasses import dataclass
 
 from cold_ranges import RANGE_BYTES
+from counted_uploads import SIGNED_CASE, TLS_CASE
+from idle import IDLE_CPU, IDLE_WRITES
+from limited_links import LINK_PUT, LINK_SUBMIT
 from metadata_copy import COPIED_BYTES
 from results import DATABASE_GATEWAYS, KIB, MIB, Case, Metric, Results
+from slow_syncs import SYNCS_CASE
 from uploads import MEMORY_CASE
 
 UNITS: dict[Metric, str] = {
@@ -16,6 +20,11 @@ UNITS: dict[Metric, str] = {
     "serial_ms": "Mean latency (ms)",
     "peak_mib": "Peak memory (MiB)",
     "batches_per_second": "Batches per second",
+    "wire_times": "Mean latency over wire time",
+    "sync_times": "Mean latency over that of a sync",
+    "added_cpu_ms": "Added CPU per request (ms)",
+    "core_percent": "CPU (% of a core)",
+    "mb_per_day": "MB written per day",
 }
 
 
@@ -41,6 +50,19 @@ class Headline:
 def _of(workload: str, operation: str, size_bytes: int, *metrics: Metric) -> list[Headline]:
     return [Headline(Case(workload, 1, operation, size_bytes), metric) for metric in metrics]
 
+
+# What a user with few clients notices. Each figure is divided by that of the system beside it, if there is one.
+EVERYDAY: dict[Headline, str | None] = {
+    Headline(LINK_PUT, "wire_times"): None,
+    Headline(LINK_SUBMIT, "wire_times"): None,
+    Headline(SYNCS_CASE, "sync_times"): None,
+    **{Headline(Case(name, 3, verb, KIB), "cpu_us"): "before" for name in ("lone", "s3") for verb in ("PUT", "GET")},
+    Headline(TLS_CASE, "efficiency"): "minio",
+    Headline(SIGNED_CASE, "added_cpu_ms"): "minio",
+    **{Headline(Case("submit", 3, "PUT", size), "efficiency"): "seaweedfs" for size in (KIB, 128 * KIB)},
+    Headline(IDLE_WRITES, "mb_per_day"): None,
+    Headline(IDLE_CPU, "core_percent"): None,
+}
 
 HEADLINES = [
     *(
@@ -74,4 +96,5 @@ HEADLINES = [
     *_of("fid", "PUT", KIB, "efficiency"),
     *_of("fid", "GET", KIB, "cpu_us"),
     Headline(MEMORY_CASE, "peak_mib"),
+    *(headline for headline in EVERYDAY if headline.case.workload in ("lone", "tls", "signed")),
 ]

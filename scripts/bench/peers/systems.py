@@ -2,7 +2,9 @@
 
 import json
 import secrets
+import ssl
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +19,12 @@ LOOPBACK = "127.0.0.1"
 LOOPBACK_ALIAS = "192.0.2.1"
 
 
-def _addresses(count: int, host: str = LOOPBACK) -> list[str]:
-    return [f"{host}:{reserve_port()}" for _ in range(count)]
+def _addresses(count: int) -> list[str]:
+    return _addresses_at([LOOPBACK] * count)
+
+
+def _addresses_at(hosts: Sequence[str]) -> list[str]:
+    return [f"{host}:{reserve_port()}" for host in hosts]
 
 
 def _port(address: str) -> int:
@@ -31,12 +37,8 @@ def _write_private(path: Path, text: str) -> Path:
     return path
 
 
-def _cluster_status(master: str) -> Any:
-    return get_json(master, "/cluster/status", timeout=5)
-
-
-def _volume_server_count(master: str) -> int:
-    centers = get_json(master, "/dir/status", timeout=5)["Topology"].get("DataCenters") or []
+def _volume_server_count(master: str, tls: ssl.SSLContext | None = None) -> int:
+    centers = get_json(master, "/dir/status", timeout=5, tls=tls)["Topology"].get("DataCenters") or []
     return sum(len(rack.get("DataNodes") or []) for center in centers for rack in center.get("Racks") or [])
 
 
@@ -45,15 +47,15 @@ class Dulse(Store):
     REDUNDANCY = "Two replicas; metadata in Raft on all three. TLS between servers, except for /submit"
 
     def launch(self) -> None:
-        self.masters, self.gateways = _addresses(self.servers), _addresses(self.servers)
-        self.volumes = volumes = _addresses(self.servers)
+        self.masters, self.gateways = _addresses_at(self.hosts), _addresses_at(self.hosts)
+        self.volumes = volumes = _addresses_at(self.hosts)
         self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
         flags = []
         if self.s3:
             secret_key = _write_private(self.directory / "secret-key", SECRET_KEY)
             flags += [f"--s3-access-key={ACCESS_KEY}", f"--s3-secret-key-file={secret_key}"]
         if self.servers > 1:
-            flags += [f"--peers={','.join(self.masters)}", f"--ip={LOOPBACK}"]
+            flags.append(f"--peers={','.join(self.masters)}")
         # The fid API is compared with SeaweedFS alone, which does not encrypt either.
         if self.servers > 1 and self.s3:
             secret = self.directory / "cluster-secret"
@@ -62,25 +64,33 @@ class Dulse(Store):
         has_gateway = "--s3-port" in self.run("server", "--help")
         for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
             ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}"]
+            ip = [f"--ip={self.hosts[number]}"] if self.servers > 1 else []
             if has_gateway:
                 ports.append(f"--s3-port={_port(gateway)}")
-            self.spawn(["server", f"--dir={self.directory / str(number)}", *ports, *flags])
+            self.spawn(["server", f"--dir={self.directory / str(number)}", *ip, *ports, *flags])
 
     def form_cluster(self) -> None:
-        self.wait("all masters know the leader", lambda: all(_cluster_status(each)["Leader"] for each in self.masters))
-        self.wait("all servers have joined", lambda: _volume_server_count(self.leader() or self.master) == self.servers)
+        self.wait("all masters know the leader", lambda: all(self._status(each)["Leader"] for each in self.masters))
+        self.wait(
+            "all servers have joined",
+            lambda: _volume_server_count(self.leader() or self.master, self.tls) == self.servers,
+        )
+
+    def _status(self, master: str) -> Any:
+        return get_json(master, "/cluster/status", timeout=5, tls=self.tls)
 
     def leader(self) -> str | None:
         if self.servers == 1:
             return None
-        return next((master for master in self.masters if _cluster_status(master)["IsLeader"]), None)
+        return next((master for master in self.masters if self._status(master)["IsLeader"]), None)
 
     def client(self) -> S3:
         self.s3_address = self.gateways[1 if self.leader() == self.masters[0] else 0]
         return super().client()
 
     def volume_bytes(self) -> list[int]:
-        return [sum(volume["Size"] for volume in get_json(each, "/status")["Volumes"] or []) for each in self.volumes]
+        statuses = [get_json(each, "/status", tls=self.tls) for each in self.volumes]
+        return [sum(volume["Size"] for volume in status["Volumes"] or []) for status in statuses]
 
 
 class SeaweedFs(Store):
@@ -131,12 +141,14 @@ class SeaweedFs(Store):
 class Minio(Store):
     SYNC = "Yes: data and metadata files, but not their directories"
     REDUNDANCY = "One erasure set of three drives: two data shards and one parity shard"
+    HOST = LOOPBACK_ALIAS
 
     def launch(self) -> None:
         subprocess.run(["ip", "address", "replace", f"{LOOPBACK_ALIAS}/32", "dev", "lo"], check=True)
-        self.gateways = self.nodes = _addresses(self.servers, LOOPBACK_ALIAS)
+        self.gateways = self.nodes = _addresses_at(self.hosts)
         self.s3_address = self.nodes[0]
-        drives = [f"http://{node}{self.directory}/{number}" for number, node in enumerate(self.nodes)]
+        scheme = "https" if self.tls else "http"
+        drives = [f"{scheme}://{node}{self.directory}/{number}" for number, node in enumerate(self.nodes)]
         env = {
             "MINIO_ROOT_USER": ACCESS_KEY,
             "MINIO_ROOT_PASSWORD": SECRET_KEY,
@@ -155,12 +167,16 @@ class Minio(Store):
     def form_cluster(self) -> None:
         # With `maintenance`, a node is healthy only if the other two have a write quorum without it.
         path = "/minio/health/cluster" + ("?maintenance=true" if self.servers > 1 else "")
-        self.wait("all drives are online", lambda: all(request(node, "GET", path)[0] == 200 for node in self.nodes))
+        self.wait(
+            "all drives are online",
+            lambda: all(request(node, "GET", path, tls=self.tls)[0] == 200 for node in self.nodes),
+        )
 
 
 class Garage(Store):
     SYNC = "No: `data_fsync` and `metadata_fsync` are off by default"
     REDUNDANCY = "`replication_factor = 2`, with LMDB"
+    FSYNC = False
 
     def launch(self) -> None:
         self.configs: list[str] = []
@@ -172,6 +188,8 @@ class Garage(Store):
                 metadata_dir = "{self.directory}/{number}/meta"
                 data_dir = "{self.directory}/{number}/data"
                 db_engine = "lmdb"
+                data_fsync = {json.dumps(self.FSYNC)}
+                metadata_fsync = {json.dumps(self.FSYNC)}
                 replication_factor = {min(self.servers, 2)}
                 rpc_bind_addr = "{rpc}"
                 rpc_public_addr = "{rpc}"
@@ -202,6 +220,11 @@ class Garage(Store):
         self.run(admin, "bucket", "allow", "--read", "--write", "--owner", BUCKET, f"--key={ACCESS_KEY}")
 
 
+class SyncingGarage(Garage):
+    SYNC = "Yes: `data_fsync` and `metadata_fsync` are on"
+    FSYNC = True
+
+
 STORES: dict[str, type[Store]] = {
     "dulse": Dulse,
     "before": Dulse,
@@ -209,4 +232,5 @@ STORES: dict[str, type[Store]] = {
     "seaweedfs": SeaweedFs,
     "minio": Minio,
     "garage": Garage,
+    "garage-sync": SyncingGarage,
 }

@@ -7,8 +7,10 @@ from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
 from first_reads import FRESH_BYTES
 from gateway_scaling import COMMIT_MS
 from large_object import PART_BYTES
+from limited_links import LINK_MBIT_PER_S
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
-from summary import HEADLINES, Headline
+from slow_syncs import DELAY_MS
+from summary import EVERYDAY, HEADLINES, Headline
 from uploads import MEMORY_CASE, UPLOADS
 
 FIGURE_COLUMNS = [
@@ -42,14 +44,14 @@ def number(value: float) -> str:
 def _blocks(results: Results) -> Iterator[str]:
     yield _method(results)
     yield from _systems(results)
-    for workload, servers in dict.fromkeys(figure.case[:2] for figure in results.figures):
+    for workload, servers in dict.fromkeys(figure.case[:2] for figure in results.under_load()):
         figures = [figure for figure in results.figures if figure.case[:2] == (workload, servers)]
         figures.sort(key=lambda each: (each.case.operation == "GET", each.case, list(LABELS).index(each.system)))
         yield f"### {_title(workload, servers)}"
         yield table(FIGURE_COLUMNS, map(_figure_row, figures))
         yield from _placement(figures)
-    if "before" in results.systems and "dulse" in results.systems:
-        cases = [figure.case for figure in results.figures if figure.system == "before"]
+    if "before" in results.systems and "dulse" in results.systems and results.under_load():
+        cases = [figure.case for figure in results.under_load() if figure.system == "before"]
         yield "### dulse over dulse (before)"
         yield "Higher is better for throughput, and lower for the rest."
         yield table(["Request", *COMPARED.values()], (_change_row(results, case) for case in cases))
@@ -57,6 +59,7 @@ def _blocks(results: Results) -> Iterator[str]:
         yield "### Invalid figures"
         yield "\n".join(f"- {LABELS[each.system]}, {each.case}: `{'; '.join(each.errors)}`" for each in invalid)
     yield from _summary(results)
+    yield from _everyday(results)
 
 
 def _summary(results: Results) -> Iterator[str]:
@@ -79,6 +82,27 @@ def _summary_row(results: Results, headline: Headline, systems: Sequence[str]) -
         if name != "dulse":
             ratios.append(_ratio(ours / value) if ours is not None and value else "")
     return [str(headline.case), headline.unit(), *figures, *ratios]
+
+
+def _everyday(results: Results) -> Iterator[str]:
+    headlines = [each for each in EVERYDAY if each.was_measured(results, "dulse")]
+    systems = [name for name in results.systems if any(each.was_measured(results, name) for each in headlines)]
+    if headlines:
+        yield "### Everyday use"
+        columns = ["Case", "Measure", *(LABELS[name] for name in systems)]
+        yield table(columns, (_everyday_row(results, each, systems) for each in headlines))
+
+
+def _everyday_row(results: Results, headline: Headline, systems: Sequence[str]) -> list[str]:
+    """Has plain figures if there is none to divide them by."""
+    unit, divisor, cells = headline.unit(), 1.0, []
+    if (other := EVERYDAY[headline]) and (theirs := headline.value(results, other)) and theirs > 0:
+        unit, divisor = f"{unit.partition(' (')[0]}, over {LABELS[other]}", theirs
+    for name in systems:
+        value = headline.value(results, name)
+        missing = "invalid" if headline.was_measured(results, name) else ""
+        cells.append(missing if value is None else number(value / divisor))
+    return [str(headline.case), unit, *cells]
 
 
 def _ratio(value: float) -> str:
@@ -126,6 +150,11 @@ def _title(workload: str, servers: int) -> str:
         "cold": "S3, cold objects",
         "fresh": f"S3, one connection, first read after writing {size_label(FRESH_BYTES)}",
         "memory": f"{UPLOADS} concurrent S3 uploads of {size_label(MEMORY_CASE.size_bytes)}, one round",
+        "link": f"Lone uploads to S3 (PUT) and /submit (POST) at one server of three, {LINK_MBIT_PER_S} Mbit/s",
+        "syncs": f"S3, three servers whose syncs are delayed by {DELAY_MS} ms",
+        "lone": "S3, one connection, at each of three servers in turn",
+        "tls": "S3, three servers, TLS for clients and between servers",
+        "signed": "S3 with signed payloads, three servers",
     }[workload]
 
 
