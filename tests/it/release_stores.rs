@@ -206,6 +206,14 @@ pub fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
     })
 }
 
+/// A fixture that was written over five days ago rightly asks for a confirmation of the clock, once it has run for
+/// a while. Giving that would end its retention periods and sessions.
+pub fn is_healthy_for_its_age(health: &Value) -> bool {
+    let findings = health["findings"].as_array().map(Vec::as_slice);
+    health["verdict"] == "healthy"
+        || matches!(findings, Some([only]) if only["code"] == "S3_CLOCK_UNCONFIRMED")
+}
+
 /// The placement of every volume, once the cluster is healthy.
 pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
     // The verdict is the leader's, but a follower lists only the replicas and shards that were reported to itself.
@@ -219,7 +227,7 @@ pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
     let (view, coding) = eventually("the cluster is healthy", LIMIT, || {
         sleep(Duration::from_millis(50));
         let view = ask(server, "/ui/status.json");
-        if view["health"]["verdict"] != "healthy" || !is_complete(&view) {
+        if !is_healthy_for_its_age(&view["health"]) || !is_complete(&view) {
             return None;
         }
         let coding = ask(server, "/cluster/erasure-coding");

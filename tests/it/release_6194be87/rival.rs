@@ -12,7 +12,9 @@ use super::{RELEASE, RELEASE_LEVEL, await_finding};
 use crate::{
     harness::{Server, ServerBuilder, eventually},
     http::get,
-    release_stores::{LIMIT, Unpacked, WATCH, ask, feature_level, send_to_fid},
+    release_stores::{
+        LIMIT, Unpacked, WATCH, ask, feature_level, is_healthy_for_its_age, send_to_fid,
+    },
     s3_postgres::{NO_URL, URL},
 };
 
@@ -127,7 +129,7 @@ impl Fork {
                 let command = finding["commands"][0].as_str().unwrap();
                 succeeds(&command.split(' ').skip(1).collect::<Vec<_>>());
             }
-            findings.is_empty().then_some(())
+            is_healthy_for_its_age(&health).then_some(())
         });
         self.assert_served(&self.expected.rival_files);
     }
