@@ -12,7 +12,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, date_time_ymd,
 };
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig,
+    CipherSuite, ClientConfig, RootCertStore, ServerConfig,
     client::Resumption,
     crypto::{CryptoProvider, ring::default_provider},
     pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime},
@@ -214,8 +214,11 @@ fn with_unlimited_validity(mut params: CertificateParams) -> CertificateParams {
     params
 }
 
+/// Prefers AES-128, which takes less CPU time than AES-256 and is as strong as the key exchange.
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(default_provider())
+    let mut provider = default_provider();
+    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
 
 /// Always returns [`ASSUMED_TIME`], because a cluster secret does not expire.
