@@ -76,6 +76,11 @@ impl SelectedCatalog {
         verified.map(drop)
     }
 
+    /// Makes the next verification anchor a database.
+    pub(super) fn request_anchor(&self) {
+        self.has_written.store(true, Ordering::Relaxed);
+    }
+
     async fn verify_with(&self, anchors: bool) -> Result<Recorded, Problem> {
         let Some(database) = self.database.as_deref() else { return self.refresh().await };
         self.verify_database(database, anchors).await.inspect_err(|problem| {

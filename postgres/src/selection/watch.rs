@@ -13,6 +13,8 @@ use super::{catalog::SelectedCatalog, refusal::REFUSED};
 
 /// A rollback that loses only the unanchored commits of the last interval is not detected.
 const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
+/// An idle cluster anchors its database too, so that a clone of its masters is the one that is refused.
+const CHECKS_PER_ANCHOR: u64 = 5;
 /// For the embedded catalog, verification is needed only for health reporting.
 const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for the final verification, which covers the commits made just before shutdown.
@@ -38,7 +40,10 @@ impl SelectedCatalog {
         let mut watcher = Watcher { catalog: self, gateway, fault: None, may_be_reported: true };
         let inner = tasks.clone();
         tasks.spawn("catalog verification", async move {
-            while !inner.is_stopping() {
+            for check in (1_u64..).take_while(|_| !inner.is_stopping()) {
+                if check.is_multiple_of(CHECKS_PER_ANCHOR) {
+                    watcher.catalog.request_anchor();
+                }
                 tokio::select! {
                     () = inner.stopped() => {}
                     () = watcher.check() => drop(inner.pause(interval).await),

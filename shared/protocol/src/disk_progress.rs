@@ -28,6 +28,8 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(3);
 pub const SLOW_LIMIT: Duration = Duration::from_secs(1);
 /// An idle disk gets a test write after this time. Each costs a sync.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
+/// In between, the tests of an idle disk write no bytes. They still wait for a frozen file system and a device's cache.
+const DATA_INTERVAL: Duration = Duration::from_secs(60);
 /// That of heartbeats, so that an idle process does not wake more often.
 const TICK: Duration = Duration::from_millis(500);
 
@@ -111,6 +113,12 @@ impl DiskProgress {
         }
     }
 
+    fn is_busy(&self) -> bool {
+        [&self.0.writes, &self.0.syncs]
+            .iter()
+            .any(|it| it.begun.load(SeqCst) > it.finished.load(SeqCst))
+    }
+
     /// Returns whether a test write is due.
     fn tick(&self, [writes, syncs]: &mut [Observed; 2]) -> bool {
         writes.tick(&self.0.writes);
@@ -125,14 +133,20 @@ impl DiskProgress {
     fn spawn_tester(&self, dir: PathBuf) -> io::Result<SyncSender<()>> {
         let (progress, (sender, requests)) = (self.clone(), sync_channel(0));
         thread::Builder::new().name("disk-test".to_owned()).spawn(move || {
-            let mut file = None;
+            let (mut file, mut data_due_at) = (None, Clock::System.boot());
             for () in requests {
                 let began = Clock::System.boot();
+                // Only data shows the progress of a disk that other operations wait for.
+                let has_data = began >= data_due_at || progress.is_stalled() || progress.is_busy();
+                if has_data {
+                    data_due_at = began.plus(DATA_INTERVAL);
+                }
+                let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
                 // The role's own writes report a disk that is full or has failed.
-                if let Err(error) = progress.test(&dir, &mut file) {
+                if let Err(error) = progress.test(&dir, &mut file, data) {
                     tracing::debug!("a test write to {} failed: {error}", dir.display());
                 }
-                if Clock::System.since(began) < STALL_LIMIT {
+                if has_data && Clock::System.since(began) < STALL_LIMIT {
                     progress.0.is_stalled.store(false, SeqCst);
                 }
             }
@@ -141,12 +155,12 @@ impl DiskProgress {
     }
 
     /// Overwrites an unnamed file, which changes no directory and needs no further space.
-    fn test(&self, dir: &Path, file: &mut Option<File>) -> io::Result<()> {
+    fn test(&self, dir: &Path, file: &mut Option<File>, data: &[u8]) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
             None => file.insert(self.write(|| tempfile::tempfile_in(dir))?),
         };
-        self.write(|| file.write_all_at(b"dulse\n", 0))?;
+        self.write(|| file.write_at(data, 0))?;
         self.sync(|| file.sync_data())
     }
 }

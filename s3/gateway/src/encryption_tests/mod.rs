@@ -5,5 +5,6 @@ mod cluster;
 mod fixture;
 mod keys;
 mod objects;
+mod registration;
 mod secret_keys;
 mod tampering;

@@ -151,6 +151,18 @@ impl Collector {
     }
 }
 
+/// Whether no garbage is due, and there is no hold that could lapse.
+pub(crate) async fn is_idle(store: &Store) -> Result<bool> {
+    let now_ms = store.now().await?.trusted_ms;
+    for queue in QUEUES {
+        let due = store.walk(queue.prefix()).ending_before(keys::garbage(queue, now_ms, ""));
+        if due.page_size(1).peek().await?.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(store.walk(Table::Holds.prefix()).page_size(1).peek().await?.is_none())
+}
+
 async fn back_off(store: &Store, entry: Stored<Garbage>) -> Result<()> {
     let due_ms = keys::due_ms_of(&entry.key);
     let Retry { failures, first_due_ms } =

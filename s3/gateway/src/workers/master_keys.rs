@@ -1,7 +1,7 @@
 //! Follows a gateway's key file, registers its versions in the catalog, and activates those that all have.
 //!
 //! A registration has no expiry date, so neither a wrong clock nor an outage of the catalog can end it. A
-//! gateway deletes one that it has seen unchanged for too long.
+//! gateway deletes one that it has seen unchanged for too long, so the only gateway need not renew its own.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -108,6 +108,7 @@ impl KeyWatcher {
         let result = self.exchange(store, own, is_fresh).await;
         if result.is_err() {
             // The others may have been unable to renew theirs.
+            store.set_only_gateway(false);
             self.seen.clear();
             self.registered = None;
         }
@@ -116,9 +117,7 @@ impl KeyWatcher {
 
     async fn exchange(&mut self, store: &Store, own: Registration, is_fresh: bool) -> Result<()> {
         if !is_fresh {
-            let mut txn = store.begin();
-            txn.writes.put(self.row_key(), &own)?;
-            txn.commit().await?;
+            self.renew(store, &own).await?;
             self.registered = Some((own.clone(), store.clock.boot()));
         }
         let activations = self.activate(store).await?;
@@ -129,6 +128,16 @@ impl KeyWatcher {
         self.log_missing(&activations, &own);
         store.keyring.set_active(activations.active);
         Ok(())
+    }
+
+    async fn renew(&self, store: &Store, own: &Registration) -> Result<()> {
+        let rows = store.begin().first::<Registration>(Table::Gateways.prefix(), 2).await?;
+        if matches!(&rows[..], [only] if only.key == self.row_key() && only.value == *own) {
+            return Ok(());
+        }
+        let mut txn = store.begin();
+        txn.writes.put(self.row_key(), own)?;
+        txn.commit().await.map(drop)
     }
 
     fn log_missing(&mut self, activations: &Activations, own: &Registration) {
@@ -172,6 +181,7 @@ impl KeyWatcher {
                 for version in after.active.iter().filter(|it| !before.active.contains(it)) {
                     tracing::info!("S3: {version} is now active");
                 }
+                store.set_only_gateway(live.len() == 1);
                 return Ok(after);
             }
         }

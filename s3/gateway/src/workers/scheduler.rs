@@ -1,20 +1,26 @@
 //! When each worker runs. Every worker has its own task, so that a slow one delays no other.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
     metadata::{access_keys, lease, outdated, restore, root_keys},
 };
-use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use dulse_shared::{
+    clock::BootTime,
+    net::{metrics::Metrics, tasks::Tasks},
+};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
     bucket_metrics::{BucketMetrics, count_totals},
-    collector::Collector,
+    collector::{self, Collector},
     events::{
         metrics::EventMetrics,
         supervisor::{self, Supervisor},
@@ -78,6 +84,8 @@ struct Scheduler {
     metrics: WorkerMetrics,
     event_metrics: EventMetrics,
     bucket_metrics: Option<BucketMetrics>,
+    /// Since when other gateways can know of this one.
+    registered_at: OnceLock<BootTime>,
     state: Mutex<State>,
 }
 
@@ -114,6 +122,7 @@ pub(crate) fn spawn(
         event_metrics: EventMetrics::register(registry, metrics.errors_of(EVENTS)),
         metrics,
         bucket_metrics,
+        registered_at: OnceLock::new(),
         state: Mutex::default(),
     });
     let inner = tasks.clone();
@@ -167,6 +176,7 @@ impl Scheduler {
     async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
         self.renew_lease().await?;
         keys.synchronize().await?;
+        self.registered_at.get_or_init(|| self.storage.store.clock.boot());
         access_keys::ensure_first(self.storage.store.catalog(), &self.storage.store.keyring)
             .await?;
         if has_unique_name {
@@ -235,6 +245,8 @@ impl Scheduler {
             Worker::RootKey => !state.is_restoring,
             _ if !state.has_lease || state.is_restoring => false,
             Worker::Sealing | Worker::Recount | Worker::SecretKeys => true,
+            // The check below writes an anchor.
+            Worker::Collector if collector::is_idle(&self.storage.store).await == Ok(true) => false,
             Worker::Collector | Worker::Lifecycle => {
                 let is_current = outdated::is_current(self.storage.store.catalog()).await;
                 // Expected after an election. The lease worker reports a catalog that is unavailable.
@@ -295,7 +307,8 @@ impl Scheduler {
     async fn renew_lease(&self) -> Result<()> {
         let store = &self.storage.store;
         store.synchronize().await?;
-        let has_lease = lease::acquire(store, &self.storage.fids.gateway).await?;
+        let uptime = self.registered_at.get().map_or(Duration::ZERO, |at| store.clock.since(*at));
+        let has_lease = lease::acquire(store, &self.storage.fids.gateway, uptime).await?;
         let is_restoring = restore::is_unfinished(&mut store.begin()).await?;
         let now_ms = store.now().await?.trusted_ms;
         let mut state = self.state.lock();

@@ -36,6 +36,14 @@ pub struct ClockRow {
 impl RowValue for ClockRow {}
 
 impl ClockRow {
+    /// Whether a restart within `limit` would arrive at the same time from the `earlier` row, as downtime.
+    pub(crate) fn follows_from(&self, earlier: &Self, limit: Duration) -> bool {
+        let elapsed_ms = self.trusted_ms.saturating_sub(earlier.trusted_ms);
+        Duration::from_millis(elapsed_ms) < limit
+            && self.machine == earlier.machine
+            && self.wall_ms.abs_diff(earlier.wall_ms.saturating_add(elapsed_ms)) <= TOLERANCE_MS
+    }
+
     /// The row for a cluster that restores this one at `wall_ms`. The backup's age counts as downtime: if
     /// that needs no confirmation, the cluster keeps its own row.
     pub fn restored(self, wall_ms: u64) -> Option<Self> {

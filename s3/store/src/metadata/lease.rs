@@ -1,6 +1,9 @@
 //! The GC lease, which picks the gateway that runs cluster-wide background work.
 //!
-//! It only avoids duplicate work: every worker is safe with any number of holders.
+//! It only avoids duplicate work: every worker is safe with any number of holders. The only gateway does not renew
+//! it, so a new one leaves it time to notice that it has company.
+
+use std::time::Duration;
 
 use dulse_catalog::Catalog;
 use serde::{Deserialize, Serialize};
@@ -16,6 +19,9 @@ const LEASE_MS: u64 = 30_000;
 /// A lease that ends further ahead was written by a wrong clock.
 const MAX_REMAINING_MS: u64 = 4 * LEASE_MS;
 
+/// The holder notices a new gateway, and renews the lease, within this time.
+const NOTICE_PERIOD: Duration = Duration::from_secs(20);
+
 /// The holder's address, and when the lease ends.
 #[derive(Default, Serialize, Deserialize)]
 struct Lease(String, u64);
@@ -23,10 +29,15 @@ struct Lease(String, u64);
 impl RowValue for Lease {}
 
 /// Takes or renews the lease if possible, and returns whether `gateway` holds it.
-pub async fn acquire(store: &Store, gateway: &str) -> Result<bool> {
+pub async fn acquire(store: &Store, gateway: &str, uptime: Duration) -> Result<bool> {
     let mut txn = store.begin();
     let lease = txn.get(Table::Lease.prefix()).await?;
     let Lease(holder, until_ms) = lease.map(|row| row.value).unwrap_or_default();
+    match (holder == gateway, store.is_only_gateway()) {
+        (true, true) => return Ok(true),
+        (false, false) if !holder.is_empty() && uptime < NOTICE_PERIOD => return Ok(false),
+        _ => {}
+    }
     let now_ms = store.now().await?.trusted_ms;
     let renew_at_ms = if holder == gateway { LEASE_MS / 2 } else { 1 };
     if (renew_at_ms..MAX_REMAINING_MS).contains(&until_ms.saturating_sub(now_ms)) {

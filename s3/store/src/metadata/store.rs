@@ -4,7 +4,7 @@ use std::{
     ops::Deref,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -28,6 +28,9 @@ use super::{
 };
 use crate::error::{Error, Result};
 
+/// How rarely the only gateway may persist the time.
+const MAX_CLOCK_ROW_LAG: Duration = Duration::from_secs(5 * 60);
+
 pub struct Store {
     catalog: Arc<dyn Catalog>,
     shared: Arc<Shared>,
@@ -44,6 +47,7 @@ pub struct Shared {
     /// None until the persisted time was read.
     trusted: Mutex<Option<TrustedClock>>,
     feature_level: AtomicU32,
+    is_only_gateway: AtomicBool,
     random: Mutex<StdRng>,
     pub(crate) turns: Turns,
     pub keyring: Keyring,
@@ -75,6 +79,7 @@ impl Store {
             machine,
             trusted: Mutex::default(),
             feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
+            is_only_gateway: AtomicBool::new(false),
             random: Mutex::new(random),
             turns: Turns::default(),
             keyring: Keyring::default(),
@@ -129,6 +134,15 @@ impl Store {
         self.feature_level.load(Ordering::Relaxed) >= level.0
     }
 
+    /// Whether no other gateway is registered. Rows that only show others that this one lives are then not renewed.
+    pub fn is_only_gateway(&self) -> bool {
+        self.is_only_gateway.load(Ordering::Relaxed)
+    }
+
+    pub fn set_only_gateway(&self, is_only: bool) {
+        self.is_only_gateway.store(is_only, Ordering::Relaxed);
+    }
+
     /// The id for the row of an object whose needle records have `stamp`, if rows may have one yet.
     pub fn object_id(&self, stamp: u64) -> Option<u64> {
         self.has_level(FeatureLevel::PROTECTED_S3).then_some(stamp)
@@ -178,7 +192,11 @@ impl Store {
         let (mut trusted, now) = (self.trusted.lock(), self.clock.read());
         let start =
             || TrustedClock::new(self.machine.clone(), row.as_ref(), now).not_after(masters_ms);
-        Ok(trusted.get_or_insert_with(start).observe(row.as_ref(), now))
+        let next = trusted.get_or_insert_with(start).observe(row.as_ref(), now);
+        // A command or a new gateway starts from the row, so its lag shortens their grace period.
+        let max_lag = MAX_CLOCK_ROW_LAG.min(self.gc_grace / 3);
+        let row = row.filter(|_| self.is_only_gateway());
+        Ok(next.filter(|next| !row.is_some_and(|row| next.follows_from(&row, max_lag))))
     }
 
     /// The wall clock of the catalog's server, if it reports one.
