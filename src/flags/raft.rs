@@ -14,7 +14,7 @@ pub(crate) struct RaftArgs {
         value_parser = |text: &str| parse_timer(text, MasterOptions::ELECTION_TIMEOUTS))]
     raft_election_timeout: Option<Duration>,
     /// Time between the leader's heartbeats, 10ms to 150ms.
-    #[arg(long, value_name = "TIME", env = "DULSE_RAFT_HEARTBEAT_INTERVAL", default_value = "50ms",
+    #[arg(long, value_name = "TIME", env = "DULSE_RAFT_HEARTBEAT_INTERVAL", default_value = "125ms",
         value_parser = |text: &str| parse_timer(text, MasterOptions::HEARTBEAT_INTERVALS))]
     raft_heartbeat_interval: Duration,
     /// Raft log entries between two snapshots; a fifth as many are kept for lagging followers.

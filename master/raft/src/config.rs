@@ -78,7 +78,7 @@ impl Default for MasterOptions {
         Self {
             snapshot_entries: SNAPSHOT_ENTRIES,
             election_timeout: None,
-            heartbeat_interval: Duration::from_millis(50),
+            heartbeat_interval: Duration::from_millis(125),
             scrub_interval: Duration::from_secs(3_600),
             s3_only: false,
             erasure_coding: None,

@@ -13,6 +13,8 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::{cluster::Cluster, topology::Unreachable};
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The leader assigns and assesses. A follower that reaches every server calls them only in every such round.
+const FOLLOWER_ROUNDS: u64 = 15;
 /// Lengthens the interval in a large cluster.
 const PAUSE_PER_SERVER: Duration = Duration::from_millis(10);
 const LIMIT: Duration = Duration::from_secs(2);
@@ -50,8 +52,13 @@ pub(crate) async fn probe_newcomer(
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     let (mut misses, mut pause) = (HashMap::new(), INTERVAL);
-    loop {
+    for number in 0_u64.. {
         tokio::time::sleep(pause).await;
+        let reaches_all = misses.is_empty()
+            && cluster.read(|_, topology| topology.alive().all(|it| it.unreachable.is_none()));
+        if reaches_all && !cluster.log.leads() && !number.is_multiple_of(FOLLOWER_ROUNDS) {
+            continue;
+        }
         let count = round(&cluster, &peers, &mut misses).await;
         pause = INTERVAL.max(PAUSE_PER_SERVER * count);
     }

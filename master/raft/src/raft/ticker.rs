@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
+use dulse_shared::clock::Clock;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{node::Raft, type_config::TypeConfig};
 
@@ -19,7 +20,7 @@ pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
             if !raft.status.is_sidelined() {
                 raft.core.trigger().heartbeat().await?;
             }
-            sleep(raft.status.timing.heartbeat).await;
+            sleep(Clock::System.until_tick(raft.status.timing.heartbeat)).await;
         } else {
             follow(raft).await?;
         }
@@ -32,9 +33,10 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     let status = &raft.status;
     let (mut since, mut attempts) = (Instant::now(), 0);
     let mut wait = election_delay(raft, attempts);
-    let mut last_vote = status.metrics.borrow_watched().vote;
+    let mut role = raft.core.server_metrics();
+    let mut last_vote = role.borrow_watched().vote;
     while !is_leader(raft) {
-        let (now, vote) = (Instant::now(), status.metrics.borrow_watched().vote);
+        let (now, vote) = (Instant::now(), role.borrow_watched().vote);
         let has_voted = std::mem::replace(&mut last_vote, vote) != vote;
         let heard = status.leader_silence().and_then(|silence| now.checked_sub(silence));
         if has_voted && vote.leader_id.voted_for == status.id {
@@ -50,7 +52,9 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
             attempts = attempts.saturating_add(1);
             (since, wait) = (now, election_delay(raft, attempts));
         }
-        sleep_until((since + wait).min(now + status.timing.heartbeat)).await;
+        if let Ok(Err(_)) = timeout_at(since + wait, role.changed()).await {
+            return Err(Fatal::Stopped);
+        }
     }
     Ok(())
 }
@@ -73,5 +77,5 @@ fn election_delay(raft: &Raft, attempts: u8) -> Duration {
 }
 
 fn is_leader(raft: &Raft) -> bool {
-    raft.status.metrics.borrow_watched().state == ServerState::Leader
+    raft.core.server_metrics().borrow_watched().state == ServerState::Leader
 }
