@@ -146,6 +146,13 @@ impl Queue {
         Next::Batch(state.waiting.take_batch(window))
     }
 
+    /// Waits up to `limit` for replication messages, and leaves the writes queued.
+    pub(super) fn next_incoming(&self, limit: Duration) -> Vec<Incoming> {
+        let mut state = self.state.lock();
+        self.sleep(&mut state, Window::OPEN, usize::MAX, limit);
+        std::mem::take(&mut state.incoming)
+    }
+
     /// Sleeps until `window` admits `wanted` writes, a message is queued, the queue closes, or
     /// `limit` passes.
     fn sleep(

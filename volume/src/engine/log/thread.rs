@@ -41,6 +41,8 @@ const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
 /// A replicated commit takes about this many times as long as its local part: a sync on each side, and the
 /// messages between them.
 const REPLICATED_COMMIT_FACTOR: u32 = 3;
+/// After a longer one, the next batch waits for the acknowledgements.
+const SLOW_COMMIT: Duration = Duration::from_millis(5);
 /// A follower is considered stalled after this time without progress.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes, which the follower has
@@ -218,6 +220,9 @@ fn run(volume: &Volume) {
                 // The writers of earlier batches may still wait for other members.
                 let unacknowledged = len.max(volume.log().pending.len());
                 pace = Pace::after(unacknowledged + volume.queue.len(), bytes, commit);
+                if commit > SLOW_COMMIT && bytes < FULL_BATCH_BYTES {
+                    await_acknowledgements(volume, commit);
+                }
                 detect_stalled_replica(volume);
                 checkpoint_if_due(volume);
             }
@@ -238,6 +243,20 @@ fn run(volume: &Volume) {
                 }
             }
         }
+    }
+}
+
+/// The other members sync at the same time, so their acknowledgements are about to arrive. Once the next sync had
+/// begun, they would wait for all of it.
+fn await_acknowledgements(volume: &Volume, limit: Duration) {
+    let start = volume.clock().boot();
+    while volume.log().pending.len() > 0 {
+        let incoming =
+            volume.queue.next_incoming(limit.saturating_sub(volume.clock().since(start)));
+        if incoming.is_empty() {
+            return;
+        }
+        volume.hear(incoming);
     }
 }
 
