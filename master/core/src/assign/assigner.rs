@@ -27,7 +27,7 @@ use crate::{
     cluster::Cluster,
     control::growth::{Demand, Progress, Provisioner},
     placement::{LocationFilter, takes_volumes},
-    plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
+    plan::growth::{Need, expected_need_of, idle_server, is_built_in, may_be_preferred, need_of},
     volume_layout::{
         ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
     },
@@ -40,6 +40,11 @@ const RETURN_LIMIT: Duration = Duration::from_secs(2);
 /// On average, one assignment in this many checks whether the layout should spread to another
 /// server.
 const SPREAD_EVERY: u32 = 100;
+/// From this size on, an assignment's time on the network matters.
+const LARGE_BYTES: u64 = 4 << 20;
+/// Locality adds volumes up to this many with one primary, and only while every server has `SPARE_SLOTS`.
+const MAX_LOCAL_VOLUMES: usize = 4;
+const SPARE_SLOTS: u64 = 32;
 /// The poll interval while an assignment waits for volume servers to report.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 
@@ -213,6 +218,12 @@ impl Assigner {
         })?;
         let layouts = self.cluster.layouts();
         let holders = layouts.volumes.get(&picked.0).into_iter().flat_map(|it| it.holders.iter());
+        if let Some(local) = local.filter(|_| bytes >= LARGE_BYTES)
+            && local.data_node.as_ref() != Some(&picked.1.url)
+            && holders.clone().any(|holder| local.data_node.as_ref() == Some(&holder.url))
+        {
+            self.add_partner(request, &local);
+        }
         let holders: Vec<_> = holders.map(|holder| holder.server).collect();
         let is_any_starved = {
             let mut shares = self.shares.lock();
@@ -223,6 +234,23 @@ impl Assigner {
             self.spread(request, layout);
         }
         Some(picked)
+    }
+
+    /// Data that returns from a remote primary to the `local` server crosses that one's link twice. Another volume
+    /// with a local primary lets later requests balance the disks by the other replicas.
+    fn add_partner(&self, request: &AssignRequest, local: &LocationFilter) {
+        let (key, layouts) = (&request.key, self.cluster.layouts());
+        let has_few =
+            |layout: &VolumeLayout| layout.writable.counts(local).volumes < MAX_LOCAL_VOLUMES;
+        let has_slots = self.cluster.read(|_, topology| {
+            topology.alive().all(|server| server.empty_slots(Some(&key.disk)) >= SPARE_SLOTS)
+        });
+        if is_built_in(&key.collection)
+            && has_slots
+            && layouts.layouts.get(key).is_some_and(has_few)
+        {
+            self.provisioner.grow_ahead(key, local, request.demand(Some(1)));
+        }
     }
 
     /// Selects the volumes whose primary is the server at `url`, unless that should get no more data. If S3 has no

@@ -49,7 +49,7 @@ const STALL_LIMIT: Duration = Duration::from_secs(120);
 /// Sends uploads to volume servers.
 pub struct Relay {
     pub http: PeerClient,
-    /// Buffered bodies prefer it.
+    /// Uploads prefer it, and buffered ones need no connection to it.
     local: OnceLock<LocalServer>,
     /// One permit for each byte that buffered bodies, and copies without a spool, may take. Further bodies are streamed.
     memory: Arc<Semaphore>,
@@ -111,10 +111,9 @@ impl Relay {
         drop(self.local.set(server));
     }
 
-    /// The volume server that could take `upload` without a connection.
-    pub(super) fn local_url(&self, upload: &Upload<'_>) -> Option<String> {
-        let local = self.local.get().filter(|_| matches!(upload, Upload::Buffered { .. }))?;
-        Some(local.url.clone())
+    /// The volume server in this process. An upload to it does not cross the network again.
+    pub(super) fn local_url(&self) -> Option<String> {
+        self.local.get().map(|local| local.url.clone())
     }
 
     /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.

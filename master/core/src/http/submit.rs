@@ -68,7 +68,8 @@ async fn assign_and_send(
     require_known_servers(state, &params)?;
     let mut upload = state.relay.receive(body).await?;
     let data_bytes = upload.length().unwrap_or(wanted.data_bytes);
-    let local_server = state.relay.local_url(&upload).filter(|_| wanted.location.is_none());
+    let can_balance = upload.length().is_some();
+    let local_server = state.relay.local_url().filter(|_| can_balance && wanted.location.is_none());
     let wanted = AssignRequest { data_bytes, local_server, ..wanted };
     let stamp = params.value("ts");
     let (assignment, stored) = send_to_any(state, &wanted, head, stamp, &mut upload).await?;

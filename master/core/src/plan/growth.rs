@@ -95,13 +95,17 @@ pub(crate) fn newcomers<'a>(
     key: &LayoutKey,
     location: &LocationFilter,
 ) -> impl Iterator<Item = &'a VolumeServer> {
-    let is_built_in = key.collection == Collection::default() || key.collection.is_s3();
+    let is_built_in = is_built_in(&key.collection);
     let counts = move |collection: &Collection| !is_built_in || *collection == key.collection;
     idle_servers(state, topology, writable, &key.disk, location).filter(move |server| {
         let mut planned = state.unmade.iter().filter_map(|id| state.volume(*id));
         !server.volumes.values().any(|report| counts(&report.collection))
             && !planned.any(|config| config.has_member(server.id) && counts(&config.collection))
     })
+}
+
+pub(crate) fn is_built_in(collection: &Collection) -> bool {
+    *collection == Collection::default() || collection.is_s3()
 }
 
 fn idle_servers<'a>(
