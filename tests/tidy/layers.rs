@@ -137,7 +137,16 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
     (
         "shared/protocol/src/",
-        &["legacy_heartbeat", "heartbeat", "replicas", "disk_progress", "marks", "status"],
+        &[
+            "call",
+            "json_request",
+            "legacy_heartbeat",
+            "heartbeat",
+            "replicas",
+            "disk_progress",
+            "marks",
+            "status",
+        ],
     ),
     (
         "volume/src/",

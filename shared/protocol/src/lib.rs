@@ -1,10 +1,12 @@
-//! The private messages between masters and volume servers, and the measure of a disk that both report.
+//! The private messages between servers, the framing of their calls, and the measure of a disk that all report.
 //!
 //! This crate is internal: its Rust API may change in any release. Its JSON must stay readable during a rolling
 //! upgrade, so a new field needs a default, and a new variant needs a feature level.
 
+pub mod call;
 pub mod disk_progress;
 pub mod heartbeat;
+pub mod json_request;
 pub mod legacy_heartbeat;
 pub mod marks;
 pub mod replicas;

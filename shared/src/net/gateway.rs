@@ -73,7 +73,7 @@ pub trait LocalVolumes: Send + Sync {
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>>;
 
     /// Like [`Self::read_whole`], for a needle of `size` bytes that only other servers have. Concurrent reads of
-    /// small ones share a request.
+    /// small ones share a connection.
     fn read_remote(&self, _fid: Fid, _size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
         Box::pin(async { None })
     }

@@ -201,7 +201,7 @@ impl PeerClient {
         answer.map(|answer| answer.map(Body::new))
     }
 
-    /// Fails unless the status is 2xx. Boxed, so that the future is not compiled again in each caller.
+    /// Fails unless the status is 2xx or an upgrade. Boxed, so that the future is not compiled again in each caller.
     fn accepted<'a>(
         &'a self,
         address: &'a str,
@@ -219,7 +219,7 @@ impl PeerClient {
         let path = request.uri().clone();
         let answer = self.forward(address, request).await?;
         let status = answer.status();
-        if status.is_success() {
+        if status.is_success() || status == http::StatusCode::SWITCHING_PROTOCOLS {
             return Ok(answer);
         }
         let body = read_body(address, answer).await.unwrap_or_default();

@@ -244,7 +244,7 @@ async fn serve_connection(
 
 /// Serves requests until the peer disconnects or the server stops.
 async fn serve_http(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     peer: Option<SocketAddr>,
     shared: &Arc<Shared>,
     stopping: &CancellationToken,
@@ -264,7 +264,8 @@ async fn serve_http(
         .title_case_headers(shared.settings.has_titles)
         .max_header_size(shared.settings.max_head_bytes)
         .max_buf_size(MAX_BUFFER_BYTES.max(shared.settings.max_head_bytes))
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
     // Boxed, because each move would add another copy of it to this future, for every connection.
     let mut connection = Box::pin(connection);
     let ended = tokio::select! {

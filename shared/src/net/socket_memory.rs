@@ -15,6 +15,7 @@ use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    runtime::{self, Handle},
 };
 
 use crate::{memory::Pool, platform};
@@ -33,6 +34,8 @@ static BUSY_CONNECTIONS: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug)]
 pub(super) struct BudgetedStream {
     stream: TcpStream,
+    /// The runtime whose thread waits for the socket.
+    runtime: runtime::Id,
     is_busy: bool,
     unchecked_bytes: usize,
     /// The limit on unsent data that its owner wants, and the one that the socket has.
@@ -43,13 +46,32 @@ pub(super) struct BudgetedStream {
 impl BudgetedStream {
     pub(super) fn new(stream: TcpStream) -> Self {
         let (wanted_unsent_bytes, unsent_bytes) = (UNLIMITED_BYTES, UNLIMITED_BYTES);
-        Self { stream, is_busy: false, unchecked_bytes: 0, wanted_unsent_bytes, unsent_bytes }
+        let runtime = Handle::current().id();
+        Self {
+            stream,
+            runtime,
+            is_busy: false,
+            unchecked_bytes: 0,
+            wanted_unsent_bytes,
+            unsent_bytes,
+        }
     }
 
     /// Lets the kernel queue at most `bytes` that it has not sent. Data in flight is not limited.
     pub(super) fn limit_unsent(&mut self, bytes: u32) {
         self.wanted_unsent_bytes = bytes;
         self.fit_unsent(part_bytes());
+    }
+
+    /// An upgraded connection may be served by another runtime than the one that accepted it. Each message
+    /// would otherwise wake a thread of both.
+    fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let current = Handle::current().id();
+        if current != self.runtime {
+            let socket = SockRef::from(&self.stream).try_clone()?;
+            (self.stream, self.runtime) = (TcpStream::from_std(socket.into())?, current);
+        }
+        Ok(())
     }
 
     /// Counts moved bytes, and returns the connection's part if a check is due.
@@ -116,6 +138,7 @@ impl AsyncRead for BudgetedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.move_to_current_runtime()?;
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         if let Some(part_bytes) = self.count(buffer.filled().len() - before) {

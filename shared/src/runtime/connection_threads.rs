@@ -45,7 +45,8 @@ pub(crate) fn begin_shared_work() -> Arc<()> {
     SHARED_WORK.with(Arc::clone)
 }
 
-pub(crate) fn note_request(connection: u64) {
+#[doc(hidden)]
+pub fn note_request(connection: u64) {
     LAST.set(LAST.get().map(|last| match last {
         (known, count) if known == connection => (known, count.saturating_add(1)),
         _ => (connection, 1),

@@ -22,12 +22,14 @@ use dulse_s3_gateway::{
     },
     gateway::Gateway,
 };
-use dulse_s3_store::auth::policy::{
-    action::Action,
-    work::{MAX_VALUE_BYTES, Work},
+use dulse_s3_store::{
+    auth::policy::{
+        action::Action,
+        work::{MAX_VALUE_BYTES, Work},
+    },
+    protocol::sha256::Sha256,
 };
 use http::HeaderValue;
-use sha2::{Digest, Sha256};
 
 use super::{
     absent::Absent,
@@ -118,7 +120,7 @@ async fn read_body(head: &mut Head, body: &RequestBody) -> S3Result<Vec<u8>> {
         return Err(invalid("a presigned request must have its parameters in the URL".to_owned()));
     }
     if !text.is_empty() {
-        let hash = HeaderValue::try_from(format!("{:x}", Sha256::digest(&text)));
+        let hash = HeaderValue::try_from(Sha256::of(&text).hex());
         head.headers.insert(CONTENT_SHA256, hash.map_err(|error| invalid(error.to_string()))?);
     }
     Ok(text)

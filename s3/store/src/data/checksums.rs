@@ -6,6 +6,7 @@ use crc_fast::{CrcAlgorithm, checksum_combine};
 use crate::{
     error::{Error, Result},
     metadata::rows::Checksums,
+    protocol::sha256::Sha256,
 };
 
 pub const ALGORITHMS: [&str; 5] = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"];
@@ -17,7 +18,7 @@ enum State {
     /// With its width in bytes.
     Crc(Box<crc_fast::Digest>, usize),
     Sha1(sha1::Sha1),
-    Sha256(sha2::Sha256),
+    Sha256(Sha256),
 }
 
 impl Hasher {
@@ -25,7 +26,7 @@ impl Hasher {
         let state = |name| match crc(name) {
             Some((crc, width)) => State::Crc(Box::new(crc_fast::Digest::new(crc)), width),
             None if name == "SHA1" => State::Sha1(sha1::Sha1::default()),
-            None => State::Sha256(sha2::Sha256::default()),
+            None => State::Sha256(Sha256::default()),
         };
         Self(
             ALGORITHMS
@@ -41,7 +42,7 @@ impl Hasher {
             match state {
                 State::Crc(digest, _) => digest.update(bytes),
                 State::Sha1(digest) => sha1::Digest::update(digest, bytes),
-                State::Sha256(digest) => sha2::Digest::update(digest, bytes),
+                State::Sha256(digest) => digest.update(bytes),
             }
         }
     }
@@ -50,7 +51,7 @@ impl Hasher {
         let encoded = |state| match state {
             State::Crc(digest, width) => encode_crc(digest.finalize(), width),
             State::Sha1(digest) => BASE64.encode(sha1::Digest::finalize(digest)),
-            State::Sha256(digest) => BASE64.encode(sha2::Digest::finalize(digest)),
+            State::Sha256(digest) => BASE64.encode(digest.finish()),
         };
         self.0.into_iter().map(|(name, state)| (name.to_owned(), encoded(state))).collect()
     }

@@ -3,7 +3,6 @@
 //! Every request reads its bucket's row, so that has only the policy's digest. Both change in one commit.
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::{
     codec::{self, RowValue},
@@ -13,7 +12,10 @@ use super::{
     store::Store,
     transaction::Transaction,
 };
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    protocol::sha256::Sha256,
+};
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,11 +36,11 @@ impl RowValue for PolicyRow {
 }
 
 fn digest(row: &PolicyRow) -> String {
-    let mut hash = Sha256::new_with_prefix(&row.text);
+    let mut hash = Sha256::of(&row.text);
     for (name, generation) in &row.bindings.0 {
         hash.update(format!("\0{name}\0{generation}"));
     }
-    hex_simd::encode_to_string(&hash.finalize()[..16], hex_simd::AsciiCase::Lower)
+    hex_simd::encode_to_string(&hash.finish().as_ref()[..16], hex_simd::AsciiCase::Lower)
 }
 
 /// A bucket and its policy, from one state. A lost policy is an error: it may have denied requests.

@@ -3,5 +3,6 @@
 pub mod connection;
 pub mod headers;
 pub mod query;
+pub mod sha256;
 pub mod signature;
 pub mod timestamp;

@@ -2,8 +2,9 @@
 
 use http::HeaderMap;
 use ring::hmac;
-use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
+
+use super::sha256::Sha256;
 
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub const CONTENT_SHA256: &str = "x-amz-content-sha256";
@@ -22,15 +23,14 @@ pub struct CanonicalRequest<'a> {
 impl CanonicalRequest<'_> {
     /// `context` is the timestamp and the scope, on two lines.
     pub fn string_to_sign(&self, context: &str) -> String {
-        let mut request = Sha256::new();
+        let mut request = Sha256::default();
         let lines = [self.method, self.path, self.query].map(str::as_bytes);
         for line in lines.into_iter().chain([self.headers, self.names.as_bytes()]) {
             request.update(line);
             request.update("\n");
         }
-        let digest = request.chain_update(self.payload).finalize();
-        let digest = hex_simd::encode_to_string(digest, hex_simd::AsciiCase::Lower);
-        [ALGORITHM, "\n", context, "\n", &digest].concat()
+        request.update(self.payload);
+        [ALGORITHM, "\n", context, "\n", &request.hex()].concat()
     }
 }
 

@@ -8,7 +8,6 @@ use dulse_shared::clock::Clock;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use percent_encoding::utf8_percent_encode;
 use ring::hmac;
-use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 
 use super::error::{RemoteError, RemoteResult};
@@ -16,6 +15,7 @@ use crate::{
     metadata::{access_keys::Keys, keys::ObjectPath},
     protocol::{
         query::{PATH, Query, canonical},
+        sha256::Sha256,
         signature::{
             ALGORITHM, CONTENT_SHA256, CanonicalRequest, UNSIGNED_PAYLOAD, append_values,
             basic_date, derive_key,
@@ -80,7 +80,7 @@ impl Request {
     /// A body that the signature covers.
     pub fn bytes(self, bytes: impl Into<Bytes>) -> Self {
         let bytes: Bytes = bytes.into();
-        let (payload_hash, size) = (format!("{:x}", Sha256::digest(&bytes)), bytes.len() as u64);
+        let (payload_hash, size) = (Sha256::of(&bytes).hex(), bytes.len() as u64);
         Self { payload_hash, ..self }.stream(bytes.into(), size)
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
-use sha2::{Digest, Sha256};
+use dulse_s3_store::protocol::sha256::Sha256;
 
 use crate::api::{
     errors::{S3Error, S3Result, s3_error},
@@ -44,7 +44,7 @@ impl Decoder {
             framing: Vec::new(),
             verifier,
             signature: String::new(),
-            digest: Sha256::new(),
+            digest: Sha256::default(),
         }
     }
 

@@ -10,13 +10,14 @@ use dulse_s3_store::{
         ingest::Payload,
     },
     metadata::rows::Checksums,
+    protocol::sha256::Sha256,
 };
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
+use md5::Digest;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 
 use super::{
     body::RequestBody,
@@ -168,7 +169,9 @@ impl Reader {
             "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
                 decoder = Some(Decoder::new(verifier));
             }
-            hash if hash.len() == 64 => sha256 = Some((Sha256::new(), hash.to_ascii_lowercase())),
+            hash if hash.len() == 64 => {
+                sha256 = Some((Sha256::default(), hash.to_ascii_lowercase()))
+            }
             other => {
                 return Err(s3_error!(
                     InvalidArgument,
@@ -237,7 +240,7 @@ impl Reader {
 
     fn finish(&mut self) -> S3Result<()> {
         if let Some((digest, expected)) = self.sha256.take() {
-            let computed = format!("{:x}", digest.finalize());
+            let computed = digest.hex();
             if computed != expected {
                 let message =
                     format!("{CONTENT_SHA256} mismatch: expected {expected}, computed {computed}");

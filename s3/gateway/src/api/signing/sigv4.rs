@@ -4,13 +4,13 @@ use std::{borrow::Cow, cell::RefCell, collections::VecDeque};
 
 pub use dulse_s3_store::protocol::signature::CONTENT_SHA256;
 pub(crate) use dulse_s3_store::protocol::signature::{ALGORITHM, UNSIGNED_PAYLOAD};
-use dulse_s3_store::protocol::signature::{
-    CanonicalRequest, append_values, basic_date, derive_key,
+use dulse_s3_store::protocol::{
+    sha256::Sha256,
+    signature::{CanonicalRequest, append_values, basic_date, derive_key},
 };
 use dulse_shared::net::conditional::parse_http_date;
 use percent_encoding::{percent_decode_str, percent_encode};
 use ring::hmac;
-use sha2::{Digest, Sha256};
 use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
@@ -222,11 +222,11 @@ pub(crate) struct ChunkVerifier {
 
 impl ChunkVerifier {
     pub(crate) fn verify_chunk(&mut self, data: Sha256, signature: &str) -> S3Result<()> {
-        self.verify("PAYLOAD", &format!("{EMPTY_SHA256}\n{:x}", data.finalize()), signature)
+        self.verify("PAYLOAD", &format!("{EMPTY_SHA256}\n{}", data.hex()), signature)
     }
 
     pub(crate) fn verify_trailer(&mut self, lines: &str, signature: &str) -> S3Result<()> {
-        self.verify("TRAILER", &format!("{:x}", Sha256::digest(lines)), signature)
+        self.verify("TRAILER", &Sha256::of(lines).hex(), signature)
     }
 
     fn verify(&mut self, kind: &str, hashes: &str, signature: &str) -> S3Result<()> {

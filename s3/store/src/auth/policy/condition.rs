@@ -3,7 +3,6 @@
 use std::{cmp::Ordering, net::IpAddr};
 
 use ipnet::IpNet;
-use sha2::{Digest, Sha256};
 use time::{
     Date, OffsetDateTime,
     format_description::well_known::{Iso8601, Rfc3339},
@@ -15,6 +14,7 @@ use super::{
     pattern::{Pattern, Wildcards},
     query::{Query, equals_ignoring_case},
 };
+use crate::protocol::sha256::Sha256;
 
 /// A number with more digits may need arbitrary precision to be parsed.
 const MAX_FAST_DIGITS: usize = 19;
@@ -213,7 +213,9 @@ impl Test {
 }
 
 fn digest(text: &str) -> u128 {
-    Sha256::digest(text)[..16].iter().fold(0, |number, byte| number << 8 | u128::from(*byte))
+    Sha256::of(text).finish().as_ref()[..16]
+        .iter()
+        .fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
 /// None for an unknown operator. A negated operator gets the test of its positive form.

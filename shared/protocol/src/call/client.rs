@@ -1,0 +1,271 @@
+//! The client's end of the connections for one route.
+//!
+//! Each runtime has its own connection to each server, so a call wakes no other thread. A call that is abandoned
+//! takes its connection out of use, because the network may have lost it. The other calls on it still finish.
+
+use std::{
+    collections::HashMap,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{
+    body::Body,
+    http::{Request, header},
+};
+use bytes::Bytes;
+use dulse_shared::net::peer::{CallError, PeerClient, PeerError};
+use futures_util::{
+    FutureExt, StreamExt, TryStreamExt,
+    future::{BoxFuture, ready},
+    stream,
+};
+use hyper::upgrade::{self, Upgraded};
+use parking_lot::{Mutex, RwLock};
+use tokio::{
+    runtime::{self, Handle},
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader};
+
+/// Calls that wait to be written. Further callers wait too.
+const MAX_QUEUED_CALLS: usize = 1_024;
+const UPGRADE_LIMIT: Duration = Duration::from_secs(5);
+/// After this time, a server of an earlier release is asked again.
+const UNSUPPORTED_FOR: Duration = Duration::from_secs(10);
+
+type CallResult = Result<Option<Bytes>, PeerError>;
+
+/// Calls one route of any server.
+#[derive(Debug)]
+pub struct CallClient {
+    peers: PeerClient,
+    path: &'static str,
+    /// By the server's cluster address.
+    connections: RwLock<HashMap<runtime::Id, HashMap<String, Arc<Link>>>>,
+}
+
+/// The callers' end of a [`Connection`], which ends with it.
+#[derive(Debug)]
+struct Link {
+    calls: mpsc::Sender<Call>,
+    is_open: Arc<AtomicBool>,
+}
+
+struct Call {
+    body: Bytes,
+    reply: oneshot::Sender<Outcome>,
+}
+
+#[derive(Clone)]
+enum Outcome {
+    Returned(CallResult),
+    /// The connection ended before the server executed the call.
+    NotExecuted,
+}
+
+impl CallClient {
+    pub fn new(peers: PeerClient, path: &'static str) -> Self {
+        Self { peers, path, connections: RwLock::default() }
+    }
+
+    /// For the route's `POST`.
+    pub fn peers(&self) -> &PeerClient {
+        &self.peers
+    }
+
+    /// The body of the response. `None` if the server is of an earlier release, and has executed nothing.
+    /// Errors mean what they mean for an HTTP request.
+    pub fn call<'a>(
+        &'a self,
+        address: &'a str,
+        body: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<'a, CallResult> {
+        let attempts = async move {
+            // A server closes idle connections.
+            for _ in 0..2 {
+                if let Outcome::Returned(result) = self.attempt(address, body.clone()).await {
+                    return result;
+                }
+            }
+            let cause = "the server closed the connection".to_owned();
+            Err(unreachable(address, CallError::Connect(cause)))
+        };
+        let slow = move |_| Err(unreachable(address, CallError::Slow(limit)));
+        timeout(limit, attempts).map(move |result| result.unwrap_or_else(slow)).boxed()
+    }
+
+    async fn attempt(&self, address: &str, body: Bytes) -> Outcome {
+        let (reply, outcome) = oneshot::channel();
+        let link = self.link(address);
+        // On a slow network, opening may take longer than any one call may.
+        let was_open = link.is_open.load(Ordering::Relaxed);
+        let mut guard = AbandonGuard { client: self, link: was_open.then_some(&link) };
+        if link.calls.send(Call { body, reply }).await.is_err() {
+            return Outcome::NotExecuted;
+        }
+        let outcome = outcome.await.unwrap_or_else(|_| broken(address, "the runtime has stopped"));
+        guard.link = None;
+        outcome
+    }
+
+    fn link(&self, address: &str) -> Arc<Link> {
+        let runtime = Handle::current();
+        if let Some(servers) = self.connections.read().get(&runtime.id())
+            && let Some(link) = servers.get(address).filter(|link| !link.calls.is_closed())
+        {
+            return link.clone();
+        }
+        self.remove(&|link| link.calls.is_closed());
+        let (calls, queue) = mpsc::channel(MAX_QUEUED_CALLS);
+        let link = Arc::new(Link { calls, is_open: Arc::default() });
+        let connection = Connection {
+            is_open: link.is_open.clone(),
+            peers: self.peers.clone(),
+            address: address.to_owned(),
+            path: self.path,
+            unanswered: Mutex::default(),
+        };
+        // Like a pooled HTTP connection, it ends with its last user and needs no tracking.
+        drop(runtime.spawn(connection.run(queue)));
+        let mut connections = self.connections.write();
+        connections.entry(runtime.id()).or_default().insert(address.to_owned(), link.clone());
+        link
+    }
+
+    fn remove(&self, is_meant: &dyn Fn(&Arc<Link>) -> bool) {
+        self.connections.write().retain(|_, servers| {
+            servers.retain(|_, link| !is_meant(link));
+            !servers.is_empty()
+        });
+    }
+}
+
+struct AbandonGuard<'a> {
+    client: &'a CallClient,
+    /// `None` once the call has its outcome.
+    link: Option<&'a Arc<Link>>,
+}
+
+impl Drop for AbandonGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(own) = self.link {
+            self.client.remove(&|link| Arc::ptr_eq(link, own));
+        }
+    }
+}
+
+struct Connection {
+    is_open: Arc<AtomicBool>,
+    peers: PeerClient,
+    address: String,
+    path: &'static str,
+    /// The calls that may have been sent, by id.
+    unanswered: Mutex<HashMap<u64, oneshot::Sender<Outcome>>>,
+}
+
+impl Connection {
+    async fn run(self, mut queue: mpsc::Receiver<Call>) {
+        let unsent = match self.open().await {
+            Ok(connection) => {
+                self.is_open.store(true, Ordering::Relaxed);
+                let sent = self.exchange(connection, &mut queue).await;
+                // First, so that a caller that tries again gets a new connection.
+                queue.close();
+                for (_, reply) in self.unanswered.lock().drain() {
+                    drop(reply.send(sent.clone()));
+                }
+                Outcome::NotExecuted
+            }
+            Err(PeerError::Refused { status: 404 | 405, .. }) => {
+                let unsupported = Outcome::Returned(Ok(None));
+                drop(timeout(UNSUPPORTED_FOR, reply_to_all(&mut queue, &unsupported)).await);
+                unsupported
+            }
+            Err(error) => Outcome::Returned(Err(self.never_sent(error))),
+        };
+        queue.close();
+        reply_to_all(&mut queue, &unsent).await;
+    }
+
+    async fn open(&self) -> Result<Upgraded, PeerError> {
+        let request = Request::get(self.path)
+            .header(header::CONNECTION, "upgrade")
+            .header(header::UPGRADE, PROTOCOL)
+            .body(Body::empty());
+        let response = self.peers.send(&self.address, request, UPGRADE_LIMIT).await?;
+        let upgraded = upgrade::on(response).await;
+        upgraded.map_err(|error| unreachable(&self.address, CallError::Connect(error.to_string())))
+    }
+
+    /// Keeps the error of an upgrade from passing for that of a call, whose outcome would be unknown.
+    fn never_sent(&self, error: PeerError) -> PeerError {
+        let cause = match &error {
+            PeerError::Unreachable { source, .. } if !source.is_connect() => source.to_string(),
+            PeerError::Refused { status: 500.., .. } => error.to_string(),
+            _ => return error,
+        };
+        unreachable(&self.address, CallError::Connect(cause))
+    }
+
+    /// Returns the outcome of the calls that are left without a response.
+    async fn exchange(&self, connection: Upgraded, queue: &mut mpsc::Receiver<Call>) -> Outcome {
+        let (reader, writer) = FrameCodec::new(MAX_RESPONSE_BYTES).attach(connection);
+        let mut id = 0;
+        let calls = stream::poll_fn(|context| queue.poll_recv(context));
+        let requests = calls.filter(|call| ready(!call.reply.is_closed())).map(|call| {
+            id += 1;
+            self.unanswered.lock().insert(id, call.reply);
+            Ok(Frame { head: Head::Request { id }, body: call.body })
+        });
+        let ended = tokio::select! {
+            // Nothing is written to a connection that is known to be closed.
+            biased;
+            ended = self.receive(reader) => ended,
+            // Without an error, it ends only when no caller is left.
+            ended = requests.forward(writer) => ended,
+        };
+        ended.map_or_else(|error| broken(&self.address, error), |()| Outcome::NotExecuted)
+    }
+
+    /// Delivers responses until the server's last frame.
+    async fn receive(&self, mut reader: Reader) -> io::Result<()> {
+        while let Some(Frame { head, body }) = reader.try_next().await? {
+            let (id, result) = match head {
+                Head::Response { id } => (id, Ok(Some(body))),
+                Head::Error { id, code, message } => {
+                    let (url, status) = (self.peers.url(&self.address, self.path), code.status());
+                    (id, Err(PeerError::Refused { url, status, code: Some(code), message }))
+                }
+                Head::Closing => return Ok(()),
+                Head::Request { .. } => return Err(io::Error::other("the server sent a request")),
+            };
+            if let Some(reply) = self.unanswered.lock().remove(&id) {
+                // The caller may be gone.
+                drop(reply.send(Outcome::Returned(result)));
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+async fn reply_to_all(queue: &mut mpsc::Receiver<Call>, outcome: &Outcome) {
+    while let Some(call) = queue.recv().await {
+        drop(call.reply.send(outcome.clone()));
+    }
+}
+
+fn broken(address: &str, cause: impl ToString) -> Outcome {
+    Outcome::Returned(Err(unreachable(address, CallError::Broken(cause.to_string()))))
+}
+
+fn unreachable(address: &str, source: CallError) -> PeerError {
+    PeerError::Unreachable { url: address.to_owned(), source }
+}

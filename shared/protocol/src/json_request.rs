@@ -1,0 +1,28 @@
+//! The JSON body of a request from another server.
+//!
+//! axum's extractor compiles a second parser for each type, only to name the field of an error.
+
+use axum::extract::{FromRequest, Request};
+use bytes::Bytes;
+use dulse_shared::wire::{Code, Problem};
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+
+/// Its size is bounded by the route's `DefaultBodyLimit`.
+pub struct JsonRequest<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonRequest<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
+        serde_json::from_slice(&read(request).await?).map(Self).map_err(|error| invalid(&error))
+    }
+}
+
+fn read(request: Request) -> BoxFuture<'static, Result<Bytes, Problem>> {
+    Box::pin(async { Bytes::from_request(request, &()).await.map_err(|error| invalid(&error)) })
+}
+
+fn invalid(cause: &dyn std::error::Error) -> Problem {
+    Problem::new(Code::BadRequest, format!("invalid request: {cause}"))
+}
