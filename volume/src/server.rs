@@ -52,7 +52,7 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    http::{FeedToken, HttpSettings, PublicPort, batched_read_routes},
+    http::{FeedToken, HttpSettings, PublicPort, small_read_routes},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -385,5 +385,5 @@ async fn open_store(
 }
 
 fn routes_for_gateways(port: PublicPort) -> axum::Router {
-    gateway_routes(port.clone()).merge(batched_read_routes(port))
+    gateway_routes(port.clone()).merge(small_read_routes(port))
 }

@@ -16,6 +16,7 @@ use dulse_master_raft::{
     config::{MasterConfig, MasterOptions},
     raft::Raft,
 };
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     clock::Clock,
     history::{History, Look},
@@ -29,7 +30,7 @@ use dulse_shared::{
 
 use super::{gauges, graphs::ClusterTraffic};
 use crate::{
-    assign::{Assigner, Combiner},
+    assign::{Assigner, forward::ASSIGN},
     catalog_service::CatalogService,
     cluster::{Cluster, boards::Settings},
     coding::{self, Coordinator},
@@ -85,7 +86,7 @@ pub fn serving(
     let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner));
     Arc::new(Serving {
         assessor,
-        combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), tasks),
+        assignments: CallClient::new(peers.clone(), ASSIGN),
         assigner,
         relay: Relay::new(
             config.listening.tls.as_ref().map(|tls| &tls.authorities),
@@ -175,7 +176,7 @@ pub fn serve(
     let routes = routes.layer(background);
     let requests = RequestMetrics::register(&metrics, "master_cluster");
     let tasks = tasks.on(raft.runtime().clone());
-    cluster.serve_cluster(routes.clone().merge(raft.routes()), requests, clock, &tasks);
+    cluster.serve_cluster(routes.clone().merge(raft.routes(&tasks)), requests, clock, &tasks);
     routes
 }
 

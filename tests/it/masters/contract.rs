@@ -72,8 +72,8 @@ fn a_commit_whose_response_is_lost_is_not_resent() {
     let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
     let follower = embed_follower(&mut quorum, &tasks);
     for (key, catalog) in [("a", &quorum.catalog as &dyn Catalog), ("b", follower.catalog())] {
-        quorum.links[0].lock().lose_response = Some(protocol::COMMIT);
-        let outcome = quorum.runtime.block_on(catalog.commit(&put(key, "value")));
+        quorum.links[0].lock().lose_response = Some("unanswered");
+        let outcome = quorum.runtime.block_on(catalog.commit(&put(key, "unanswered")));
         assert!(matches!(outcome, Ok(CommitOutcome::Unknown(_))), "{outcome:?}");
     }
     assert_eq!(quorum.rows().len(), 2);

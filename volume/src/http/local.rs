@@ -9,7 +9,7 @@ use dulse_shared::{
 use futures_util::future::BoxFuture;
 
 use super::{
-    batched_reads::{self, read_plain},
+    small_reads::{self, read_plain},
     state::{HttpSettings, PublicPort},
 };
 use crate::disk::SpoolClaim;
@@ -24,7 +24,7 @@ impl LocalVolumes for PublicPort {
     }
 
     fn read_remote(&self, fid: Fid, size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
-        Box::pin(self.counted(batched_reads::read(self, fid, size)))
+        Box::pin(self.counted(small_reads::read(self, fid, size)))
     }
 
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {

@@ -4,7 +4,6 @@
 //! `read`, `write` and `delete` act on it, and `forward` hands it to another server. `error`
 //! converts the errors of the lower layers.
 
-mod batched_reads;
 mod byte_ranges;
 mod changes;
 mod content_headers;
@@ -30,6 +29,7 @@ mod query;
 mod read;
 mod router;
 mod s3_guard;
+mod small_reads;
 mod startup;
 mod state;
 mod status;
@@ -38,7 +38,7 @@ mod tests;
 mod upload;
 mod write;
 
-pub(crate) use batched_reads::routes as batched_read_routes;
 pub(crate) use changes::FeedToken;
 pub use holding::Holding;
+pub(crate) use small_reads::routes as small_read_routes;
 pub use state::{HttpSettings, PublicPort};

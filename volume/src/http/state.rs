@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
@@ -19,8 +20,8 @@ use dulse_shared::{
 };
 
 use super::{
-    batched_reads::BatchedReads, changes::FeedToken, directory::Directory, holders::Holders,
-    startup::Startup, upload::UploadBudget,
+    changes::FeedToken, directory::Directory, holders::Holders, small_reads, startup::Startup,
+    upload::UploadBudget,
 };
 use crate::{
     cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
@@ -72,7 +73,7 @@ pub struct PublicPort {
     /// Calls other servers for a gateway.
     pub(super) gateway: Arc<GatewayClient>,
     pub(super) holders: Arc<Holders>,
-    pub(super) batched_reads: Arc<BatchedReads>,
+    pub(super) small_reads: Arc<CallClient>,
     pub(super) directory: Arc<Directory>,
     pub(super) startup: Arc<Startup>,
     /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
@@ -90,6 +91,8 @@ impl PublicPort {
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
         let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
+        let small_reads =
+            Arc::new(CallClient::new(settings.links.peers.clone(), small_reads::ROUTE));
         let (holders, directory, caller) = (Arc::default(), Arc::default(), Caller::Public);
         Self {
             settings,
@@ -98,7 +101,7 @@ impl PublicPort {
             http,
             gateway,
             holders,
-            batched_reads: Arc::default(),
+            small_reads,
             directory,
             startup: Arc::default(),
             caller,

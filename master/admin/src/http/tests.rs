@@ -15,7 +15,7 @@ use axum::{
     routing::{any, post},
 };
 use dulse_master_core::{
-    assign::{Assigner, Combiner},
+    assign::Assigner,
     cluster::Cluster,
     control::{growth::Provisioner, liveness::Watches},
     health::Assessor,
@@ -28,6 +28,7 @@ use dulse_master_raft::cluster_state::{
     Command,
     desired::{DefaultReplication, DesiredChange},
 };
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     clock::Clock,
     history::History,
@@ -197,7 +198,7 @@ impl Rig {
         let state = Arc::new(Serving {
             s3_only: false,
             cluster: cluster.clone(),
-            combiner: Combiner::new(cluster.clone(), assigner.clone(), peers.clone(), &tasks),
+            assignments: CallClient::new(PeerClient::new(None), "/unused"),
             assigner,
             assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
             relay: Relay::new(None, std::env::temp_dir(), Default::default()),

@@ -2,14 +2,23 @@
 //!
 //! Repeating an assignment is harmless. The keys of a lost response are never assigned again.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use dulse_shared::{id::VolumeId, net::peer::PeerClient, wire::Problem};
+use bytes::Bytes;
+use dulse_protocol::call::CallClient;
+use dulse_shared::{
+    id::VolumeId,
+    net::{address::ServerAddress, peer::PeerClient},
+    wire::{Code, Problem},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{AssignRequest, Assigner, Assignment};
 use crate::{
-    cluster::{Cluster, forward::at_leader},
+    cluster::{
+        Cluster,
+        forward::{ask_leader, at_leader, route_to_leader, while_leading},
+    },
     placement::LocationFilter,
     volume_layout::LayoutKey,
 };
@@ -75,11 +84,40 @@ pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, 
 pub(crate) async fn assign_anywhere(
     cluster: &Cluster,
     assigner: &Assigner,
-    peers: &PeerClient,
+    calls: &CallClient,
     request: &AssignRequest,
     avoid: &[VolumeId],
 ) -> Result<Assignment, Problem> {
-    let call = || AssignCall { request: request.clone(), avoid: avoid.to_vec() };
-    let here = || assigner.assign(request, avoid);
-    at_leader(cluster, peers, ASSIGN, call, ASSIGN_LIMIT, here).await
+    let there = |leader| {
+        let call = AssignCall { request: request.clone(), avoid: avoid.to_vec() };
+        Box::pin(assign_at(cluster, calls, leader, call))
+    };
+    route_to_leader(cluster, || assigner.assign(request, avoid), there).await
+}
+
+async fn assign_at(
+    cluster: &Cluster,
+    calls: &CallClient,
+    leader: ServerAddress,
+    call: AssignCall,
+) -> Result<Assignment, Problem> {
+    let body = serde_json::to_vec(&call).map_err(invalid)?.into();
+    match while_leading(cluster, &leader, calls.call(&leader.cluster(), body, ASSIGN_LIMIT)).await?
+    {
+        Some(body) => serde_json::from_slice(&body).map_err(invalid),
+        None => {
+            Box::pin(ask_leader(cluster, calls.peers(), leader, ASSIGN, &call, ASSIGN_LIMIT)).await
+        }
+    }
+}
+
+/// Serves a follower's call. The bodies are JSON, so that they can gain fields.
+pub(crate) async fn assign_here(assigner: Arc<Assigner>, body: Bytes) -> Result<Bytes, Problem> {
+    let AssignCall { request, avoid } = serde_json::from_slice(&body).map_err(invalid)?;
+    let assignment = assigner.assign(&request, &avoid).await?;
+    Ok(serde_json::to_vec(&assignment).map_err(invalid)?.into())
+}
+
+fn invalid(error: serde_json::Error) -> Problem {
+    Problem::new(Code::Internal, format!("cannot forward the assignment: {error}"))
 }

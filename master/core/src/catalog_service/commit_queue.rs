@@ -23,7 +23,7 @@ const MAX_COMMIT_BYTES: usize = 128 << 10;
 /// The longest request to the leader, which closes the connection of a longer one.
 pub(super) const MAX_REQUEST_BYTES: usize = 4 * MAX_COMMIT_BYTES;
 /// The weight is JSON bytes, well within a log entry and a request body.
-pub(super) const LIMITS: Limits = Limits {
+const LIMITS: Limits = Limits {
     queued: 4_096,
     batch_weight: 192 << 10,
     in_flight: 1,
@@ -49,26 +49,27 @@ impl CommitQueue {
     }
 
     pub(super) async fn submit(&self, commit: Commit) -> Held {
-        submit_to(&self.0, commit).await
+        let weight = checked_weight(&commit)?;
+        self.0.call(commit, weight).await.map_err(|error| match error {
+            BatchError::Full => Problem::new(
+                Code::Overloaded,
+                "the S3 catalog's commit queue is full: reduce the write rate and try again",
+            ),
+            BatchError::Aborted => unknown_outcome(error),
+        })?
     }
 }
 
-/// Adds a commit to the next batch, unless it is too large.
-pub(super) async fn submit_to(batcher: &Batcher<Commit, Held>, commit: Commit) -> Held {
-    let weight = json_bytes(&commit);
-    if text_bytes(&commit) > MAX_COMMIT_BYTES || weight >= MAX_REQUEST_BYTES {
+/// The weight of a commit in a batch, unless it is too large.
+pub(super) fn checked_weight(commit: &Commit) -> Result<usize, Problem> {
+    let weight = json_bytes(commit);
+    if text_bytes(commit) > MAX_COMMIT_BYTES || weight >= MAX_REQUEST_BYTES {
         return Err(Problem::new(
             Code::TooLarge,
             "the S3 catalog transaction exceeds the size limit: change fewer objects per request",
         ));
     }
-    batcher.call(commit, weight).await.map_err(|error| match error {
-        BatchError::Full => Problem::new(
-            Code::Overloaded,
-            "the S3 catalog's commit queue is full: reduce the write rate and try again",
-        ),
-        BatchError::Aborted => unknown_outcome(error),
-    })?
+    Ok(weight)
 }
 
 async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<Held> {

@@ -1,5 +1,7 @@
 //! The catalog's routes on the cluster port. Only the leader serves them; nothing is forwarded.
 
+use std::sync::Arc;
+
 use axum::{
     Json, Router,
     body::{Body, Bytes},
@@ -11,12 +13,13 @@ use axum::{
 use dulse_catalog::protocol::{
     CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
 };
+use dulse_protocol::call::{decode, encode, serve_calls};
 use dulse_shared::{
     id::ClusterId,
     net::feature_level::caller_level,
-    wire::{Code, FeatureLevel, Page, Problem, ProblemBody, Row},
+    wire::{Code, Commit, FeatureLevel, Page, Problem, ProblemBody, Row},
 };
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use serde::de::DeserializeOwned;
 
 use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
@@ -28,9 +31,9 @@ impl CatalogService {
     #[doc(hidden)]
     pub fn routes(&self) -> Router {
         Router::new()
-            .route(ROWS, post(rows))
+            .route(ROWS, post(rows).get(rows_calls))
             .route(SCAN, post(scan))
-            .route(COMMIT, post(commit))
+            .route(COMMIT, post(commit).get(commit_calls))
             .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
             .route(LEVEL, post(level))
@@ -53,6 +56,28 @@ async fn refuse_outdated(
         .feature_level()
         .admit("this S3 gateway", caller_level(request.headers()))?;
     Ok(next.run(request).await)
+}
+
+async fn rows_calls(State(service): State<CatalogService>, request: Request) -> Response {
+    let tasks = service.tasks().clone();
+    let handler = move |body: Bytes| {
+        let service = service.clone();
+        async move { encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?) }.boxed()
+    };
+    serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
+}
+
+async fn commit_calls(State(service): State<CatalogService>, request: Request) -> Response {
+    let tasks = service.tasks().clone();
+    let handler = move |body: Bytes| {
+        let service = service.clone();
+        let call = async move {
+            let (expect, expect_none, rows) = decode(&body)?;
+            encode(&service.commit_here(Commit { expect, expect_none, rows }).await?)
+        };
+        call.boxed()
+    };
+    serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
 }
 
 async fn rows(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<Option<Row>>> {

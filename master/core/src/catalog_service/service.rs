@@ -3,7 +3,7 @@
 //! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
 //! only while it has certainly reached no log.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use axum::body::Body;
 use dulse_catalog::{
@@ -14,19 +14,14 @@ use dulse_catalog::{
 use dulse_master_raft::{catalog::is_corrupt, raft::Raft};
 use dulse_shared::{
     id::ClusterId,
-    net::{
-        address::ServerAddress,
-        batcher::{Batcher, Limits},
-        peer::PeerClient,
-        tasks::Tasks,
-    },
+    net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
     wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Page, Problem, Row, Scan},
 };
 use futures_util::future::BoxFuture;
 
 use super::{
     commit_queue::CommitQueue,
-    forwarder::{Forwarder, READ_LIMIT, read_refused},
+    forwarder::{Forwarder, READ_LIMIT},
     lineage::LineageKeeper,
 };
 use crate::cluster::{
@@ -34,9 +29,6 @@ use crate::cluster::{
     forward::{at_leader, forwarding_error, route_to_leader},
     rollback,
 };
-
-const CONFIRMATION_LIMITS: Limits =
-    Limits { queued: 32 << 10, batch_weight: 1, in_flight: 32, patience: Duration::ZERO };
 
 /// The catalog as any master has it. Cheap to clone.
 #[derive(Clone)]
@@ -47,8 +39,7 @@ struct Parts {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     queue: CommitQueue,
-    /// Concurrent reads share one call of Raft's core, which runs on another thread.
-    confirmations: Batcher<(), Result<(), Problem>>,
+    tasks: Tasks,
     forwarder: Forwarder,
     lineage: Arc<LineageKeeper>,
 }
@@ -63,20 +54,17 @@ impl CatalogService {
         tasks: &Tasks,
     ) -> Self {
         let queue = CommitQueue::start(raft.clone(), has_peers, tasks);
-        let forwarder = Forwarder::new(cluster.clone(), peers.clone(), tasks);
+        let forwarder = Forwarder::new(cluster.clone(), peers.clone());
         let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
-        let confirming = raft.clone();
-        let confirmations = Batcher::new(CONFIRMATION_LIMITS, tasks, move |reads: Vec<()>| {
-            let raft = confirming.clone();
-            async move { vec![raft.confirm_leadership().await.map_err(Problem::from); reads.len()] }
-        });
-        Self(Arc::new(Parts { raft, cluster, peers, queue, confirmations, forwarder, lineage }))
+        let tasks = tasks.clone();
+        Self(Arc::new(Parts { raft, cluster, peers, queue, tasks, forwarder, lineage }))
     }
 
     /// The rows that have these keys, in their order, all from one state.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         let here = || self.rows_here(keys);
-        route_to_leader(&self.0.cluster, here, |_| Box::pin(self.0.forwarder.rows(keys))).await
+        let there = |leader| Box::pin(self.0.forwarder.rows(leader, keys));
+        route_to_leader(&self.0.cluster, here, there).await
     }
 
     /// Rows in the order of their keys.
@@ -89,12 +77,17 @@ impl CatalogService {
     /// [`Code::WriteUnknown`] it may still be applied; after any other error it never is.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, Problem> {
         let here = || self.commit_here(commit.clone());
-        route_to_leader(&self.0.cluster, here, |_| self.0.forwarder.commit(commit)).await
+        route_to_leader(&self.0.cluster, here, |leader| self.0.forwarder.commit(leader, commit))
+            .await
     }
 
     async fn export_at(&self, leader: ServerAddress) -> Result<Body, Problem> {
         let body = self.0.peers.download(&leader.cluster(), EXPORT).await;
         body.map_err(|error| forwarding_error(&leader, error))
+    }
+
+    pub(super) fn tasks(&self) -> &Tasks {
+        &self.0.tasks
     }
 
     pub(super) fn raft(&self) -> &Raft {
@@ -112,10 +105,10 @@ impl CatalogService {
 
     async fn confirm(&self) -> Result<(), Problem> {
         self.require_election()?;
-        if self.0.raft.status.leads_nobody() {
+        if self.0.raft.status.has_read_lease() {
             return Ok(());
         }
-        self.0.confirmations.call((), 0).await.map_err(read_refused)?
+        Ok(self.0.raft.confirm_leadership().await?)
     }
 
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
@@ -163,6 +156,8 @@ impl CatalogService {
             return Err(self.damaged(&reason));
         }
         rollback::tenure(&self.0.cluster);
+        // Before too, because the commit goes on if its caller leaves.
+        self.0.lineage.note_change();
         let held = self.0.queue.submit(commit).await;
         self.0.lineage.note_change();
         held

@@ -56,12 +56,19 @@ pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
     body: &Q,
     limit: Duration,
 ) -> Result<A, Problem> {
-    let address = leader.cluster();
+    while_leading(cluster, &leader, peers.post(&leader.cluster(), path, body, limit)).await
+}
+
+/// Awaits a response for as long as `leader` is the known leader.
+pub(crate) async fn while_leading<A>(
+    cluster: &Cluster,
+    leader: &ServerAddress,
+    response: impl Future<Output = Result<A, PeerError>>,
+) -> Result<A, Problem> {
     tokio::select! {
-        response = peers.post(&address, path, body, limit) => {
-            response.map_err(|error| forwarding_error(&leader, error))
-        }
-        () = another_leads(cluster, &leader) => Err(cluster.log.not_leading(None)),
+        biased;
+        response = response => response.map_err(|error| forwarding_error(leader, error)),
+        () = another_leads(cluster, leader) => Err(cluster.log.not_leading(None)),
     }
 }
 
@@ -98,6 +105,7 @@ where
 
 /// Resolves a little after a master other than `leader` is known to lead.
 pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
+    tokio::time::sleep(POLL_INTERVAL).await;
     while cluster.log.leadership().leader.is_none_or(|known| known == *leader) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -106,6 +114,8 @@ pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
 
 /// Resolves when `leader` is no longer the known leader.
 async fn another_leads(cluster: &Cluster, leader: &ServerAddress) {
+    // Most responses arrive before the first check.
+    tokio::time::sleep(POLL_INTERVAL).await;
     while cluster.log.forwarding_target().as_ref() == Some(leader) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

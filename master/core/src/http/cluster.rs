@@ -5,12 +5,14 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     extract::{
-        DefaultBodyLimit, Query, State,
+        DefaultBodyLimit, Query, Request, State,
         rejection::{JsonRejection, QueryRejection},
     },
+    response::Response,
     routing::{any, get, post},
 };
 use dulse_master_raft::cluster_state::desired::DefaultReplication;
+use dulse_protocol::{call::serve_calls, json_request::JsonRequest};
 use dulse_shared::{
     net::{address::ServerAddress, gateway::gateway_routes},
     wire::{
@@ -18,6 +20,7 @@ use dulse_shared::{
         WatchAnswer, route,
     },
 };
+use futures_util::FutureExt;
 
 use super::{
     heartbeat::{heartbeat, legacy_heartbeat},
@@ -49,7 +52,7 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
         .route(dulse_protocol::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
         .layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES));
     Router::new()
-        .route(ASSIGN, post(assign))
+        .route(ASSIGN, post(assign).get(assign_calls))
         .route(GROW, post(grow))
         .route(ASSESSMENT_ROUTE, post(assessment))
         .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
@@ -67,19 +70,26 @@ pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Ro
         .merge(gateway_routes(for_gateways.with_state::<()>(state)))
 }
 
-/// Forwarded by a follower.
+async fn assign_calls(State(state): State<HttpState>, request: Request) -> Response {
+    let assigner = state.assigner.clone();
+    let handler = move |body| forward::assign_here(assigner.clone(), body).boxed();
+    serve_calls(request, MAX_SMALL_BYTES, &state.tasks, Arc::new(handler))
+}
+
+/// Forwarded by a follower of an earlier release.
 async fn assign(
     State(state): State<HttpState>,
-    body: JsonBody<AssignCall>,
+    JsonRequest(AssignCall { request, avoid }): JsonRequest<AssignCall>,
 ) -> JsonReply<Assignment> {
-    let AssignCall { request, avoid } = parsed(body, "assign")?;
     // Never forwarded again: the follower finds the leader itself.
     state.assigner.assign(&request, &avoid).await.map(Json)
 }
 
 /// Forwarded by a follower.
-async fn grow(State(state): State<HttpState>, body: JsonBody<GrowCall>) -> JsonReply<Grown> {
-    let call = parsed(body, "growth")?;
+async fn grow(
+    State(state): State<HttpState>,
+    JsonRequest(call): JsonRequest<GrowCall>,
+) -> JsonReply<Grown> {
     state.cluster.log.require_leadership()?;
     forward::grow(&state.assigner, &call).await.map(Json)
 }
@@ -99,9 +109,9 @@ async fn process(State(state): State<HttpState>) -> Json<ProcessInfo> {
 
 async fn gateway_report(
     State(state): State<HttpState>,
-    body: JsonBody<GatewayReport>,
+    JsonRequest(report): JsonRequest<GatewayReport>,
 ) -> JsonReply<GatewayOrders> {
-    let (cluster, report) = (&state.cluster, parsed(body, "gateway report")?);
+    let cluster = &state.cluster;
     let others =
         cluster.log.other_masters().filter_map(|it| it.address.parse::<ServerAddress>().ok());
     let mut orders = GatewayOrders::default();
@@ -127,7 +137,7 @@ async fn watch(
     state.watches.hold(watch).await.map(Json)
 }
 
-/// The body of a request, for [`parsed`].
+/// The body of an operator's request, for [`parsed`].
 pub type JsonBody<T> = Result<Json<T>, JsonRejection>;
 
 /// The parsed body. `what` names the request in the error.

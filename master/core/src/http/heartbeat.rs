@@ -7,6 +7,7 @@ use axum::{
 };
 use dulse_protocol::{
     heartbeat::{HeartbeatError, HeartbeatReply, HeartbeatRequest, HeartbeatResponse},
+    json_request::JsonRequest,
     legacy_heartbeat::{LegacyQuery, LegacyResponse, encode_error},
 };
 use dulse_shared::{
@@ -17,11 +18,7 @@ use dulse_shared::{
     wire::{Code, FindingCode, Heartbeat, Problem},
 };
 
-use super::{
-    cluster::{JsonBody, parsed},
-    render::JsonReply,
-    state::HttpState,
-};
+use super::{render::JsonReply, state::HttpState};
 use crate::{
     cluster::rollback,
     control::{
@@ -33,9 +30,9 @@ use crate::{
 pub(super) async fn heartbeat(
     State(state): State<HttpState>,
     headers: HeaderMap,
-    body: JsonBody<HeartbeatRequest>,
+    JsonRequest(request): JsonRequest<HeartbeatRequest>,
 ) -> JsonReply<HeartbeatReply> {
-    match respond(&state, &headers, parsed(body, "heartbeat")?).await {
+    match respond(&state, &headers, request).await {
         Ok(response) => Ok(Json(Ok(response))),
         Err(HeartbeatError::Refused(refusal)) => Ok(Json(Err(refusal))),
         Err(HeartbeatError::Failed(problem)) => Err(problem),
@@ -46,9 +43,9 @@ pub(super) async fn legacy_heartbeat(
     State(state): State<HttpState>,
     headers: HeaderMap,
     Query(query): Query<LegacyQuery>,
-    body: JsonBody<Heartbeat>,
+    JsonRequest(report): JsonRequest<Heartbeat>,
 ) -> JsonReply<LegacyResponse> {
-    let request = HeartbeatRequest { report: parsed(body, "heartbeat")?, facts: query.into() };
+    let request = HeartbeatRequest { report, facts: query.into() };
     let response = respond(&state, &headers, request).await.map_err(encode_error)?;
     Ok(Json(LegacyResponse { answer: response.answer, orders: response.orders }))
 }

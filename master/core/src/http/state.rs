@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     history::History,
     id::{NeedleKey, ReplicaPlacement, VolumeId},
@@ -22,7 +23,7 @@ use dulse_shared::{
 
 use super::relay::Relay;
 use crate::{
-    assign::{AssignRequest, Assigner, Assignment, Combiner, forward::assign_anywhere},
+    assign::{AssignRequest, Assigner, Assignment, forward::assign_anywhere},
     cluster::Cluster,
     coding::coding_status,
     control::liveness::Watches,
@@ -35,7 +36,8 @@ pub type HttpState = Arc<Serving>;
 pub struct Serving {
     pub cluster: Arc<Cluster>,
     pub assigner: Arc<Assigner>,
-    pub combiner: Combiner,
+    /// Takes assignments to the leader.
+    pub assignments: CallClient,
     pub assessor: Arc<Assessor>,
     pub relay: Relay,
     pub peers: PeerClient,
@@ -104,11 +106,8 @@ impl Serving {
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<Assignment, Problem> {
-        let assigned = if avoid.is_empty() && self.combiner.accepts(request) {
-            self.combiner.assign(request).await
-        } else {
-            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await
-        };
+        let Self { cluster, assigner, assignments, .. } = self;
+        let assigned = assign_anywhere(cluster, assigner, assignments, request, avoid).await;
         // The leader counts the refusals that it decides.
         if assigned.as_ref().is_err_and(|problem| problem.code == Code::NoLeader) {
             self.cluster.convergence.note_refusal();

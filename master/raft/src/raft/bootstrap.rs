@@ -89,6 +89,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         full_disk: storage.full_disk.clone(),
         refused_leader: Mutex::default(),
         is_leaving: false.into(),
+        transferred_term: 0.into(),
         stray: Default::default(),
         removal: Default::default(),
     });

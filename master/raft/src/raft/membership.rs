@@ -259,6 +259,7 @@ impl Members {
         let Some(successor) = self.successor(successor) else {
             return false;
         };
+        self.status.give_up_read_lease();
         if self.core.trigger().transfer_leader(successor).await.is_err() {
             return false;
         }

@@ -1,10 +1,11 @@
 //! Sends Raft's requests to the other masters.
 //!
-//! The shared HTTP client pools the connections. An append's deadline grows with its size. Failures
+//! Appends are framed calls, and the others are HTTP requests. An append's deadline grows with its size. Failures
 //! are classified as Raft needs them: unreachable, which makes it back off, timed out, or broken.
 
 use std::{future::Future, time::Duration};
 
+use dulse_protocol::call::CallClient;
 use dulse_shared::{
     net::{
         address::ServerAddress,
@@ -27,7 +28,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     address_book::AddressBook,
     commit_index::defer_commit_index,
-    format::{SnapshotJson, Version},
+    format::{FormatError, SnapshotJson, Version, decode, encode},
     log_store::entry_bytes,
     retention::Retention,
     rpc::{self, Addressed, SnapshotRequest},
@@ -56,7 +57,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> Self::Network {
-        Connection { network: self.clone(), to: target, member_address: node.address.clone() }
+        let appends = CallClient::new(self.client.clone(), rpc::APPEND);
+        Connection {
+            network: self.clone(),
+            to: target,
+            member_address: node.address.clone(),
+            appends,
+        }
     }
 }
 
@@ -66,6 +73,8 @@ pub(super) struct Connection {
     to: NodeId,
     /// Its address in the membership.
     member_address: ServerAddress,
+    /// Heartbeats have a `Connection` of their own, so they never wait behind entries.
+    appends: CallClient,
 }
 
 impl Connection {
@@ -85,12 +94,34 @@ impl Connection {
         request: impl Serialize + Sync,
         limit: Duration,
     ) -> Result<A, PeerError> {
-        let Network { from, client, address_book, .. } = &self.network;
-        let body = Addressed { version: Version, from: *from, to: self.to, request };
-        let address = address_book.address(self.to);
-        client
-            .post(&address.as_ref().unwrap_or(&self.member_address).cluster(), path, &body, limit)
-            .await
+        self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
+    }
+
+    /// The bodies are JSON, which is the only encoding that log entries have.
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, PeerError> {
+        let address = self.address();
+        let invalid = |error: FormatError| PeerError::Unreadable {
+            url: address.clone(),
+            reason: error.to_string(),
+        };
+        let body = encode(&self.addressed(request)).map_err(invalid)?;
+        match self.appends.call(&address, body.into(), limit).await? {
+            Some(body) => decode("the response", &body).map_err(invalid),
+            None => self.post(rpc::APPEND, request, limit).await,
+        }
+    }
+
+    fn address(&self) -> String {
+        let address = self.network.address_book.address(self.to);
+        address.as_ref().unwrap_or(&self.member_address).cluster()
+    }
+
+    fn addressed<T>(&self, request: T) -> Addressed<T> {
+        Addressed { version: Version, from: self.network.from, to: self.to, request }
     }
 
     /// Offers one snapshot, and holds the log after it, until the follower has the catalog for it.
@@ -147,7 +178,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
-        self.call(rpc::APPEND, RPCTypes::AppendEntries, rpc, limit).await
+        let response = self.append(&rpc, limit).await;
+        response.map_err(|error| self.classify(error, RPCTypes::AppendEntries, limit))
     }
 
     fn stream_append<'s, S>(

@@ -10,6 +10,7 @@ use std::{
 use axum::Router;
 use dulse_protocol::disk_progress::{DiskProgress, describe_stall};
 use dulse_shared::{
+    clock::Clock,
     disk::parent,
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
 };
@@ -53,9 +54,7 @@ use crate::{
 
 /// How often an unnamed cluster is checked for whether it may be named.
 const NAMING_PAUSE: Duration = Duration::from_millis(200);
-
-/// The node's metrics change several times per log entry, and each check wakes a thread.
-const WATCH_PAUSE: Duration = Duration::from_millis(20);
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where a master keeps its state and who the masters are.
 #[derive(Clone, Debug)]
@@ -144,8 +143,8 @@ impl Raft {
     }
 
     /// The routes by which the other masters reach this node, for the cluster port.
-    pub fn routes(&self) -> Router {
-        routes::routes(self.clone())
+    pub fn routes(&self, tasks: &Tasks) -> Router {
+        routes::routes(self.clone(), tasks.clone())
     }
 
     /// Confirms that this master still leads and has applied every acknowledged entry, for a
@@ -265,11 +264,18 @@ impl Raft {
     /// Returns why the node has failed, once it has.
     async fn watch(&self) -> String {
         let path = self.path.display();
-        let mut metrics = self.status.metrics.clone();
+        // Unlike the other metrics, these change only with the role, the vote and the membership.
+        let (mut metrics, mut role) = (self.status.metrics.clone(), self.core.server_metrics());
+        let mut has_ended = false;
         loop {
             let running = metrics.borrow_watched().running_state.clone();
             if let Err(fatal) = running {
                 return format!("{path}: the Raft node has failed: {fatal}");
+            }
+            if has_ended {
+                return format!(
+                    "{path}: the Raft node stopped unexpectedly; see the preceding log messages"
+                );
             }
             // A lone master needs no timer wake-ups.
             self.core.runtime_config().tick(!self.status.leads_nobody());
@@ -278,16 +284,14 @@ impl Raft {
             {
                 tracing::warn!("cannot assign the cluster ID, will retry: {error}");
             }
-            if self.applied.is_named() {
-                tokio::time::sleep(WATCH_PAUSE).await;
-            }
-            tokio::select! {
-                changed = metrics.changed() => if changed.is_err() {
-                    return format!("{path}: the Raft node stopped unexpectedly; see the preceding \
-                                    log messages");
-                },
-                () = tokio::time::sleep(NAMING_PAUSE), if !self.applied.is_named() => {}
-            }
+            let is_named = self.applied.is_named();
+            let pause =
+                if is_named { Clock::System.until_tick(WATCH_INTERVAL) } else { NAMING_PAUSE };
+            has_ended = tokio::select! {
+                changed = role.changed() => changed.is_err(),
+                changed = metrics.changed(), if !is_named => changed.is_err(),
+                () = tokio::time::sleep(pause) => false,
+            };
         }
     }
 

@@ -3,6 +3,8 @@
 //! A handler decodes the request, checks that it is addressed to this node, and passes it to the
 //! core. Bodies are bounded before they are read.
 
+use std::sync::Arc;
+
 use axum::{
     Json, Router,
     body::{Body, Bytes},
@@ -12,11 +14,12 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
+use dulse_protocol::call::serve_calls;
 use dulse_shared::{
-    net::feature_level::caller_level,
+    net::{feature_level::caller_level, tasks::Tasks},
     wire::{Code, Problem},
 };
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use openraft::{
     alias,
     errors::{Fatal, RaftError},
@@ -29,7 +32,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
     divergence,
-    format::{FormatError, Version, decode},
+    format::{FormatError, Version, decode, encode},
     hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
     joining,
     monitor::CatalogReport,
@@ -53,7 +56,9 @@ const MAX_LEAP: u64 = 1 << 32;
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
-pub(super) fn routes(raft: Raft) -> Router {
+pub(super) fn routes(raft: Raft, tasks: Tasks) -> Router {
+    let appends = post(append)
+        .get(move |State(raft), request| async move { append_calls(raft, request, &tasks) });
     Router::new()
         .route(rpc::VOTE, post(vote))
         .route(rpc::PRE_VOTE, post(pre_vote))
@@ -62,7 +67,7 @@ pub(super) fn routes(raft: Raft) -> Router {
         .route(rpc::CATALOG, get(catalog))
         .route(rpc::CATALOG_REPORT, get(catalog_report))
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
-        .route(rpc::APPEND, post(append).layer(DefaultBodyLimit::max(MAX_APPEND_BYTES)))
+        .route(rpc::APPEND, appends.layer(DefaultBodyLimit::max(MAX_APPEND_BYTES)))
         .route(rpc::SNAPSHOT, post(snapshot).layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)))
         .route_layer(middleware::from_fn_with_state(raft.clone(), refuse_outdated))
         // Open to an outdated master, so that it goes on to ask for a join and logs the refusal.
@@ -121,6 +126,14 @@ fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
     let message =
         format!("invalid Raft request: term {term} is too far ahead of the current term {known}");
     Err(Problem::new(Code::BadRequest, message))
+}
+
+fn append_calls(raft: Raft, request: Request, tasks: &Tasks) -> Response {
+    let handler = move |body| {
+        let response = append(State(raft.clone()), body);
+        async { Ok(encode(&response.await?.0).map_err(unreadable)?.into()) }.boxed()
+    };
+    serve_calls(request, MAX_APPEND_BYTES, tasks, Arc::new(handler))
 }
 
 async fn append(

@@ -11,7 +11,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use super::{
     address_book::AddressBook,
     state_machine::Applied,
-    timing::{MIN_ELECTION_TIMEOUT, Timing},
+    timing::{LEASE, MIN_ELECTION_TIMEOUT, Timing},
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
 use crate::{finding::Finding, storage::full_disk::FullDisk};
@@ -68,6 +68,8 @@ pub struct Status {
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
     /// Set before this master closes its ports.
     pub(super) is_leaving: AtomicBool,
+    /// The last term in which this master asked another to lead. That one does not wait for the lease to end.
+    pub(super) transferred_term: AtomicU64,
     /// Set once this master has turned out to be a stray.
     pub stray: OnceLock<Finding>,
     /// Present while the other masters say that it is no member.
@@ -192,6 +194,22 @@ impl Status {
     pub fn may_grant_leases(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         self.is_confirmed(&metrics) && has_quorum_within(&metrics, MIN_ELECTION_TIMEOUT)
+    }
+
+    /// Whether the applied state may be read without asking the core: no other master can lead yet, and every
+    /// acknowledged entry is applied.
+    pub fn has_read_lease(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let is_own_quorum = metrics.membership_config.membership().voter_ids().eq([self.id]);
+        self.is_elected_by(&metrics)
+            && (is_own_quorum || metrics.last_quorum_acked.is_some_and(|it| it.elapsed() < LEASE))
+            && self.transferred_term.load(Ordering::SeqCst) < metrics.current_term
+    }
+
+    /// Call it before leadership is transferred.
+    pub(super) fn give_up_read_lease(&self) {
+        let term = self.metrics.borrow_watched().current_term;
+        self.transferred_term.fetch_max(term, Ordering::SeqCst);
     }
 
     /// The term in which this master leads, if [`Leadership::is_leader`] holds. Cheaper.

@@ -67,7 +67,8 @@ impl Member {
         let raft = bootstrap::open(config).await.unwrap();
         raft.spawn_watch(&tasks);
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-        let router = cuttable(raft.routes(), raft.status.id, cuts.clone());
+        let router =
+            super::without_calls(cuttable(raft.routes(&tasks), raft.status.id, cuts.clone()));
         let stop = tasks.clone();
         tasks.spawn_contained(async move {
             tokio::select! {

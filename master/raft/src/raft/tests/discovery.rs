@@ -1,6 +1,5 @@
 //! Masters that meet by their `--peers`: founding, lost directories, moves, changes at run time.
 
-use crate::raft::type_config::{NodeId, Peer};
 use std::{path::PathBuf, time::Duration};
 
 use dulse_shared::{
@@ -11,7 +10,10 @@ use dulse_shared::{
 use tokio::net::TcpListener;
 
 use super::{LIMIT, eventually, free_port, grant, granted};
-use crate::raft::{Raft, RaftConfig};
+use crate::raft::{
+    Raft, RaftConfig,
+    type_config::{NodeId, Peer},
+};
 
 /// Longer than a cluster takes to be founded when nothing is in the way.
 const FOUNDING: Duration = Duration::from_secs(4);
@@ -37,7 +39,7 @@ impl Master {
             options: Default::default(),
         };
         let raft = Raft::start(config, &tasks).await.unwrap();
-        let (router, stop) = (raft.routes(), tasks.clone());
+        let (router, stop) = (raft.routes(&tasks), tasks.clone());
         tasks.spawn_contained(async move {
             tokio::select! {
                 _ = axum::serve(listener, router) => {}

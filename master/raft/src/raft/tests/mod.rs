@@ -85,3 +85,18 @@ fn granted(outcome: &Outcome) -> std::ops::Range<u64> {
         other => panic!("no keys: {other:?}"),
     }
 }
+
+/// Refuses framed calls, as earlier releases do. Each append is then a request, which a test can drop.
+fn without_calls(router: axum::Router) -> axum::Router {
+    use axum::{
+        extract::Request,
+        http::StatusCode,
+        middleware::{Next, from_fn},
+    };
+    router.layer(from_fn(async |request: Request, next: Next| {
+        match request.headers().contains_key("upgrade") {
+            true => Err(StatusCode::METHOD_NOT_ALLOWED),
+            false => Ok(next.run(request).await),
+        }
+    }))
+}

@@ -29,7 +29,7 @@ use crate::{
     raft::{
         Raft, RaftConfig,
         status::Status,
-        tests::{LIMIT, free_port},
+        tests::{LIMIT, free_port, without_calls},
         type_config::NodeId,
     },
 };
@@ -105,9 +105,10 @@ impl World {
         let raft = Raft::start(config, &tasks).await.unwrap();
         self.network.lock().machines.insert(raft.status.id.to_string(), machine);
         let network = self.network.clone();
-        let router = raft.routes().layer(middleware::from_fn(move |request, next| {
+        let router = raft.routes(&tasks).layer(middleware::from_fn(move |request, next| {
             deliver(request, next, machine, network.clone())
         }));
+        let router = without_calls(router);
         let (node, history, stop) = (raft.clone(), self.history.clone(), tasks.clone());
         tasks.spawn_contained(async move {
             tokio::select! {

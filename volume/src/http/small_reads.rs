@@ -1,0 +1,99 @@
+//! A gateway's reads of small needles that are on other servers, as framed calls.
+//!
+//! Only plain successes are returned. For any other needle, and from a server that lacks the route, the gateway
+//! sends the usual GET, which finds another replica or reports the error.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    response::Response,
+    routing::get,
+};
+use bytes::{BufMut, Bytes};
+use dulse_protocol::{
+    call::{decode, encode, serve_calls},
+    json_request::JsonRequest,
+};
+use dulse_shared::{
+    id::Fid,
+    net::gateway::WholeNeedle,
+    wire::{Code, Problem},
+};
+use futures_util::{FutureExt, future::join_all};
+
+use super::state::PublicPort;
+use crate::io::reader::{Found, read_needle};
+
+/// On the cluster port. A call has a fid, and returns the needle's pairs and data, if any.
+pub(super) const ROUTE: &str = "/needles/read";
+/// For a larger needle, an HTTP request adds little.
+const MAX_NEEDLE_BYTES: u64 = 32 << 10;
+const MAX_FID_BYTES: usize = 64;
+const MAX_LISTED_NEEDLES: usize = 64;
+/// After this time, the gateway sends the GET.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Reads from the server that has lately served the volume, if there is one.
+pub(super) async fn read(port: &PublicPort, fid: Fid, size: u64) -> Option<WholeNeedle> {
+    let settings = &port.settings;
+    if size > MAX_NEEDLE_BYTES || settings.store.volume(fid.volume).is_some() {
+        return None;
+    }
+    let address = port.holders.find(fid.volume, settings.clock.boot())?.cluster?;
+    let body = port.small_reads.call(&address, encode(&fid).ok()?, TIMEOUT).await.ok()??;
+    let (pairs, data) = decode::<Option<(Bytes, Bytes)>>(&body).ok()??;
+    Some(WholeNeedle { pairs, data })
+}
+
+/// The route, for the cluster port.
+pub(crate) fn routes(gateway_port: PublicPort) -> Router {
+    Router::new().route(ROUTE, get(calls).post(serve_list)).with_state(Arc::new(gateway_port))
+}
+
+async fn calls(State(port): State<Arc<PublicPort>>, request: Request) -> Response {
+    let tasks = port.settings.tasks.clone();
+    let handler = move |body| serve(port.clone(), body).boxed();
+    serve_calls(request, MAX_FID_BYTES, &tasks, Arc::new(handler))
+}
+
+async fn serve(port: Arc<PublicPort>, body: Bytes) -> Result<Bytes, Problem> {
+    port.settings.masters.require_accepted()?;
+    encode(&read_small(&port, decode(&body)?).await)
+}
+
+/// For earlier releases. For each fid, the response has the lengths of its pairs and its data, as big-endian
+/// `u32`, and then both. A needle that is not returned has no pairs.
+async fn serve_list(
+    State(port): State<Arc<PublicPort>>,
+    JsonRequest(fids): JsonRequest<Vec<Fid>>,
+) -> Result<Vec<u8>, Problem> {
+    port.settings.masters.require_accepted()?;
+    if fids.len() > MAX_LISTED_NEEDLES {
+        let message = format!("a request can read at most {MAX_LISTED_NEEDLES} needles");
+        return Err(Problem::new(Code::BadRequest, message));
+    }
+    let mut body = Vec::new();
+    for needle in join_all(fids.into_iter().map(|fid| read_small(&port, fid))).await {
+        let parts: [Bytes; 2] = needle.unwrap_or_default().into();
+        parts.iter().for_each(|part| body.put_u32(part.len() as u32));
+        parts.iter().for_each(|part| body.put_slice(part));
+    }
+    Ok(body)
+}
+
+async fn read_small(port: &PublicPort, fid: Fid) -> Option<(Bytes, Bytes)> {
+    let WholeNeedle { pairs, data } = read_plain(port, fid).await?;
+    (data.len() as u64 <= MAX_NEEDLE_BYTES).then_some((pairs, data))
+}
+
+/// A needle of this server, if it is intact and needs no more than a verified read.
+pub(super) async fn read_plain(port: &PublicPort, fid: Fid) -> Option<WholeNeedle> {
+    let volume = port.settings.store.volume(fid.volume)?;
+    let Ok(Found::Whole(needle)) = read_needle(&volume, fid.key, fid.cookie).await else {
+        return None;
+    };
+    let is_plain = !needle.meta.is_gzipped && !needle.meta.is_chunk_manifest;
+    is_plain.then_some(WholeNeedle { pairs: needle.meta.pairs, data: needle.data })
+}
