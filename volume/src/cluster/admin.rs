@@ -8,6 +8,7 @@ use axum::{
     http::HeaderMap,
     routing::{get, post},
 };
+use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::{
     id::VolumeId,
     net::feature_level::caller_level,
@@ -59,7 +60,7 @@ async fn levels(State(store): State<Store>) -> Json<ServerLevels> {
 
 async fn store_lineage(
     State(store): State<Store>,
-    Json(offer): Json<LineageOffer>,
+    JsonRequest(offer): JsonRequest<LineageOffer>,
 ) -> Result<Json<LineageReply>, Problem> {
     if (store.cluster(), store.server()) != (Some(offer.cluster), offer.server) {
         return Err(Problem::new(Code::NotReady, "the lineage is meant for another volume server"));
@@ -70,7 +71,7 @@ async fn store_lineage(
 
 async fn start_scrub(
     State(maintenance): State<Maintenance>,
-    Json(request): Json<StartScrub>,
+    JsonRequest(request): JsonRequest<StartScrub>,
 ) -> Json<ScrubReport> {
     Json(maintenance.start_scrub(request.volume))
 }
@@ -90,7 +91,7 @@ async fn scrub_report(
 
 async fn start_vacuum(
     State(maintenance): State<Maintenance>,
-    Json(request): Json<StartVacuum>,
+    JsonRequest(request): JsonRequest<StartVacuum>,
 ) -> Json<VacuumReport> {
     Json(maintenance.start_vacuum(request))
 }
@@ -122,7 +123,7 @@ async fn held_volumes(
 
 async fn create_volume(
     State(store): State<Store>,
-    Json(CreateVolume { cluster, config, servers }): Json<CreateVolume>,
+    JsonRequest(CreateVolume { cluster, config, servers }): JsonRequest<CreateVolume>,
 ) -> Result<Json<VolumeReport>, Problem> {
     store.neighbours().meet(servers);
     let created = on_blocking_pool(move || Ok(store.create(cluster, config)));

@@ -9,6 +9,7 @@ use axum::{
     routing::{get, post},
 };
 use bytes::Bytes;
+use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::{
     id::{ServerId, VolumeId},
     wire::{
@@ -114,7 +115,7 @@ fn failed(error: impl Display) -> Problem {
 
 async fn poll(
     State(service): Service,
-    Json(poll): Json<CodingPoll>,
+    JsonRequest(poll): JsonRequest<CodingPoll>,
 ) -> Result<Json<CodingReport>, Problem> {
     service.check_cluster(poll.cluster)?;
     spawn_blocking(move || Json(service.poll(poll))).await.map_err(failed)
@@ -122,7 +123,7 @@ async fn poll(
 
 async fn order(
     State(service): Service,
-    Json(order): Json<CodingOrder>,
+    JsonRequest(order): JsonRequest<CodingOrder>,
 ) -> Result<Json<()>, Problem> {
     service.check_cluster(order.cluster)?;
     service.order(order).map(Json)
@@ -130,7 +131,7 @@ async fn order(
 
 async fn discard(
     State(service): Service,
-    Json(request): Json<DiscardShards>,
+    JsonRequest(request): JsonRequest<DiscardShards>,
 ) -> Result<Json<()>, Problem> {
     service.check_cluster(request.cluster)?;
     let discard = move || {

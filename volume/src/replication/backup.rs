@@ -4,7 +4,8 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{Json, body::Body, extract::State};
+use axum::{body::Body, extract::State};
+use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::wire::{Code, Problem, mirror::TailRequest};
 
 use super::{
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn send_tail(
     State(replicator): State<Replicator>,
-    Json(request): Json<TailRequest>,
+    JsonRequest(request): JsonRequest<TailRequest>,
 ) -> Result<Body, Problem> {
     if replicator.store.cluster() != Some(request.cluster) {
         return Err(Problem::new(Code::Conflict, "this server belongs to another cluster"));

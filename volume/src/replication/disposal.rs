@@ -3,7 +3,10 @@
 use std::{io, time::Duration};
 
 use axum::{Json, extract::State};
-use dulse_protocol::replicas::{ChosenReplica, NamedReplica, SurplusReplica};
+use dulse_protocol::{
+    json_request::JsonRequest,
+    replicas::{ChosenReplica, NamedReplica, SurplusReplica},
+};
 use dulse_shared::{
     id::VolumeId,
     wire::{Code, Problem},
@@ -60,21 +63,21 @@ pub(crate) async fn member_log(
 
 pub(super) async fn choose(
     State(replicator): State<Replicator>,
-    Json(named): Json<NamedReplica>,
+    JsonRequest(named): JsonRequest<NamedReplica>,
 ) -> Result<Json<ChosenReplica>, Problem> {
     act_on(replicator.store, named, disposal::choose).await
 }
 
 pub(super) async fn trash(
     State(replicator): State<Replicator>,
-    Json(named): Json<NamedReplica>,
+    JsonRequest(named): JsonRequest<NamedReplica>,
 ) -> Result<Json<()>, Problem> {
     act_on(replicator.store, named, disposal::trash).await
 }
 
 pub(super) async fn set_aside(
     State(replicator): State<Replicator>,
-    Json(named): Json<NamedReplica>,
+    JsonRequest(named): JsonRequest<NamedReplica>,
 ) -> Result<Json<()>, Problem> {
     let action = |store: &Store, named: &NamedReplica| {
         disposal::take_out(store, named.volume, Disposal::SetAside)

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axum::{Json, extract::State};
+use dulse_protocol::json_request::JsonRequest;
 use dulse_shared::{id::VolumeId, wire::Condition};
 use futures_util::future::join_all;
 
@@ -54,7 +55,7 @@ fn exhausted_by_primary(store: &Store) -> BTreeMap<String, Vec<VolumeId>> {
 
 pub(super) async fn pause_uploads(
     State(replicator): State<Replicator>,
-    Json(ids): Json<Vec<VolumeId>>,
+    JsonRequest(ids): JsonRequest<Vec<VolumeId>>,
 ) -> Json<()> {
     let volumes = ids.into_iter().filter_map(|id| replicator.store.volume(id));
     volumes.for_each(|volume| space::pause_uploads(&volume, PAUSE));
