@@ -64,6 +64,7 @@ const VOLUME_ROUTES: &[Route] = &[
     (Method::POST, "/admin/scrub"),
     (Method::GET, "/admin/vacuum"),
     (Method::POST, "/replica/log"),
+    (Method::POST, "/replica/buffer"),
     (Method::POST, "/replica/configure"),
     (Method::GET, "/replica/file"),
     (Method::GET, "/replica/needle"),

@@ -94,6 +94,8 @@ mod s3_replication;
 mod s3_status;
 mod s3_validation;
 mod scrubs;
+#[cfg(target_os = "linux")]
+mod send_ahead;
 mod settings;
 mod several_disks;
 mod start_stop;

@@ -1,12 +1,12 @@
 //! The protocol in the real engine: volume servers on simulated disks and the leader's planner,
 //! under one seeded scheduler.
 //!
-//! Messages are delayed or lost. Servers are killed, lose power and restart, and volumes are
+//! Messages are delayed or lost, and data is sent ahead of them. Servers are killed, lose power and restart, and volumes are
 //! compacted meanwhile. Reads must return acknowledged writes and nothing else, and in the end both
 //! replicas must be equal.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     path::Path,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
@@ -31,7 +31,7 @@ use dulse_volume::{
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
-        log::{Incoming, Job, Outbox, Outcome, Outgoing, RecordBytes, Snapshot, Write},
+        log::{Incoming, Job, Outbox, Outcome, Outgoing, Snapshot, Write},
         metrics::EngineMetrics,
         open::Opener,
         volume::{Shared, Volume},
@@ -43,6 +43,8 @@ use dulse_volume::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::sync::{mpsc::UnboundedReceiver, oneshot};
+
+use crate::ahead::{Fate, SentAhead};
 
 const SEEDS: u64 = 10;
 const EXHAUSTIVE_SEEDS: u64 = 200;
@@ -91,6 +93,7 @@ struct World {
     keys: BTreeMap<u64, Vec<Written>>,
     step: usize,
     acknowledged: usize,
+    ahead: SentAhead,
 }
 
 fn volume_id() -> VolumeId {
@@ -191,6 +194,7 @@ impl World {
             keys: BTreeMap::new(),
             step: 0,
             acknowledged: 0,
+            ahead: SentAhead::new(seed),
         }
     }
 
@@ -334,10 +338,9 @@ impl World {
         }
         let records = outgoing.records.map(|records| {
             let data = read_range(&*records.dat, records.range)?;
-            let checksum = crc32c::crc32c(&data);
-            Some(RecordBytes::Copied { data: data.into(), checksum })
+            self.ahead.receive(data)
         });
-        // They may have been truncated by now.
+        // They may have been truncated by now, or their buffer is lost.
         if matches!(records, Some(None)) {
             return self.lose_messages(n);
         }
@@ -524,15 +527,17 @@ fn exhaustive_replicas_stay_equal_with_more_seeds() {
 }
 
 fn run_seeds(first: u64, seeds: u64) {
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut fates) = (0, BTreeSet::new());
     for seed in first..first + seeds {
         println!("DULSE_SEED={seed} DULSE_SEEDS=1");
         let mut world = World::new(seed);
         for _ in 0..STEPS {
             world.turn();
         }
+        fates.append(&mut world.ahead.end_faults());
         world.heal();
         acknowledged += world.acknowledged;
     }
+    assert!(seeds < SEEDS || fates.len() == Fate::ALL.len(), "only {fates:?} occurred");
     assert!(acknowledged as u64 > seeds * 20, "{acknowledged} writes were acknowledged");
 }

@@ -8,6 +8,7 @@
 #![cfg(test)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod ahead;
 mod cases;
 mod coding;
 mod engines;

@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub const IDENTITIES: Self = Self(4);
     /// Each volume has a mark, by which a replica is known to be stale.
     pub const MARKS: Self = Self(5);
+    /// A primary sends the data of a large upload to the other replicas while it arrives.
+    pub const SEND_AHEAD: Self = Self(5);
     /// S3 tells the successive holders of a name apart, and roles map their providers' groups.
     pub const BOUND_PRINCIPALS: Self = Self(5);
     /// The highest level that this build supports.

@@ -37,6 +37,12 @@ pub trait VolumeFile: Send + Sync + Debug {
         None
     }
 
+    /// Identifies the buffer of an upload whose data begins at `offset`, while this process has it.
+    #[doc(hidden)]
+    fn buffer_address(&self, _offset: u64) -> Option<usize> {
+        None
+    }
+
     /// Starts read-ahead of `range` into the page cache. It is only a hint, and does not block.
     fn begin_reading(&self, _range: Range<u64>) {}
 

@@ -60,6 +60,14 @@ impl NeedleData {
         matches!(self, Self::Spooled(_))
     }
 
+    /// The same for all clones. No other data has it while one of them exists.
+    pub(crate) fn address(&self) -> usize {
+        match self {
+            Self::Memory(bytes) => bytes.as_ptr().addr(),
+            Self::Spooled(spool) => Arc::as_ptr(&spool.file).addr(),
+        }
+    }
+
     /// A reader of all data. Reading spooled data may block on the disk.
     pub fn reader(&self) -> Box<dyn Read + '_> {
         match self {

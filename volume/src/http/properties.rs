@@ -42,7 +42,8 @@ fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
         form.chunks(piece_len).map(|piece| Ok::<_, std::io::Error>(piece.to_vec())).collect();
     let mut body = Incoming::new(&request.headers, Body::from_stream(stream::iter(pieces)));
     let (budget, (_, dir)) = (UploadBudget::new(1 << 20), test_dir());
-    let received = RUNTIME.block_on(receive(&budget, &request, &mut body, "", &dir));
+    let received =
+        RUNTIME.block_on(receive(&budget, &request, &mut body, "", &dir, &mut Default::default()));
     let mut data = Vec::new();
     let (upload, _) = received.map_err(|problem| problem.code.status())?;
     upload.data.reader().read_to_end(&mut data).unwrap();

@@ -32,6 +32,7 @@ use crate::{
     engine::{log::WriteError, needle_data::NeedleData, volume::Volume},
     format::{DataLen, NeedleMeta, NewNeedle},
     io::writer::{self, PutOutcome},
+    replication::SendAhead,
 };
 
 /// A needle up to this size needs no task to hold its upload budget: a full queue of them is only a
@@ -60,13 +61,15 @@ async fn store(
     let path = needle_path::decode(request.uri.path())?;
     let (path, volume, options) = target(state, request, &path)?;
     guard_s3(state, &volume, path.fid, request).await?;
+    let mut ahead = SendAhead::new(&state.settings.links, &volume, body.announced_len());
     let (mut upload, reservation) =
-        upload::receive(&state.uploads, request, body, path.base, volume.dir()).await?;
+        upload::receive(&state.uploads, request, body, path.base, volume.dir(), &mut ahead).await?;
     let file_len = upload.inspect().await?;
     // A gateway's manifest lists chunks that it has just written, so it needs no check.
     if options.is_chunk_manifest && state.caller == Caller::Public {
         Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
     }
+    ahead.finish(&upload.data).await;
     // The feature level may have been raised while the body arrived.
     guard_s3(state, &volume, path.fid, request).await?;
     let mut meta = options.meta(&upload, &request.headers, &volume);
@@ -84,7 +87,8 @@ async fn store(
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         writer::put(&volume, needle, is_time_given).await
     } else {
-        put_detached(state, volume.clone(), needle, is_time_given, reservation.into_charge()).await
+        put_detached(state, volume.clone(), needle, is_time_given, reservation.into_charge(), ahead)
+            .await
     };
     match outcome.map_err(|error| write_problem(path.fid, &error))? {
         PutOutcome::Stored => stored(upload, file_len),
@@ -112,6 +116,7 @@ async fn put_detached(
     needle: NewNeedle<NeedleData>,
     is_time_given: bool,
     charge: Charge,
+    ahead: SendAhead,
 ) -> Result<PutOutcome, WriteError> {
     let (sender, receiver) = oneshot::channel();
     let id = volume.id();
@@ -120,6 +125,7 @@ async fn put_detached(
         let outcome = writer::put(&volume, needle, is_time_given).await;
         // The client may be gone.
         let _ = sender.send(outcome);
+        drop(ahead);
         if data.is_spooled() {
             // Freeing the spool file's pages takes as long as many small requests.
             let done = tokio::task::spawn_blocking(move || drop(data)).await;

@@ -13,13 +13,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// So that one upload cannot take most of the budget.
-const MAX_BUFFERED_BYTES: u64 = 32 << 20;
+pub(crate) const MAX_BUFFERED_BYTES: u64 = 32 << 20;
 
 /// Lets the buffer of a needle's data hold a record with as much, and the reverse.
 const SPARE_BYTES: usize = 64 << 10;
 
 /// For all uploads and replication streams of the process.
-pub(super) static BUDGET: LazyLock<Semaphore> =
+pub(crate) static BUDGET: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(Pool::LargeUploads.bytes() as usize));
 
 static REUSE: Mutex<Reuse> = Mutex::new(Reuse { leases: 0, idle: Vec::new() });

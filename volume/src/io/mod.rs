@@ -11,7 +11,7 @@ pub(crate) mod blocking;
 pub(crate) mod collector;
 pub(crate) mod file_read;
 pub(crate) mod gunzip;
-mod large_buffer;
+pub(crate) mod large_buffer;
 pub mod large_needle;
 mod read_buffer;
 pub mod reader;

@@ -4,14 +4,17 @@
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use dulse_shared::wire::Epoch;
 use futures_util::{Stream, StreamExt};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::ahead::Buffers;
 use crate::{
     disk::{DataDir, VolumeFile, read_exact_at},
     engine::log::RecordBytes,
     io::{collector::Collector, file_read::FileRead, response_memory::Held},
-    replica::Message,
+    replica::{Message, MessageBody},
 };
 
 /// The message length (u32) and the records' length (u64), big-endian.
@@ -21,9 +24,20 @@ const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// Records are read from the file in pieces of this many bytes.
 const PIECE_BYTES: u64 = 256 << 10;
 
+/// A [`Message`] on the wire.
+#[derive(Serialize, Deserialize)]
+struct Envelope {
+    epoch: Epoch,
+    word: MessageBody,
+    /// Has the data of the frame's only record, of which just the head and the tail follow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    buffer: Option<u64>,
+}
+
 /// Encodes a frame up to its records, which have `records` bytes.
-pub(super) fn head(message: &Message, records: u64) -> io::Result<Bytes> {
-    let message = serde_json::to_vec(message)?;
+pub(super) fn head(message: Message, buffer: Option<u64>, records: u64) -> io::Result<Bytes> {
+    let Message { epoch, word } = message;
+    let message = serde_json::to_vec(&Envelope { epoch, word, buffer })?;
     let mut bytes = BytesMut::with_capacity(HEAD_BYTES + message.len());
     bytes.put_u32(u32::try_from(message.len()).map_err(io::Error::other)?);
     bytes.put_u64(records);
@@ -73,6 +87,7 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
     pub(super) async fn next(
         &mut self,
         dir: &DataDir,
+        buffers: &Buffers,
     ) -> io::Result<Option<(Message, Option<RecordBytes>)>> {
         if self.left.is_empty() && !self.fill().await? {
             return Ok(None);
@@ -81,9 +96,13 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
         let (len, records) = head.split_at(4);
         let len = len.try_into().map_or(0, u32::from_be_bytes) as usize;
         let records = records.try_into().map_or(0, u64::from_be_bytes);
-        let message = serde_json::from_slice(&self.take(len).await?)?;
-        let records = if records > 0 { Some(self.records(dir, records).await?) } else { None };
-        Ok(Some((message, records)))
+        let Envelope { epoch, word, buffer } = serde_json::from_slice(&self.take(len).await?)?;
+        let records = match buffer {
+            Some(id) => Some(buffers.complete(id, &self.take(records as usize).await?)?),
+            None if records > 0 => Some(self.records(dir, records).await?),
+            None => None,
+        };
+        Ok(Some((Message { epoch, word }, records)))
     }
 
     pub(super) async fn records(&mut self, dir: &DataDir, len: u64) -> io::Result<RecordBytes> {

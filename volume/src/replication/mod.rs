@@ -4,12 +4,14 @@
 //! volume and direction. If that breaks, messages may be lost, so the masters begin a new epoch.
 //!
 //! - `send`, `receive`: the two ends of a log stream, in the framing of `frame`.
+//! - `ahead`: sends the data of a large upload before its record.
 //! - `transfer`: replaces a replica by another's files.
 //! - `backup`, `restore`: send a volume to a backup, and receive one from it.
 //! - `repair`: fetches intact records for corrupt ones.
 //! - `disposal`: removes surplus replicas, and serves an operator's choice between replicas.
 //! - `exhausted`: tells primaries that a follower's disk is full.
 
+mod ahead;
 mod backup;
 mod disposal;
 mod exhausted;
@@ -22,6 +24,7 @@ mod transfer;
 
 pub use self::send::Replicator;
 pub(crate) use self::{
+    ahead::SendAhead,
     disposal::{member_log, remove_surplus},
     exhausted::warn_primaries,
     receive::routes,

@@ -15,9 +15,13 @@ use axum::{
     Json, Router,
     body::Body,
     extract::{Query, State},
+    response::Response,
     routing::{get, post},
 };
-use dulse_protocol::replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus};
+use dulse_protocol::{
+    json_request::JsonRequest,
+    replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
+};
 use dulse_shared::{
     id::{Fid, NeedleKey, ServerId, VolumeId},
     wire::{Code, CopyNeedles, DescribedNeedles, Discard, Epoch, Problem, route},
@@ -25,7 +29,9 @@ use dulse_shared::{
 use futures_util::StreamExt;
 use serde::Deserialize;
 
-use super::{disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, transfer};
+use super::{
+    ahead, disposal, exhausted, frame::Frames, repair::send_record, send::Replicator, transfer,
+};
 use crate::{
     engine::{
         log::{Incoming, deliver, report_receiving},
@@ -52,6 +58,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(crate) fn routes(replicator: Replicator) -> Router {
     Router::new()
         .route("/replica/log", post(receive_log))
+        .route(ahead::ROUTE, post(receive_ahead))
         .route(route::CONFIGURE_REPLICA, post(configure))
         .route("/replica/epoch", get(epoch))
         .route("/replica/file", get(send_file))
@@ -90,7 +97,7 @@ async fn receive_log(
     let dir = find(store, id)?.dir.clone();
     loop {
         let next = tokio::select! {
-            next = frames.next(&dir) => next,
+            next = frames.next(&dir, &replicator.buffers) => next,
             () = replicator.stopped() => return Ok(()),
             never = report_progress(store, id, from, &has_news) => match never {},
         };
@@ -129,6 +136,25 @@ async fn report_progress(
         {
             report_receiving(&volume, from);
         }
+    }
+}
+
+#[derive(Deserialize)]
+struct AheadQuery {
+    volume: VolumeId,
+    len: u64,
+}
+
+async fn receive_ahead(
+    State(replicator): State<Replicator>,
+    Query(AheadQuery { volume, len }): Query<AheadQuery>,
+    body: Body,
+) -> Result<Response, Problem> {
+    let (dir, owned) = (find(&replicator.store, volume)?.dir.clone(), replicator.clone());
+    let stopped = async move { owned.stopped().await };
+    tokio::select! {
+        response = replicator.buffers.receive(&dir, len, body, stopped) => response,
+        () = replicator.stopped() => Err(Problem::new(Code::NotReady, "the server is stopping")),
     }
 }
 
@@ -206,7 +232,7 @@ async fn described(
 /// Moves a replica to the trash on an operator's order.
 async fn discard(
     State(Replicator { store, .. }): State<Replicator>,
-    Json(Discard { cluster, volume: id, epoch }): Json<Discard>,
+    JsonRequest(Discard { cluster, volume: id, epoch }): JsonRequest<Discard>,
 ) -> Result<Json<()>, Problem> {
     let discarded = on_blocking_pool(move || {
         store.discard_surplus(cluster, &[(id, epoch)]);
@@ -238,7 +264,9 @@ async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
 /// Accepts configurations from the leading master, and reports each log's position.
 async fn configure(
     State(Replicator { store, .. }): State<Replicator>,
-    Json(ConfigureReplicas { cluster, servers, volumes, marks }): Json<ConfigureReplicas>,
+    JsonRequest(ConfigureReplicas { cluster, servers, volumes, marks }): JsonRequest<
+        ConfigureReplicas,
+    >,
 ) -> Result<Json<Vec<ReplicaStatus>>, Problem> {
     store.neighbours().meet(servers);
     let configured =

@@ -16,6 +16,7 @@ use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
+    ahead::{Buffers, Receipts},
     frame,
     repair::repair_needles,
     transfer::{InProgress, transfer_volume},
@@ -53,6 +54,8 @@ pub struct Replicator {
     pub(super) removing: Arc<tokio::sync::Mutex<()>>,
     /// The rate limit for repair traffic.
     pub(crate) rate: Arc<Pacer>,
+    pub(super) buffers: Buffers,
+    pub(super) receipts: Receipts,
     /// The client writes in progress.
     writes: TaskTracker,
 }
@@ -70,6 +73,8 @@ impl Replicator {
             repairing,
             removing,
             rate,
+            buffers: Buffers::default(),
+            receipts: Receipts::default(),
             writes: TaskTracker::new(),
         }
     }
@@ -189,6 +194,15 @@ impl Sender {
         };
         let Outgoing { mut message, mut records } = outgoing;
         let has_several = matches!(message.word, MessageBody::Batch { run, .. } if run.count > 1);
+        let Replicator { receipts, tasks, .. } = &self.replicator;
+        if let Some(record) = records.as_ref().filter(|_| !has_several)
+            && let Some(abridged) = receipts.redeem(record, self.queue.to, message.epoch, tasks)
+        {
+            let ends = abridged.head.len() as u64 + len(&abridged.tail.range);
+            let head = frame::head(message, Some(abridged.buffer), ends)?;
+            self.records = Some(abridged.tail);
+            return Ok(Some(([head, abridged.head].concat().into(), self)));
+        }
         let is_long = |records: &mut Records| has_several && len(&records.range) > MESSAGE_BYTES;
         if let Some(whole) = records.take_if(is_long) {
             let parts = on_blocking_pool(move || split(message, whole)).await?;
@@ -199,7 +213,7 @@ impl Sender {
         if let Some(records) = records.as_ref().filter(|_| is_repair(&message)) {
             self.replicator.rate.take(len(&records.range)).await;
         }
-        let head = frame::head(&message, records.as_ref().map_or(0, |r| len(&r.range)))?;
+        let head = frame::head(message, None, records.as_ref().map_or(0, |r| len(&r.range)))?;
         self.records = records;
         Ok(Some((head, self)))
     }

@@ -42,6 +42,14 @@ pub(super) enum AppendError {
 }
 
 impl RecordBytes {
+    /// A record from its head and tail, which `ends` has in a row, and from data that was sent ahead. Like any
+    /// replicated record, it is verified by the checksums in its tail before it is appended.
+    #[doc(hidden)]
+    pub fn around(ends: &[u8], data: NeedleData, checksum: u32) -> Option<Self> {
+        let (head, tail) = ends.split_first_chunk()?;
+        Some(Self::Put { record: Record { head: *head, data, tail: tail.to_vec() }, checksum })
+    }
+
     pub(super) fn len(&self) -> u64 {
         match self {
             Self::Put { record, .. } => record.len(),

@@ -81,6 +81,11 @@ impl VolumeFile for BufferedRecords {
         }
     }
 
+    fn buffer_address(&self, offset: u64) -> Option<usize> {
+        let (data, range) = self.find(offset, 0)?;
+        (range.start == 0).then(|| data.address())
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.parts.last().map_or(0, |(range, _)| range.end))
     }
@@ -118,6 +123,10 @@ impl VolumeFile for Overlay {
 
     fn shared_bytes(&self, range: Range<u64>) -> Option<Bytes> {
         self.source(range.start).shared_bytes(range)
+    }
+
+    fn buffer_address(&self, offset: u64) -> Option<usize> {
+        self.source(offset).buffer_address(offset)
     }
 
     fn len(&self) -> io::Result<u64> {

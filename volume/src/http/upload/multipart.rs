@@ -24,6 +24,7 @@ use crate::{
     disk::DataDir,
     engine::needle_data::NeedleData,
     format::{BlockChecksums, DataLen},
+    replication::SendAhead,
 };
 
 /// Parts of a form at most: an upload is one file and the other fields of a web form.
@@ -34,6 +35,7 @@ pub(super) async fn receive<'a>(
     request: &Parts,
     body: &mut Incoming,
     dir: &'a DataDir,
+    ahead: &mut SendAhead,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
     let boundary = boundary(&request.headers).ok_or_else(|| {
         bad_form(format!(
@@ -49,6 +51,7 @@ pub(super) async fn receive<'a>(
     }
     let mut form = Form {
         body,
+        ahead,
         parser: FormParser::new(&boundary),
         received_bytes: 0,
         pace: Pace::with_patience(budget.patience),
@@ -78,6 +81,7 @@ struct File {
 
 struct Form<'a, 'b> {
     body: &'b mut Incoming,
+    ahead: &'b mut SendAhead,
     parser: FormParser,
     received_bytes: u64,
     pace: Pace,
@@ -180,9 +184,11 @@ impl Form<'_, '_> {
     }
 
     async fn collect(&mut self, headers: HeaderMap) -> Result<File, Problem> {
+        self.ahead.begin();
         let mut collector = self.reservation.collector();
         while let Some(chunk) = self.next_chunk().await? {
             self.reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
+            self.ahead.push(&chunk).await;
             collector.push(chunk).await?;
         }
         let (data, checksums) = collector.finish().await?;
@@ -229,7 +235,9 @@ mod tests {
         let body = Body::from_stream(stream::iter(pieces));
         let (_, dir) = test_dir();
         let mut body = Incoming::new(&request.headers, body);
-        receive(&budget, &request, &mut body, &dir).await.map(|(upload, _)| upload)
+        receive(&budget, &request, &mut body, &dir, &mut Default::default())
+            .await
+            .map(|(upload, _)| upload)
     }
 
     fn bytes_of(upload: &Upload) -> &[u8] {

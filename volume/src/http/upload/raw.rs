@@ -14,7 +14,7 @@ use super::{
     headers::FileInfo,
     receive::Upload,
 };
-use crate::disk::DataDir;
+use crate::{disk::DataDir, replication::SendAhead};
 
 /// Receives a raw body, named by its `Content-Disposition` or else `base`.
 pub(super) async fn receive<'a>(
@@ -23,6 +23,7 @@ pub(super) async fn receive<'a>(
     body: &mut Incoming,
     base: &str,
     dir: &'a DataDir,
+    ahead: &mut SendAhead,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
     let info = FileInfo::of_body(request, base)?;
     let expected = body.announced_len();
@@ -30,10 +31,12 @@ pub(super) async fn receive<'a>(
         return Err(too_large(budget.max_needle_bytes));
     }
     let mut reservation = budget.admit(expected, dir).await?;
+    ahead.begin();
     let mut collector = reservation.collector();
     let mut pace = Pace::with_patience(budget.patience);
     while let Some(chunk) = reservation.wait(pace.next_chunk(body)).await? {
         reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
+        ahead.push(&chunk).await;
         collector.push(chunk).await?;
     }
     let len = collector.len();
@@ -66,7 +69,9 @@ mod tests {
             .collect();
         let (_, dir) = test_dir();
         let mut body = Incoming::new(&request, body);
-        let received = receive(&budget, &request, &mut body, "3,01637037d6", &dir).await;
+        let received =
+            receive(&budget, &request, &mut body, "3,01637037d6", &dir, &mut Default::default())
+                .await;
         received.map(|(upload, _)| upload)
     }
 
@@ -85,7 +90,8 @@ mod tests {
         let mut body = Incoming::new(&HeaderMap::new(), Body::from_stream(drops));
         let none = HeaderMap::new();
         let refused = {
-            let receiving = std::pin::pin!(receive(&budget, &none, &mut body, "x", &dir));
+            let ahead = &mut SendAhead::default();
+            let receiving = std::pin::pin!(receive(&budget, &none, &mut body, "x", &dir, ahead));
             let (_, refused) = tokio::join!(
                 async {
                     tokio::time::sleep(patience / 2).await;

@@ -10,7 +10,9 @@ use super::{
     headers::{self, FileInfo},
     multipart, raw,
 };
-use crate::{disk::DataDir, engine::needle_data::NeedleData, format::BlockChecksums};
+use crate::{
+    disk::DataDir, engine::needle_data::NeedleData, format::BlockChecksums, replication::SendAhead,
+};
 
 /// A completely received upload.
 #[derive(Debug)]
@@ -29,12 +31,13 @@ pub(in crate::http) async fn receive<'a>(
     body: &mut Incoming,
     base: &str,
     dir: &'a DataDir,
+    ahead: &mut SendAhead,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
     if is_form(parts)? {
         // Boxed, or the future of every raw upload would be as large.
-        Box::pin(multipart::receive(budget, parts, body, dir)).await
+        Box::pin(multipart::receive(budget, parts, body, dir, ahead)).await
     } else {
-        raw::receive(budget, &parts.headers, body, base, dir).await
+        raw::receive(budget, &parts.headers, body, base, dir, ahead).await
     }
 }
 
