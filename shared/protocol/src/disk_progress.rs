@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::clock::Clock;
+use dulse_shared::{clock::Clock, platform};
 
 /// Above a sync of two seconds, and short enough to send an upload elsewhere before its client gives up.
 pub const STALL_LIMIT: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(3);
 pub const SLOW_LIMIT: Duration = Duration::from_secs(1);
 /// An idle disk gets a test write after this time. Each costs a sync.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
-/// In between, the tests of an idle disk write no bytes. They still wait for a frozen file system and a device's cache.
+/// In between, the tests of an idle disk wear nothing: they write no bytes, and read the last ones from the device.
 const DATA_INTERVAL: Duration = Duration::from_secs(60);
 /// That of heartbeats, so that an idle process does not wake more often.
 const TICK: Duration = Duration::from_millis(500);
@@ -161,7 +161,15 @@ impl DiskProgress {
             None => file.insert(self.write(|| tempfile::tempfile_in(dir))?),
         };
         self.write(|| file.write_at(data, 0))?;
-        self.sync(|| file.sync_data())
+        self.sync(|| {
+            file.sync_data()?;
+            // Without data, a sync reaches neither a device that has no cache nor a file server.
+            if data.is_empty() {
+                platform::evict(file, 0, None)?;
+                file.read_at(&mut [0], 0)?;
+            }
+            Ok(())
+        })
     }
 }
 
@@ -227,6 +235,14 @@ mod tests {
             }
         };
         assert_eq!(stalls_at(finish_one), None);
+    }
+
+    #[test]
+    fn a_test_without_data_reads_the_file() {
+        let (progress, dir) = (DiskProgress::default(), tempfile::tempdir().unwrap());
+        let mut write_only = File::create(dir.path().join("file")).ok();
+        progress.test(dir.path(), &mut write_only, b"data").unwrap();
+        progress.test(dir.path(), &mut write_only, b"").unwrap_err();
     }
 
     #[test]
