@@ -44,13 +44,21 @@ impl Forwarder {
         if body.len() > MAX_REQUEST_BYTES {
             return Err(Problem::new(Code::TooLarge, "the S3 catalog read has too many keys"));
         }
-        match while_leading(cluster, &leader, self.reads.call(&address, body, READ_LIMIT)).await? {
-            Some(body) => decode(&body),
+        let call = self.reads.call(&address, body, READ_LIMIT);
+        let rows: Vec<_> = match while_leading(cluster, &leader, call).await? {
+            Some(body) => decode(&body)?,
             None => {
                 Box::pin(ask_leader(cluster, self.reads.peers(), leader, ROWS, &keys, READ_LIMIT))
-                    .await
+                    .await?
             }
+        };
+        if rows.len() != keys.len() {
+            return Err(Problem::new(
+                Code::Internal,
+                "the leader returned the wrong number of rows",
+            ));
         }
+        Ok(rows)
     }
 
     pub(super) async fn commit(&self, leader: ServerAddress, commit: &Commit) -> Held {

@@ -13,14 +13,16 @@ use axum::{
 use dulse_catalog::protocol::{
     CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
 };
-use dulse_protocol::call::{decode, encode, serve_calls};
+use dulse_protocol::{
+    call::{decode, encode, serve_calls},
+    json_request::JsonRequest,
+};
 use dulse_shared::{
     id::ClusterId,
     net::feature_level::caller_level,
-    wire::{Code, Commit, FeatureLevel, Page, Problem, ProblemBody, Row},
+    wire::{Commit, FeatureLevel, Page, Problem, ProblemBody, Row, Scan},
 };
 use futures_util::{FutureExt, future::join_all};
-use serde::de::DeserializeOwned;
 
 use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
 
@@ -80,20 +82,32 @@ async fn commit_calls(State(service): State<CatalogService>, request: Request) -
     serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
 }
 
-async fn rows(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<Option<Row>>> {
-    service.rows_here(&parsed::<Vec<String>>(&body)?).await.map(Json)
+async fn rows(
+    State(service): State<CatalogService>,
+    JsonRequest(keys): JsonRequest<Vec<String>>,
+) -> Answer<Vec<Option<Row>>> {
+    service.rows_here(&keys).await.map(Json)
 }
 
-async fn scan(State(service): State<CatalogService>, body: Bytes) -> Answer<Page> {
-    service.scan_here(parsed(&body)?).await.map(Json)
+async fn scan(
+    State(service): State<CatalogService>,
+    JsonRequest(scan): JsonRequest<Scan>,
+) -> Answer<Page> {
+    service.scan_here(scan).await.map(Json)
 }
 
-async fn commit(State(service): State<CatalogService>, body: Bytes) -> Answer<bool> {
-    service.commit_here(parsed(&body)?).await.map(Json)
+async fn commit(
+    State(service): State<CatalogService>,
+    JsonRequest(commit): JsonRequest<Commit>,
+) -> Answer<bool> {
+    service.commit_here(commit).await.map(Json)
 }
 
-async fn commits(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<CommitResult>> {
-    let each = parsed::<Vec<_>>(&body)?.into_iter().map(|commit| service.commit_here(commit));
+async fn commits(
+    State(service): State<CatalogService>,
+    JsonRequest(commits): JsonRequest<Vec<Commit>>,
+) -> Answer<Vec<CommitResult>> {
+    let each = commits.into_iter().map(|commit| service.commit_here(commit));
     let body = |Problem { code, message }| ProblemBody { error: message, code, request_id: None };
     Ok(Json(join_all(each).await.into_iter().map(|held| held.map_err(body)).collect()))
 }
@@ -115,8 +129,4 @@ async fn cluster(State(service): State<CatalogService>, _: Bytes) -> Answer<Clus
 async fn salvage(State(service): State<CatalogService>, _: Bytes) -> Answer<Option<Salvage>> {
     service.require_election()?;
     service.raft().salvage_catalog().await.map(Json)
-}
-
-fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
 }
