@@ -79,6 +79,8 @@ struct State<Q, A> {
     has_driver: bool,
     /// The calls of the last batch, and those that were queued when it ended.
     expected: usize,
+    /// How long the last batch took.
+    last: Duration,
 }
 
 struct Call<Q, A> {
@@ -97,8 +99,13 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
     where
         F: Future<Output = Vec<A>> + Send + 'static,
     {
-        let state =
-            State { queue: VecDeque::new(), queued_weight: 0, has_driver: false, expected: 0 };
+        let state = State {
+            queue: VecDeque::new(),
+            queued_weight: 0,
+            has_driver: false,
+            expected: 0,
+            last: Duration::ZERO,
+        };
         Self(Arc::new(Shared {
             limits,
             execute: Box::new(move |requests| Box::pin(execute(requests))),
@@ -139,12 +146,12 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
         state.queue.len() >= state.expected || state.queued_weight >= self.limits.batch_weight
     }
 
-    /// Waits for the expected calls, after a batch that took `last`.
-    async fn gather(&self, last: Duration) {
+    /// Waits for the expected calls.
+    async fn gather(&self) {
         let gathered = self.gathered.notified();
-        let (expected, is_gathered) = {
+        let (expected, last, is_gathered) = {
             let state = self.state.lock();
-            (state.expected, self.is_gathered(&state))
+            (state.expected, state.last, self.is_gathered(&state))
         };
         let factor = if expected >= BUSY_FROM_CALLS { BUSY_PATIENCE } else { 1 };
         let patience = (last * factor).min(self.limits.patience);
@@ -153,8 +160,7 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
         }
     }
 
-    /// Executes the calls, and returns how long that took.
-    async fn run(&self, calls: Vec<Call<Q, A>>) -> Duration {
+    async fn run(&self, calls: Vec<Call<Q, A>>) {
         let (requests, replies): (Vec<_>, Vec<_>) =
             calls.into_iter().map(|call| (call.request, call.reply)).unzip();
         let begun = Instant::now();
@@ -162,9 +168,9 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
         {
             let mut state = self.state.lock();
             state.expected = replies.len() + state.queue.len();
+            state.last = begun.elapsed();
         }
         send_all(replies.into_iter().zip(results));
-        begun.elapsed()
     }
 }
 
@@ -188,6 +194,10 @@ struct Driver<Q, A>(Option<Arc<Shared<Q, A>>>);
 impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
     async fn run(mut self) {
         let Some(shared) = self.0.clone() else { return };
+        // The callers of a slow batch return late, but together. The first must not make the others wait for it.
+        if shared.state.lock().last > shared.limits.patience {
+            shared.gather().await;
+        }
         let mut in_flight = FuturesUnordered::new();
         loop {
             {
@@ -205,8 +215,8 @@ impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
                 let may_overlap = in_flight.len() < shared.limits.in_flight;
                 tokio::select! {
                     biased;
-                    took = in_flight.next() => if in_flight.is_empty() {
-                        break shared.gather(took.unwrap_or_default()).await;
+                    _ = in_flight.next() => if in_flight.is_empty() {
+                        break shared.gather().await;
                     },
                     () = &mut overlap, if may_overlap => break,
                 }
@@ -324,6 +334,18 @@ mod tests {
             seen.send([before, during, is_alone()]).unwrap();
         });
         assert_eq!(observations.recv(), Ok([true, false, true]));
+    }
+
+    #[tokio::test]
+    async fn the_callers_of_a_slow_batch_share_the_next_although_they_return_late() {
+        let patience = Duration::from_secs(60);
+        let (batcher, mut begun) = doubler(Limits { patience, ..SERIAL });
+        batcher.0.state.lock().expected = 2;
+        batcher.0.state.lock().last = patience * 2;
+        let _first = queue(&batcher, 1);
+        sleep(OVERLAP_AFTER).await;
+        let _second = queue(&batcher, 2);
+        assert_eq!(finish(&mut begun).await, [1, 2]);
     }
 
     #[tokio::test]

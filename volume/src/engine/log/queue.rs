@@ -16,6 +16,8 @@ use crate::replica::Message;
 const MAX_QUEUED: usize = 16 << 10;
 /// The limit of queued replication messages: enough for those that arrive during one sync.
 const MAX_INCOMING: usize = 32;
+/// Only the batches of a slow disk wait longer than this for their writes.
+const LONG_DELAY: Duration = Duration::from_millis(6);
 
 /// The result of one write.
 pub type Outcome = Result<Written, WriteError>;
@@ -135,6 +137,10 @@ impl Queue {
         self.sleep(&mut state, window, expected, delay);
         if state.waiting.admitted(window) == 0 && state.incoming.is_empty() {
             self.sleep(&mut state, window, 1, idle);
+            // S3's writers return late, but together. The first must not make the others wait for a slow sync.
+            if delay > LONG_DELAY && state.waiting.admitted(window) > 0 {
+                self.sleep(&mut state, window, expected, delay);
+            }
         }
         if !state.incoming.is_empty() {
             return Next::Incoming(std::mem::take(&mut state.incoming));

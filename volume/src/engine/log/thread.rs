@@ -36,8 +36,10 @@ use crate::engine::volume::Volume;
 
 /// The sync of a batch this large is dominated by its bytes, so adding more writes saves little.
 const FULL_BATCH_BYTES: u64 = 1 << 20;
-/// The longest that unreplicated writes are delayed to share a sync, however slow syncs are.
+/// The longest that unreplicated writes are delayed to share a sync.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
+/// On a slow disk, any write may be delayed by a quarter of a commit, up to this.
+const MAX_SLOW_BATCH_DELAY: Duration = Duration::from_millis(20);
 /// A replicated commit takes about this many times as long as its local part: a sync on each side, and the
 /// messages between them.
 const REPLICATED_COMMIT_FACTOR: u32 = 3;
@@ -186,7 +188,9 @@ impl Pace {
     /// How long the next batch waits for the expected writes.
     fn delay(&self, is_replicated: bool) -> Duration {
         let factor = if is_replicated { REPLICATED_COMMIT_FACTOR } else { 1 };
-        self.commit.min(MAX_BATCH_DELAY) * factor
+        let delay = self.commit.min(MAX_BATCH_DELAY) * factor;
+        // A write that just misses a slow sync waits for two.
+        delay.max((self.commit / 4).min(MAX_SLOW_BATCH_DELAY))
     }
 }
 
