@@ -6,9 +6,10 @@
 //! when all senders are dropped. A failed write stops the node, but one that lacks space waits for
 //! it ([`FullDisk`]).
 
-use std::{io, thread};
+use std::{io, sync::Arc, thread};
 
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -30,6 +31,8 @@ type Snapshot = (SnapshotMeta, ReplicatedState);
 #[derive(Clone)]
 pub(super) struct Storage {
     queue: mpsc::Sender<Request>,
+    /// The latest commit index. It is queued with the next request, so that it does not wake the thread.
+    unsent: Arc<Mutex<Option<Change>>>,
     /// The catalog is on the same disk, and shares it.
     pub(super) full_disk: FullDisk,
 }
@@ -54,11 +57,12 @@ impl Storage {
         let (queue, requests) = mpsc::channel(QUEUE);
         let full_disk = FullDisk::default();
         database.retries.enable(&full_disk);
-        let worker = Worker::new(database);
+        let (worker, unsent) = (Worker::new(database), Arc::default());
+        let left_over = Arc::clone(&unsent);
         thread::Builder::new()
             .name("raft-storage".to_owned())
-            .spawn(move || worker.run(requests))?;
-        Ok(Self { queue, full_disk })
+            .spawn(move || worker.run(requests, &left_over))?;
+        Ok(Self { queue, unsent, full_disk })
     }
 
     /// Appends entries, and notifies `flushed` when they are durable.
@@ -87,8 +91,8 @@ impl Storage {
 
     /// Notes the commit index. It is written with the next other write: its own sync would double
     /// the cost of every command, and a lost value is learned again from the other masters.
-    pub(super) async fn note_committed(&self, log_id: Option<LogId>) -> io::Result<()> {
-        self.send(Request::Write(Change::Committed(log_id), Done::Nobody)).await
+    pub(super) fn note_committed(&self, log_id: Option<LogId>) {
+        *self.unsent.lock() = Some(Change::Committed(log_id));
     }
 
     /// Replaces the snapshot; durable on return.
@@ -118,6 +122,10 @@ impl Storage {
     }
 
     async fn send(&self, request: Request) -> io::Result<()> {
+        let committed = self.unsent.lock().take();
+        if let Some(change) = committed {
+            self.queue.send(Request::Write(change, Done::Nobody)).await.map_err(|_| stopped())?;
+        }
         self.queue.send(request).await.map_err(|_| stopped())
     }
 }
@@ -139,7 +147,7 @@ impl Worker {
         Self { database, committed: None, changes: Vec::new(), done: Vec::new() }
     }
 
-    fn run(mut self, mut requests: mpsc::Receiver<Request>) {
+    fn run(mut self, mut requests: mpsc::Receiver<Request>, unsent: &Mutex<Option<Change>>) {
         while let Some(first) = requests.blocking_recv() {
             let mut next = Some(first);
             while let Some(request) = next {
@@ -156,6 +164,7 @@ impl Worker {
             }
             self.flush();
         }
+        self.committed = unsent.lock().take().or(self.committed);
         self.write_committed();
     }
 
