@@ -32,7 +32,7 @@ groups:
 
       - alert: DulseDataDamaged
         expr: >-
-          max by (code) (dulse_health_findings{code=~"VOLUME_(CORRUPT|DAMAGED|DIVERGED|FAILED|NOT_SERVED)|DIRECTORY_FAILED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+          max by (code) (dulse_health_findings{code=~"VOLUME_(CORRUPT|DAMAGED|DIVERGED|FAILED|NOT_SERVED)|DIRECTORY_FAILED|DISK_STALLED|REPLICA_SET_ASIDE"} and on (instance) (dulse_raft_is_leader == 1)) > 0
         for: 1m
         labels:
           severity: page
@@ -41,6 +41,7 @@ groups:
           description: >-
             `dulse status` shows the volume and server. Replace a failing disk. Upload again or delete the needles
             that `dulse volume scrub` lists. Compare inconsistent replicas with `dulse volume repair ID`.
+            For one that was set aside, the status has the commands.
 
       - alert: DulseRequestsFail
         # `for` is longer than the window, so that one failure in a quiet night wakes nobody.
