@@ -152,7 +152,7 @@ impl Assigner {
         let (volume, place) = match picked {
             Some(picked) => picked,
             None => {
-                let anywhere = self.wait_for_writable(request, avoid).await;
+                let anywhere = Box::pin(self.wait_for_writable(request, avoid)).await;
                 let anywhere = anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
                 self.pick_near(&self.with_current_default(request), &[], avoid).unwrap_or(anywhere)
             }

@@ -2,7 +2,7 @@
 //!
 //! Repeating an assignment is harmless. The keys of a lost response are never assigned again.
 
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use dulse_protocol::call::CallClient;
@@ -37,10 +37,10 @@ const GROW_LIMIT: Duration = Duration::from_secs(120);
 
 /// A forwarded assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct AssignCall {
-    pub(crate) request: AssignRequest,
+pub(crate) struct AssignCall<'a> {
+    pub(crate) request: Cow<'a, AssignRequest>,
     /// Volumes that have just refused a write.
-    pub(crate) avoid: Vec<VolumeId>,
+    pub(crate) avoid: Cow<'a, [VolumeId]>,
 }
 
 /// A request to create volumes.
@@ -89,7 +89,7 @@ pub(crate) async fn assign_anywhere(
     avoid: &[VolumeId],
 ) -> Result<Assignment, Problem> {
     let there = |leader| {
-        let call = AssignCall { request: request.clone(), avoid: avoid.to_vec() };
+        let call = AssignCall { request: Cow::Borrowed(request), avoid: Cow::Borrowed(avoid) };
         Box::pin(assign_at(cluster, calls, leader, call))
     };
     route_to_leader(cluster, || assigner.assign(request, avoid), there).await
@@ -99,7 +99,7 @@ async fn assign_at(
     cluster: &Cluster,
     calls: &CallClient,
     leader: ServerAddress,
-    call: AssignCall,
+    call: AssignCall<'_>,
 ) -> Result<Assignment, Problem> {
     let body = serde_json::to_vec(&call).map_err(invalid)?.into();
     match while_leading(cluster, &leader, calls.call(&leader.cluster(), body, ASSIGN_LIMIT)).await?

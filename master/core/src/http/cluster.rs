@@ -79,7 +79,7 @@ async fn assign_calls(State(state): State<HttpState>, request: Request) -> Respo
 /// Forwarded by a follower of an earlier release.
 async fn assign(
     State(state): State<HttpState>,
-    JsonRequest(AssignCall { request, avoid }): JsonRequest<AssignCall>,
+    JsonRequest(AssignCall { request, avoid }): JsonRequest<AssignCall<'static>>,
 ) -> JsonReply<Assignment> {
     // Never forwarded again: the follower finds the leader itself.
     state.assigner.assign(&request, &avoid).await.map(Json)

@@ -2,6 +2,8 @@
 //!
 //! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore be sent to
 //! another volume if the first one fails.
+//!
+//! Each layer of a route copies its future, so what a small local upload does not need is boxed.
 
 use std::{
     io,
@@ -126,7 +128,7 @@ impl Relay {
             let bytes = body.read_whole(permit.num_permits()).await?;
             return Ok(Upload::Buffered { bytes, _permit: permit });
         }
-        body.begin_copy(&self.spools, self.memory.clone()).await;
+        Box::pin(body.begin_copy(&self.spools, self.memory.clone())).await;
         Ok(Upload::Streamed { body, length })
     }
 
@@ -138,7 +140,7 @@ impl Relay {
     ) -> Result<UploadResponse, Problem> {
         let url = &target.place.url;
         let call = async |body, length, limit| {
-            let response = self.http.call(url, target.request(body, length), limit).await;
+            let response = Box::pin(self.http.call(url, target.request(body, length), limit)).await;
             response.map_err(|error| failure(url, error))
         };
         match upload {
@@ -155,7 +157,7 @@ impl Relay {
                 let (sender, receiver) = mpsc::channel(1);
                 tokio::select! {
                     response = call(piped(receiver), *length, Duration::MAX) => response,
-                    problem = self.feed(body, sender, url) => Err(problem),
+                    problem = Box::pin(self.feed(body, sender, url)) => Err(problem),
                 }
             }
         }

@@ -44,7 +44,7 @@ pub(super) async fn submit(
     let mut body = ClientBody::new(&head.headers, incoming, state.max_needle_bytes);
     let result = assign_and_send(&state, &head, &mut body).await;
     if result.is_err() {
-        body.discard().await;
+        Box::pin(body.discard()).await;
     }
     result
 }
