@@ -47,7 +47,6 @@ pub fn page_routes(state: &HttpState) -> Router<HttpState> {
         .route("/ui/s3", get(ui::files))
         // The console's first address, which bookmarks have.
         .route("/ui/files", get(ui::files))
-        .route("/ui/status.json", get(ui::status_json))
         .route("/ui/history.json", get(ui::history))
         .route("/ui/s3-history.json", get(ui::s3_history))
         .route("/ui/{asset}", get(ui::assets))

@@ -12,9 +12,7 @@ use axum::{
 use dulse_master_core::{
     cluster::boards::Scope,
     http::{
-        deprecated::fields::with_layouts,
         overview::{Span, spans},
-        params::Params,
         render::Reply,
         routes::no_route,
         state::HttpState,
@@ -233,11 +231,4 @@ pub(super) async fn history(State(state): State<HttpState>, uri: Uri) -> Respons
 
 pub(super) async fn s3_history(State(state): State<HttpState>, uri: Uri) -> Response {
     graphs(&state.s3_history, &uri)
-}
-
-/// The status pages' data as JSON.
-pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
-    let view =
-        StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
-    params.reply(&with_layouts(&state, view))
 }

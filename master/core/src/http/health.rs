@@ -5,9 +5,14 @@ use dulse_shared::wire::{Code, Problem};
 use serde_json::json;
 
 use super::{
-    client_location::adapt_to_client, deprecated::fields::with_address, params::Params,
-    render::Reply, state::HttpState, view::health_view,
+    client_location::adapt_to_client,
+    deprecated::fields::{with_address, with_layouts},
+    params::Params,
+    render::Reply,
+    state::HttpState,
+    view::{StatusView, all_volumes, health_view, status_view},
 };
+use crate::cluster::boards::Scope;
 
 pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))
@@ -57,4 +62,11 @@ pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
         state.assessor.current().await;
     }
     state.metrics.response()
+}
+
+/// The status pages' data as JSON.
+pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
+    let view =
+        StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
+    params.reply(&with_layouts(&state, view))
 }

@@ -36,6 +36,7 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         .route("/cluster/status", get(status::cluster_status))
         .route("/cluster/health", get(health::cluster_health))
         .route("/cluster/erasure-coding", get(health::erasure_coding))
+        .route("/ui/status.json", get(health::status_json))
         .merge(long_polling(&state))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
