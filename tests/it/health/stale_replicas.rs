@@ -9,7 +9,10 @@ use serde_json::json;
 
 use super::{
     LIMIT, await_finding,
-    machines::{Machines, VOLUME_FILES, copy_dir, copy_volume, roll_back, sentence, volume_of},
+    machines::{
+        Machines, VOLUME_FILES, copy_dir, copy_volume, remove_volume, roll_back, sentence,
+        volume_of,
+    },
 };
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
@@ -45,6 +48,31 @@ pub(super) fn upload_beside(machines: &Machines, known: &(String, String)) -> (S
     eventually("an upload to that volume", LIMIT, || {
         machines.upload(0, 1).pop().filter(|file| volume_of(file) == volume_of(known))
     })
+}
+
+#[test]
+fn the_first_batch_of_an_interrupted_repair_is_offered_once_both_replicas_are_lost() {
+    let machines = Machines::new();
+    let ([_master, mut source, mut partner], mut files) = backed_up_pair(&machines, "1kB");
+    // A batch ends with its epoch. After one of this size, the next waits for minutes.
+    files[0].1 = "large ".repeat(70_000);
+    let url = format!("http://{}/{}", machines.volume(1), files[0].0);
+    assert_eq!(send(Method::PUT, &url, &[], files[0].1.clone().into_bytes()).status, 201);
+    assert!(source.terminate().success());
+    source.restart();
+    machines.await_healthy(2);
+    upload_beside(&machines, &files[0]);
+    partner.kill9();
+    let _target = machines.volume_server(4, 4).start();
+    eventually("the first batch arrives", LIMIT, || {
+        machines.places_of(&files[0]).contains(&4).then_some(())
+    });
+    source.kill9();
+    remove_volume(volume_of(&files[0]), &machines.dir(1));
+    source.spawn();
+
+    machines.accept_copy("REPLICA_UNASSIGNED", 4);
+    machines.await_readable(&files[..1]);
 }
 
 #[test]

@@ -86,8 +86,13 @@ impl<'a> FoundReplica<'a> {
 
 impl fmt::Display for FoundReplica<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Contents { live_needles, modified_at_secs, .. } = self.contents;
-        write!(f, "{} ({}", self.name(), counted(live_needles as usize, "file"))?;
+        let Contents { live_needles, records, modified_at_secs, .. } = self.contents;
+        // It has records, but has not learned that they are committed.
+        if (live_needles, records) == (0, 0) && modified_at_secs > 0 {
+            write!(f, "{} (an unknown number of files", self.name())?;
+        } else {
+            write!(f, "{} ({}", self.name(), counted(live_needles as usize, "file"))?;
+        }
         if (1..=END_OF_DATES_SECS).contains(&modified_at_secs) {
             let at = UNIX_EPOCH + Duration::from_secs(modified_at_secs);
             write!(f, ", last written {}", httpdate::fmt_http_date(at))?;

@@ -86,7 +86,13 @@ impl Log {
         let newer = self.pending.records().skip(number).zip(first..).map(|(record, index)| {
             (record.row.key, Newer { index: LogIndex(index), existing: Existing::of(record) })
         });
-        volume.published.write().newer.extend(newer);
+        let mut published = volume.published.write();
+        published.newer.extend(newer);
+        // These may be committed elsewhere, so the masters must not take the replica for empty or older.
+        self.pending
+            .records()
+            .skip(number)
+            .for_each(|record| published.counters.written(record.ts));
     }
 
     /// Writes records from the log's current end up to `end`, and rolls back on failure.
