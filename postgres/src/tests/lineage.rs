@@ -1,13 +1,14 @@
 //! Clones and rollbacks of the masters or the database are detected, and an upgrade is taken for neither.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_catalog::{
     Catalog, CommitOutcome, FeatureLevel,
     placement::{FAULT_KEY, Fault},
 };
-use dulse_shared::wire::OUTDATED_KEY;
+use dulse_shared::{net::tasks::Tasks, wire::OUTDATED_KEY};
 use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
 use crate::{Backend, SelectedCatalog};
@@ -45,6 +46,23 @@ async fn a_clone_that_the_original_has_left_behind_changes_nothing() {
     assert!(commands.prune(&drop).await.is_err());
     assert_eq!(original.database.all(), before);
     assert!(may_delete(&gateway).await);
+}
+
+#[tokio::test]
+async fn an_idle_original_leaves_its_clone_behind() {
+    let (original, _) = in_use().await;
+    let gateway = original.with_url();
+    gateway.verify().await.unwrap();
+    let (clone, before) = (original.clone_masters().await, original.database.all());
+    Arc::new(gateway).spawn_watcher("idle:8333".to_owned(), &Tasks::new());
+    let anchored = async {
+        while original.database.all() == before {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), anchored).await.unwrap();
+    sleep(Duration::from_millis(100)).await;
+    assert_refused(&clone.with_url(), DIVERGED).await;
 }
 
 #[tokio::test]

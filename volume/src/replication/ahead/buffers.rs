@@ -138,6 +138,14 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_buffer_leaves_scarce_space_to_the_records() {
+        let (_disk, dir) = test_dir();
+        let fitting = (0..60).rev().map(|bits| 1 << bits).find(|len| dir.has_room_for(*len));
+        let collected = collect(&dir, fitting.unwrap(), "data".into()).await;
+        assert_eq!(collected.unwrap_err().code, Code::Conflict);
+    }
+
+    #[tokio::test]
     async fn data_that_is_too_long_or_breaks_off_gets_no_buffer() {
         let buffers = Buffers::default();
         let broken = Body::from_stream(stream::iter([Ok("da"), Err(io::Error::other("reset"))]));

@@ -7,6 +7,9 @@
 //!
 //! So a buffer decides nothing. If it is missing or wrong when it is named, the message counts as lost, and the
 //! next epoch sends the record from the file. It lives no longer than the response that returned its id.
+//!
+//! Buffers are not aligned for direct I/O. A record's offset is unknown until it is appended, and SeaweedFS's format
+//! allows no padding before its data, so the direct writer has to copy it anyway.
 
 mod buffers;
 mod receipts;
