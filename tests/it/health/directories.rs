@@ -2,12 +2,17 @@
 
 use std::{collections::BTreeSet, fs};
 
+use reqwest::Method;
+
 use super::{
     LIMIT,
     machines::{Machines, copy_dir, remove_volume, roll_back, volume_of},
     stale_replicas::upload_beside,
 };
-use crate::{harness::eventually, http::get};
+use crate::{
+    harness::eventually,
+    http::{get, send},
+};
 
 #[test]
 fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
@@ -116,6 +121,33 @@ fn a_master_from_a_backup_offers_to_take_over_the_volumes_that_it_lacks() {
 
     machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(1)));
     machines.await_readable(&files);
+}
+
+#[test]
+fn a_volume_that_a_restored_master_lacks_tolerates_no_failure() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().flag("--default-replication=001").start();
+    let _servers = [1, 2].map(|n| machines.volume_server(n, n).start());
+    let known = machines.upload(0, 1);
+    assert!(master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(3));
+    master.restart();
+    machines.await_healthy(2);
+    let url = format!("{}/submit?replication=000", machines.url(0));
+    assert_eq!(
+        send(Method::POST, &url, &[("content-type", "text/plain")], b"unknown".to_vec()).status,
+        201
+    );
+    assert!(master.terminate().success());
+    roll_back(&machines.dir(0), &machines.dir(3));
+    master.restart();
+
+    machines.await_finding(0, "CONTRADICTION", "which this cluster does not have");
+    machines.await_readable(&known);
+    let health = eventually("both servers have reported", LIMIT, || {
+        machines.health(0).filter(|health| health["tolerance"]["of"]["servers"] == 2)
+    });
+    assert_eq!(health["tolerance"]["servers"], 0, "{health}");
 }
 
 #[test]

@@ -35,4 +35,4 @@ pub use sites::needs_narrower_code;
 pub(crate) use stalled_decoding::StalledDecoding;
 pub use status::coding_status;
 pub(crate) use status::{findings, notices};
-pub(crate) use tolerance::{DomainMap, Holdings, Scope, may_hold_data};
+pub(crate) use tolerance::{DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data};

@@ -12,7 +12,7 @@ use dulse_shared::{
 
 use super::{
     sites::Domains,
-    tolerance::{DomainMap, Holdings, Scope, may_hold_data},
+    tolerance::{DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data},
 };
 use crate::{
     cluster::{Cluster, boards::Survey},
@@ -49,6 +49,9 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
             let tolerated = tolerated.unwrap_or(0);
             status.tolerated_failures =
                 Some(status.tolerated_failures.map_or(tolerated, |least| least.min(tolerated)));
+        }
+        if has_unrecorded_data(state, topology) {
+            status.tolerated_failures = status.tolerated_failures.and(Some(0));
         }
         status
     });

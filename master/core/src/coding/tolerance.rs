@@ -101,6 +101,17 @@ pub(crate) fn may_hold_data(
         || topology.reports_of(config).count() == config.members.len()
 }
 
+/// Whether a server has files of a volume that the masters have no record of. Nothing serves or repairs those, so
+/// they tolerate no failure.
+pub(crate) fn has_unrecorded_data(state: &ClusterState, topology: &Topology) -> bool {
+    let of_servers = topology.servers().flat_map(|server| {
+        let open = server.volumes.values().filter(|it| it.live_needles > 0).map(|it| it.id);
+        open.chain(server.foreign.iter().filter(|it| it.is_own).map(|it| it.id))
+    });
+    let of_copies = topology.copies.iter().flat_map(|copy| copy.volumes.iter().copied());
+    of_servers.chain(of_copies).any(|id| state.volume(id).is_none() && !state.deleted.contains(id))
+}
+
 #[derive(Clone, Copy)]
 struct Holder {
     server: ServerId,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::boards::Survey,
-    coding::{ClusterView, DomainMap, Holdings, Scope, may_hold_data},
+    coding::{ClusterView, DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data},
 };
 
 /// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
@@ -46,6 +46,9 @@ impl Tolerance {
                 let tolerated = holdings.tolerates(domains).unwrap_or(0);
                 *least = Some(least.map_or(tolerated, |least: usize| least.min(tolerated)));
             }
+        }
+        if has_unrecorded_data(state, topology) {
+            least = least.map(|known| known.and(Some(0)));
         }
         let staying =
             || topology.alive().map(|server| server.id).filter(|id| !state.leaving.contains(id));
