@@ -88,10 +88,12 @@ def run_tests(server, users, options):
             file.write(f"[{user}]\naccess_key = {key}\nsecret_key = {secret}\nuser_id = {key}\n"
                        f"display_name = {key}\nemail = {key}@example.com\napi_name = us-east-1\n"
                        "tenant = tenant\n")
-    command = [sys.executable, "-m", "pytest", "-q", "-rA", "--tb=short", "--timeout=60", "-m", SELECTED, *FILES]
+    # Two tests spend nearly a minute of CPU on comparing what they have read.
+    command = [sys.executable, "-m", "pytest", "-q", "-rA", "--tb=short", "--timeout=300", "-m", SELECTED, *FILES]
     if options.only:
         command += ["-k", options.only]
-    log = os.path.join(os.environ.get("KEEP", os.environ["SCRATCH"]), f"s3-tests-{server.kind}.log")
+    log = os.path.join(os.getenv("KEEP") or os.getenv("CHECK_CACHE") or os.environ["SCRATCH"],
+                       f"s3-tests-{server.kind}.log")
     with open(log, "w", encoding="utf-8") as output:
         subprocess.run(command, cwd=options.tests, env={**os.environ, "S3TEST_CONF": config},
                        stdout=output, stderr=output, check=False)
