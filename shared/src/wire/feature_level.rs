@@ -36,6 +36,10 @@ impl FeatureLevel {
     pub const SEND_AHEAD: Self = Self(5);
     /// S3 tells the successive holders of a name apart, and roles map their providers' groups.
     pub const BOUND_PRINCIPALS: Self = Self(5);
+    /// The catalog logs which keys change, and a database has schema 3.
+    pub const CHANGE_LOG: Self = Self(5);
+    /// All S3 gateways share the background work.
+    pub const SHARED_WORK: Self = Self(5);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::MARKS;
 
