@@ -2,7 +2,9 @@
 //!
 //! Fields are separated by NUL, which no name contains, so that rows sort as S3 listings do.
 
-use dulse_shared::id::Fid;
+use std::ops::Range;
+
+use dulse_shared::{id::Fid, wire::behind_all};
 use md5::{Digest, Md5};
 
 use crate::error::{Error, Result};
@@ -110,6 +112,29 @@ impl std::fmt::Display for ObjectPath<'_> {
 
 fn field(key: &str, index: usize) -> &str {
     key.get(1..).and_then(|fields| fields.split('\0').nth(index)).unwrap_or_default()
+}
+
+/// All keys that begin with `prefix`.
+pub fn with_prefix(prefix: String) -> Range<String> {
+    let end = behind_all(&prefix).unwrap_or_default();
+    prefix..end
+}
+
+/// The first key after a row at which a range of work may end. An object's versions stay together.
+pub fn boundary_after(key: &str) -> String {
+    match Table::Versions.contains(key) {
+        true => with_prefix(versions(ObjectPath::of_row(key))).end,
+        false => format!("{key}\0"),
+    }
+}
+
+/// The prefix of the ranges of one kind of work.
+pub(crate) fn range_leases(work: &str) -> String {
+    Table::Lease.joined(&[work, "\0"])
+}
+
+pub(crate) fn target_lease(target: &str) -> String {
+    Table::Lease.joined(&["target\0", target])
 }
 
 /// The name in the key of a bucket, a user or an access key.

@@ -1,4 +1,4 @@
-//! The GC lease, which picks the gateway that runs cluster-wide background work.
+//! The GC lease, which picks the gateway that begins each pass of shared work, and does the work that is not shared.
 //!
 //! It only avoids duplicate work: every worker is safe with any number of holders. The only gateway does not renew
 //! it, so a new one leaves it time to notice that it has company.
@@ -15,9 +15,9 @@ use super::{
 };
 use crate::error::Result;
 
-const LEASE_MS: u64 = 30_000;
+pub(super) const LEASE_MS: u64 = 30_000;
 /// A lease that ends further ahead was written by a wrong clock.
-const MAX_REMAINING_MS: u64 = 4 * LEASE_MS;
+pub(super) const MAX_REMAINING_MS: u64 = 4 * LEASE_MS;
 
 /// The holder notices a new gateway, and renews the lease, within this time.
 const NOTICE_PERIOD: Duration = Duration::from_secs(20);

@@ -25,6 +25,7 @@ pub mod objects;
 pub mod outdated;
 pub mod permissions;
 pub(crate) mod progress;
+pub mod range_leases;
 pub mod replication;
 pub mod restore;
 pub mod root_keys;

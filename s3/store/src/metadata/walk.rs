@@ -1,6 +1,6 @@
-//! Iteration over the rows with one prefix, fetched a page at a time.
+//! Iteration over the rows with one prefix or in one range, fetched a page at a time.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use dulse_catalog::{Catalog, Fold, Item, Row, Scan};
 use dulse_shared::wire::behind_all;
@@ -25,6 +25,13 @@ impl<'a> Walk<'a> {
         let to = behind_all(&prefix).unwrap_or_default();
         let scan = Scan { from: prefix, to, limit: DEFAULT_PAGE_ROWS, ..Scan::default() };
         Self { catalog, scan, is_finished: false, fetched: VecDeque::new() }
+    }
+
+    pub fn over(catalog: &'a dyn Catalog, keys: Range<String>) -> Self {
+        let is_finished = keys.is_empty();
+        let scan =
+            Scan { from: keys.start, to: keys.end, limit: DEFAULT_PAGE_ROWS, ..Scan::default() };
+        Self { catalog, scan, is_finished, fetched: VecDeque::new() }
     }
 
     pub fn starting_at(mut self, key: String) -> Self {

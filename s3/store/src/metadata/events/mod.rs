@@ -9,4 +9,5 @@ pub(crate) mod room;
 pub mod rules;
 pub(crate) mod subscribed_buckets;
 pub mod subscriptions;
+pub mod target_leases;
 pub mod targets;

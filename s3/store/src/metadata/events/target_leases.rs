@@ -1,0 +1,220 @@
+//! The lease on each target's queue, which picks the gateway that sends it.
+//!
+//! A lease expires once another gateway has seen it without a renewal for its lifetime, so no two clocks are
+//! compared. Until then it moves only on request, after its holder has stopped sending.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_catalog::FeatureLevel;
+use dulse_shared::clock::BootTime;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    error::Result,
+    metadata::{
+        codec::{RowValue, Stored},
+        keys,
+        lease::LEASE_MS,
+        store::Store,
+    },
+};
+
+pub const LIFETIME: Duration = Duration::from_millis(LEASE_MS);
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The serialized names are a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TargetLease {
+    /// A gateway's `host:port`.
+    holder: String,
+    /// Changes with each renewal. The revision also changes with a request, or a migration of the catalog.
+    nonce: u64,
+    /// Whether the holder is unable to send, so that any other gateway may ask for the lease.
+    is_offered: bool,
+    /// The gateway that has asked for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    successor: Option<String>,
+}
+
+impl RowValue for TargetLease {
+    const NEWEST_FORMAT: u32 = 5;
+}
+
+impl TargetLease {
+    fn new(store: &Store, holder: &str, ability: Ability) -> Self {
+        let is_offered = ability == Ability::Unable;
+        Self { holder: holder.to_owned(), nonce: store.random(), is_offered, successor: None }
+    }
+
+    fn next_holder(&self) -> &str {
+        self.successor.as_deref().unwrap_or(&self.holder)
+    }
+}
+
+/// Whether a gateway can send to a target, as far as it knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ability {
+    Able,
+    /// It asks for no lease. It still takes one that nobody holds, so that the target's status shows the error.
+    Unable,
+}
+
+/// All targets, by name.
+pub type Abilities = BTreeMap<String, Ability>;
+/// By the target's name.
+type Rows = BTreeMap<String, Stored<TargetLease>>;
+
+/// One gateway's view of the leases.
+pub struct TargetLeases {
+    gateway: String,
+    /// The targets that it may send, and when it began to renew their leases.
+    held: BTreeMap<String, BootTime>,
+    /// The nonce of each target's lease, and since when it has been seen.
+    seen: BTreeMap<String, (u64, BootTime)>,
+    is_involved: bool,
+}
+
+impl TargetLeases {
+    pub fn new(gateway: String) -> Self {
+        Self { gateway, held: BTreeMap::new(), seen: BTreeMap::new(), is_involved: false }
+    }
+
+    pub fn holds(&self, target: &str, now: BootTime) -> bool {
+        self.held.get(target).is_some_and(|renewed_at| now.since(*renewed_at) < LIFETIME)
+    }
+
+    /// Whether it holds or awaits a lease.
+    pub fn is_involved(&self) -> bool {
+        self.is_involved || !self.held.is_empty()
+    }
+
+    /// Takes, renews, requests and hands over leases, with at most one commit.
+    ///
+    /// Even after an error, the caller must stop sending what it no longer holds before it calls again.
+    pub async fn refresh(
+        &mut self,
+        store: &Store,
+        targets: &Abilities,
+        has_gc_lease: bool,
+    ) -> Result<()> {
+        if !store.has_level(FeatureLevel::SHARED_WORK) {
+            let held = targets.keys().filter(|_| has_gc_lease);
+            self.held = held.map(|name| (name.clone(), store.clock.boot())).collect();
+            return Ok(());
+        }
+        self.held.retain(|name, _| targets.contains_key(name));
+        if targets.is_empty() && self.seen.is_empty() {
+            return Ok(());
+        }
+        let rows = self.read(store).await?;
+        let changes = self.plan(store, targets, &rows, has_gc_lease);
+        self.is_involved = !changes.is_empty()
+            || rows.values().any(|row| {
+                row.value.holder == self.gateway || row.value.next_holder() == self.gateway
+            });
+
+        let (mut txn, began) = (store.begin(), store.clock.boot());
+        for (name, row) in &rows {
+            if has_gc_lease && !targets.contains_key(name) {
+                txn.claim(row);
+            }
+        }
+        for (name, lease) in &changes {
+            match rows.get(name) {
+                Some(row) => txn.require(row),
+                None => txn.require_absent(keys::target_lease(name)),
+            }
+            txn.writes.put(keys::target_lease(name), lease)?;
+        }
+        // After a conflict, the next call decides again.
+        if !txn.writes.is_empty() && txn.commit().await? {
+            let own = changes.into_iter().filter(|(_, lease)| lease.holder == self.gateway);
+            self.held.extend(own.map(|(name, _)| (name, began)));
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self, store: &Store) -> Result<Rows> {
+        let prefix = keys::target_lease("");
+        let stored = store.walk(prefix.clone()).all::<TargetLease>().await?;
+        let (earlier, now) = (std::mem::take(&mut self.seen), store.clock.boot());
+        let mut rows = Rows::new();
+        for row in stored {
+            let name = row.key.strip_prefix(&prefix).unwrap_or_default().to_owned();
+            let unchanged = earlier.get(&name).filter(|(nonce, _)| *nonce == row.value.nonce);
+            self.seen.insert(name.clone(), unchanged.copied().unwrap_or((row.value.nonce, now)));
+            rows.insert(name, row);
+        }
+        Ok(rows)
+    }
+
+    /// Returns the leases to write, and stops holding those that are lost or requested.
+    fn plan(
+        &mut self,
+        store: &Store,
+        targets: &Abilities,
+        rows: &Rows,
+        has_gc_lease: bool,
+    ) -> Vec<(String, TargetLease)> {
+        // All are renewed together, so that many targets cost no more commits than one.
+        let is_renewing = self.held.values().any(|at| store.clock.since(*at) >= RENEW_INTERVAL);
+        let (is_alone, mut changes) = (store.is_only_gateway(), Vec::new());
+        for (name, ability) in targets {
+            let own = TargetLease::new(store, &self.gateway, *ability);
+            let change = match rows.get(name).map(|row| &row.value) {
+                // The holder of the GC lease sends everything until it learns of the feature level.
+                None => {
+                    self.held.remove(name);
+                    has_gc_lease.then_some(own)
+                }
+                Some(lease) if lease.holder != self.gateway => {
+                    self.held.remove(name);
+                    (is_alone || self.is_expired(store, name)).then_some(own)
+                }
+                // It notices a new gateway, and renews, before that one has waited for a lifetime.
+                Some(_) if is_alone => {
+                    self.held.insert(name.clone(), store.clock.boot());
+                    None
+                }
+                Some(TargetLease { successor: Some(successor), .. }) => {
+                    let has_stopped = self.held.remove(name).is_none();
+                    has_stopped.then(|| TargetLease::new(store, successor, Ability::Able))
+                }
+                Some(_) => (is_renewing || !self.held.contains_key(name)).then_some(own),
+            };
+            changes.extend(change.map(|lease| (name.clone(), lease)));
+        }
+        if changes.is_empty() {
+            changes.extend(self.request(targets, rows, store.random()));
+        }
+        changes
+    }
+
+    fn is_expired(&self, store: &Store, target: &str) -> bool {
+        self.seen.get(target).is_some_and(|(_, since)| store.clock.since(*since) >= LIFETIME)
+    }
+
+    /// Asks for one lease that is offered, or whose holder has at least two more than this gateway.
+    fn request(
+        &self,
+        targets: &Abilities,
+        rows: &Rows,
+        random: u64,
+    ) -> Option<(String, TargetLease)> {
+        let load =
+            |gateway: &str| rows.values().filter(|row| row.value.next_holder() == gateway).count();
+        let (own_load, mut candidates) = (load(&self.gateway), Vec::new());
+        for (name, Stored { value: lease, .. }) in rows {
+            if targets.get(name) == Some(&Ability::Able)
+                && lease.holder != self.gateway
+                && lease.successor.is_none()
+                && (lease.is_offered || load(&lease.holder) >= own_load + 2)
+            {
+                candidates.push((name, lease));
+            }
+        }
+        let (name, lease) = candidates[(random as usize).checked_rem(candidates.len())?];
+        Some((name.clone(), TargetLease { successor: Some(self.gateway.clone()), ..lease.clone() }))
+    }
+}
