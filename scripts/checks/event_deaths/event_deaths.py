@@ -6,8 +6,8 @@
     --cycles N  how often each victim is killed (default 2)
 
 32 clients write through three servers: new keys in one bucket, and PUTs, conditional PUTs and DELETEs of 500 keys in a
-versioned one. Both buckets subscribe to a webhook and to a JetStream stream. SIGKILL goes in turn to the server that
-sends the events, the webhook, the Raft leader, the broker and a follower, each time while events are being delivered.
+versioned one. Both buckets subscribe to a webhook and to a JetStream stream. SIGKILL goes in turn to a server that
+sends events, the webhook, the Raft leader, the broker and a follower, each time while events are being delivered.
 
 At the end, the buckets' versions show what was committed. Each target must have an event for each of them, no other
 event, and sequencers in the order of each key's versions.
@@ -81,12 +81,12 @@ class Run:
         return victims[VICTIMS.index(role)]
 
     def _find_sender(self) -> Dulse | None:
-        """The server whose deliveries to both targets rise after a write."""
+        """A server whose deliveries to a target rise after a write."""
         before = {server: deliveries(server) for server in self.cluster.servers}
         self.writer.write()
         time.sleep(1)
         for server, earlier in before.items():
-            if sum(count > earlier.get(target, 0) for target, count in deliveries(server).items()) == 2:
+            if any(count > earlier.get(target, 0) for target, count in deliveries(server).items()):
                 return server
         return None
 

@@ -3,12 +3,12 @@
 //! Holds are read after the entries. An entry that was created after a hold is therefore never seen without
 //! it, however long this gateway is paused in between.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use dulse_catalog::Row;
 use dulse_s3_store::{
     data::storage::Storage,
-    error::Result,
+    error::{Error, Result},
     metadata::{
         codec::{self, Stored},
         garbage::{Garbage, QUEUES, Retry},
@@ -17,6 +17,7 @@ use dulse_s3_store::{
         outdated,
         rows::{Part, fids},
         store::Store,
+        walk::Walk,
     },
 };
 use dulse_shared::{clock::BootTime, id::Fid};
@@ -24,7 +25,12 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
-const ENTRIES_PER_COMMIT: usize = 200;
+use super::time_slice::TimeSlice;
+
+/// They share one read of the holds, which anchors the catalog.
+const PAGE_ENTRIES: usize = 200;
+/// On PostgreSQL a batch with over 256 keys blocks all other gateways, and lifecycle rules may add 128.
+const ENTRIES_PER_COMMIT: usize = 100;
 const CONCURRENT_ENTRIES: usize = 16;
 /// A hold lapses after one grace period without renewal, but never sooner than this.
 const MIN_HOLD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,30 +46,64 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    /// One pass over what is due. A failing entry delays only itself; the last failure is returned.
+    /// One whole pass, on this gateway alone.
     pub(crate) async fn collect(&self, storage: &Storage) -> Result<()> {
-        let store = &storage.store;
-        if self.holds(store).await?.contains(&Hold::Everything) {
-            return Ok(());
+        let mut result = Ok(());
+        for range in self.due_ranges(&storage.store).await? {
+            result = self.collect_range(storage, &range, &TimeSlice::default()).await.and(result);
         }
-        let (now_ms, mut result) = (store.now().await?.trusted_ms, Ok(()));
-        for queue in QUEUES {
-            let mut due =
-                store.walk(queue.prefix()).ending_before(keys::garbage(queue, now_ms, ""));
-            let mut page = Vec::new();
-            while let Some(row) = due.next_row().await? {
-                page.push(row);
-                if page.len() == ENTRIES_PER_COMMIT || due.peek().await?.is_none() {
-                    result =
-                        self.collect_page(storage, std::mem::take(&mut page)).await.and(result);
-                }
+        result
+    }
+
+    /// The rows of a pass: none while everything is held.
+    pub(super) async fn due_ranges(&self, store: &Store) -> Result<Vec<Range<String>>> {
+        if self.holds(store).await?.contains(&Hold::Everything) {
+            return Ok(Vec::new());
+        }
+        let now_ms = store.now().await?.trusted_ms;
+        Ok(QUEUES.iter().map(|queue| queue.prefix()..keys::garbage(*queue, now_ms, "")).collect())
+    }
+
+    /// Collects a range of one queue. A failing entry delays only itself; the last failure is returned.
+    pub(super) async fn collect_range(
+        &self,
+        storage: &Storage,
+        range: &Range<String>,
+        slice: &TimeSlice,
+    ) -> Result<()> {
+        let store = &storage.store;
+        let queue = QUEUES.into_iter().find(|queue| queue.contains(&range.start));
+        let queue =
+            queue.ok_or_else(|| Error::internal("a garbage range is in an unknown table"))?;
+        // An operator may have set the time back since the range was stored.
+        let end = keys::garbage(queue, store.now().await?.trusted_ms, "").min(range.end.clone());
+        let mut due = Walk::over(store.catalog(), range.start.clone()..end);
+        let (mut page, mut result) = (Vec::new(), Ok(()));
+        while let Some((key, row)) = due.next_row().await? {
+            page.push((key.clone(), row));
+            if page.len() < PAGE_ENTRIES && due.peek().await?.is_some() {
+                continue;
+            }
+            let holds = self.holds(store).await?;
+            if holds.contains(&Hold::Everything) {
+                break;
+            }
+            let entries = std::mem::take(&mut page);
+            result = self.collect_page(storage, entries, &holds, slice).await.and(result);
+            if slice.stops_at(store, keys::boundary_after(&key)) {
+                break;
             }
         }
         result
     }
 
-    async fn collect_page(&self, storage: &Storage, page: Vec<(Arc<str>, Row)>) -> Result<()> {
-        let holds = &self.holds(&storage.store).await?;
+    async fn collect_page(
+        &self,
+        storage: &Storage,
+        page: Vec<(Arc<str>, Row)>,
+        holds: &[Hold],
+        slice: &TimeSlice,
+    ) -> Result<()> {
         let collect = async |(key, row): (Arc<str>, Row)| {
             let entry = Stored::<Garbage>::decode(&key, &row)?;
             if holds.iter().any(|hold| hold.covers(&entry.value)) {
@@ -76,15 +116,18 @@ impl Collector {
             Ok(Some(entry))
         };
         let mut outcomes = stream::iter(page).map(collect).buffer_unordered(CONCURRENT_ENTRIES);
-        let (mut txn, mut result) = (storage.store.begin(), Ok(()));
+        let (mut collected, mut result) = (Vec::new(), Ok(()));
         while let Some(outcome) = outcomes.next().await {
             match outcome {
-                Ok(Some(entry)) => txn.claim(&entry),
+                Ok(Some(entry)) => collected.push(entry),
                 Ok(None) => {}
                 Err(error) => result = Err(error),
             }
         }
-        if !txn.writes.is_empty() {
+        slice.count_deletions(collected.len());
+        for entries in collected.chunks(ENTRIES_PER_COMMIT) {
+            let mut txn = storage.store.begin();
+            entries.iter().for_each(|entry| txn.claim(entry));
             // After a conflict with another collector, the next pass finishes the rest.
             txn.commit().await?;
         }

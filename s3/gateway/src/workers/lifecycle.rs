@@ -5,6 +5,7 @@
 
 use std::{
     collections::VecDeque,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -31,6 +32,10 @@ use dulse_s3_store::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 
+use super::time_slice::TimeSlice;
+
+/// In the order of a pass.
+const TABLES: [Table; 3] = [Table::Objects, Table::Versions, Table::Uploads];
 /// Keys in progress. Clients wait behind their calls for a database connection.
 const CONCURRENT_KEYS: usize = 64;
 /// Rows that are held in memory.
@@ -40,21 +45,53 @@ type Rows = Vec<(Arc<str>, Row)>;
 /// The surviving newer versions of a key, nearest first.
 type Newer = VecDeque<StoredVersion>;
 
-/// One pass over all buckets. A bucket or row that fails does not hold up the others.
+/// The rows of a pass.
+pub(super) fn ranges() -> Vec<Range<String>> {
+    TABLES.iter().map(|table| keys::with_prefix(table.prefix())).collect()
+}
+
+/// One whole pass, on this gateway alone.
 pub async fn expire(store: &Store) -> Result<()> {
-    let (mut buckets, mut result) = (store.walk(Table::Buckets.prefix()), Ok(()));
+    let mut result = Ok(());
+    for range in ranges() {
+        result = result.and(expire_range(store, &range, &TimeSlice::default()).await);
+    }
+    result
+}
+
+/// Applies the rules to a range of one table. A bucket or row that fails does not hold up the others.
+pub(super) async fn expire_range(
+    store: &Store,
+    range: &Range<String>,
+    slice: &TimeSlice,
+) -> Result<()> {
+    let table = TABLES.into_iter().find(|table| table.contains(&range.start));
+    let table = table.ok_or_else(|| Error::internal("a lifecycle range is in an unknown table"))?;
+    let mut buckets =
+        store.walk(Table::Buckets.prefix()).starting_at(keys::bucket(keys::name_of(&range.start)));
+    if table.contains(&range.end) {
+        let last = keys::bucket(keys::name_of(&range.end));
+        buckets = buckets.ending_before(keys::boundary_after(&last));
+    }
+    let mut result = Ok(());
     while let Some((key, row)) = buckets.next_row().await? {
+        let name = keys::name_of(&key);
         let expired = async {
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
             let revision = AtomicU64::new(bucket.revision);
-            let pass = Pass { store, revision, rules: lifecycle::rules(&bucket.value)?, bucket };
-            pass.expire_current()
-                .await
-                .and(pass.expire_noncurrent().await)
-                .and(pass.abort_uploads().await)
+            let rules = lifecycle::rules(&bucket.value)?;
+            let pass = Pass { store, range, slice, bucket, revision, rules };
+            match table {
+                Table::Objects => pass.expire_current().await,
+                Table::Versions => pass.expire_noncurrent().await,
+                _ => pass.abort_uploads().await,
+            }
         };
         if let Err(error) = expired.await {
-            result = Err(Error::internal(format!("bucket {}: {error}", keys::name_of(&key))));
+            result = Err(Error::internal(format!("bucket {name}: {error}")));
+        }
+        if slice.stops_at(store, keys::with_prefix(table.in_bucket(name)).end) {
+            break;
         }
     }
     result
@@ -62,6 +99,8 @@ pub async fn expire(store: &Store) -> Result<()> {
 
 struct Pass<'a> {
     store: &'a Store,
+    range: &'a Range<String>,
+    slice: &'a TimeSlice,
     bucket: Stored<Bucket>,
     /// The latest revision of the bucket's row that differs from `bucket` only in its listeners.
     revision: AtomicU64,
@@ -69,7 +108,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// The rows that the rules with some action could match.
+    /// The rows of the range that the rules with some action could match.
     fn walk(&self, table: Table, has_action: fn(&Rule) -> bool) -> Option<Walk<'_>> {
         let prefix = self
             .rules
@@ -77,7 +116,9 @@ impl Pass<'_> {
             .filter(|rule| has_action(rule))
             .map(Rule::prefix)
             .reduce(common_prefix)?;
-        Some(self.store.walk(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix))
+        let matching = keys::with_prefix(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix);
+        let Range { start, end } = self.range.clone();
+        Some(Walk::over(self.store.catalog(), start.max(matching.start)..end.min(matching.end)))
     }
 
     /// Empty at the end. An error is left to the next call, so that the rows before it are handled.
@@ -102,9 +143,11 @@ impl Pass<'_> {
         txn
     }
 
-    /// Listeners rewrite the bucket's row as they come and go, which must not void the rest of the pass.
+    /// Listeners rewrite the bucket's row as they come and go, and a migration of the catalog changes its
+    /// revision. Neither must void the rest of the pass.
     async fn commit(&self, mut txn: Transaction<'_>) -> Result<bool> {
         if txn.commit().await? {
+            self.slice.count_deletions(1);
             return Ok(true);
         }
         let known = &self.bucket;
@@ -129,9 +172,12 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+        while let rows @ [.., (last, _)] = self.next_chunk(&mut walk).await?.as_slice() {
             let jobs = rows.iter().map(|(key, row)| self.expire_object(key, row)).collect();
             result = result.and(concurrently(jobs).await);
+            if self.slice.stops_at(self.store, keys::boundary_after(last)) {
+                break;
+            }
         }
         result
     }
@@ -158,7 +204,7 @@ impl Pass<'_> {
             return Ok(());
         };
         let (mut unfinished, mut result) = (Newer::new(), Ok(()));
-        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+        while let rows @ [.., (last, _)] = self.next_chunk(&mut walk).await?.as_slice() {
             let keys: Vec<_> = rows
                 .chunk_by(|one, other| ObjectPath::of_row(&one.0) == ObjectPath::of_row(&other.0))
                 .collect();
@@ -169,6 +215,11 @@ impl Pass<'_> {
             let jobs = jobs.map(|(rows, newer)| self.expire_versions(rows, newer)).collect();
             result = result.and(concurrently(jobs).await);
             unfinished = newer.pop().unwrap_or_default();
+            // The remainder repeats the last key, whose older versions are judged by its newer ones.
+            let (has_advanced, last) = (!newer.is_empty(), ObjectPath::of_row(last));
+            if has_advanced && self.slice.stops_at(self.store, keys::versions(last)) {
+                break;
+            }
         }
         result
     }
@@ -236,9 +287,12 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+        while let rows @ [.., (last, _)] = self.next_chunk(&mut walk).await?.as_slice() {
             let jobs = rows.iter().map(|(key, row)| self.abort_upload(key, row)).collect();
             result = result.and(concurrently(jobs).await);
+            if self.slice.stops_at(self.store, keys::boundary_after(last)) {
+                break;
+            }
         }
         result
     }

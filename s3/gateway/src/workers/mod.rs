@@ -21,4 +21,6 @@ pub(crate) mod retained;
 pub(crate) mod scheduler;
 pub(crate) mod sealing;
 pub(crate) mod secret_keys;
+pub(crate) mod sharing;
 pub(crate) mod status;
+mod time_slice;

@@ -8,7 +8,11 @@ use std::{
 use dulse_s3_store::{
     data::storage::Storage,
     error::{Error, Result},
-    metadata::{access_keys, lease, outdated, restore, root_keys},
+    metadata::{
+        access_keys, lease, outdated,
+        range_leases::{self, Work},
+        restore, root_keys,
+    },
 };
 use dulse_shared::{
     clock::BootTime,
@@ -16,7 +20,10 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use super::{
     bucket_metrics::{BucketMetrics, count_totals},
@@ -25,10 +32,11 @@ use super::{
         metrics::EventMetrics,
         supervisor::{self, Supervisor},
     },
-    lifecycle,
     master_keys::{self, KeyWatcher},
     metrics::WorkerMetrics,
-    recount, sealing, secret_keys, status,
+    recount, sealing, secret_keys,
+    sharing::SharedWork,
+    status,
 };
 
 /// A tick is an eighth of the grace period, but at most this.
@@ -51,10 +59,8 @@ enum Worker {
     Lease,
     Downloads,
     Batches,
-    Collector,
     Sealing,
     Status,
-    Lifecycle,
     Recount,
     SecretKeys,
     RootKey,
@@ -62,19 +68,21 @@ enum Worker {
 }
 
 /// Each worker, its name, and the ticks between two of its passes.
-const WORKERS: [(Worker, &str, u32); 11] = [
+const WORKERS: [(Worker, &str, u32); 9] = [
     (Worker::Lease, "lease", 1),
     (Worker::Downloads, "downloads", 1),
     (Worker::Batches, "batches", 1),
-    (Worker::Collector, "collector", 1),
     (Worker::Sealing, "sealing", 6),
     (Worker::Status, "status", 3),
-    (Worker::Lifecycle, "lifecycle", 720),
     (Worker::Recount, "recount", 12),
     (Worker::SecretKeys, "secret_keys", 6),
     (Worker::RootKey, "root_key", 6),
     (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
+
+/// The same for the work that all gateways share. They look for free ranges at every tick.
+const SHARED_WORKERS: [(Work, &str, u32); 2] =
+    [(Work::Garbage, "collector", 1), (Work::Lifecycle, "lifecycle", 720)];
 
 struct Scheduler {
     storage: Arc<Storage>,
@@ -114,6 +122,7 @@ pub(crate) fn spawn(
         storage.store.progress.lifecycle_rows.clone(),
     );
     WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
+    SHARED_WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
     drop(metrics.errors_of(MASTER_KEYS));
     let scheduler = Arc::new(Scheduler {
         storage,
@@ -137,6 +146,9 @@ pub(crate) fn spawn(
         spawn_until_stopped(&inner, scheduler.clone().deliver_events(inner.clone()));
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
+        }
+        for (work, name, ticks) in SHARED_WORKERS {
+            spawn_until_stopped(&inner, scheduler.clone().share(work, name, ticks));
         }
         std::future::pending().await
     });
@@ -185,17 +197,79 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn repeat(self: Arc<Self>, worker: Worker, name: &'static str, ticks: u32) {
+    fn duration_of(&self, ticks: u32) -> Duration {
         let grace = self.storage.store.gc_grace;
-        let tick = MAX_TICK.min(grace / 8);
+        (MAX_TICK.min(grace / 8) * ticks).min(grace * 4)
+    }
+
+    async fn repeat(self: Arc<Self>, worker: Worker, name: &'static str, ticks: u32) {
         let mut last_error = None;
         loop {
-            while !self.may_run(worker).await {
-                tokio::time::sleep(tick).await;
+            while !self.may_run(worker) {
+                tokio::time::sleep(self.duration_of(1)).await;
             }
             self.report(name, self.run(worker).await.err(), &mut last_error);
-            tokio::time::sleep((tick * ticks).min(grace * 4)).await;
+            tokio::time::sleep(self.duration_of(ticks)).await;
         }
+    }
+
+    async fn share(self: Arc<Self>, work: Work, name: &'static str, ticks: u32) {
+        let (mut next_pass_at, mut last_error) = (Instant::now(), None);
+        loop {
+            let state = *self.state.lock();
+            if !state.has_lease {
+                // A new holder cannot know when the last pass was.
+                next_pass_at = Instant::now();
+            }
+            let is_pass_due = state.has_lease && Instant::now() >= next_pass_at;
+            // The last check writes an anchor.
+            if !state.is_restoring
+                && self.has_work(work, is_pass_due).await
+                && self.may_delete().await
+            {
+                self.report(name, self.run_shared(work, is_pass_due).await.err(), &mut last_error);
+                if is_pass_due {
+                    next_pass_at = Instant::now() + self.duration_of(ticks);
+                }
+            }
+            tokio::time::sleep(self.duration_of(1)).await;
+        }
+    }
+
+    async fn has_work(&self, work: Work, is_pass_due: bool) -> bool {
+        let store = &self.storage.store;
+        if is_pass_due && (work == Work::Lifecycle || collector::is_idle(store).await != Ok(true)) {
+            return true;
+        }
+        // The next pass reports ranges that cannot be read.
+        range_leases::has_free(store, work).await == Ok(true)
+    }
+
+    async fn may_delete(&self) -> bool {
+        let is_current = outdated::is_current(self.storage.store.catalog()).await;
+        // Expected after an election. The lease worker reports a catalog that is unavailable.
+        is_current.inspect_err(|error| tracing::debug!("S3: deletions are paused: {error}"))
+            == Ok(true)
+    }
+
+    async fn run_shared(&self, work: Work, is_pass_due: bool) -> Result<()> {
+        let (store, state) = (&self.storage.store, *self.state.lock());
+        let (counter, what) = match work {
+            Work::Lifecycle => (&store.progress.lifecycle_rows, "rows examined by lifecycle rules"),
+            Work::Garbage => {
+                let now_ms = store.now().await?.trusted_ms;
+                if state.steady_ticks < SETTLING_TICKS || self.is_leap(state, now_ms) {
+                    return Ok(());
+                }
+                (&self.collector.deleted_needles, "needles deleted by garbage collection")
+            }
+        };
+        let shared = SharedWork { work, storage: &self.storage, collector: &self.collector };
+        let pass = Box::pin(async {
+            let begun = if is_pass_due { shared.begin_pass().await } else { Ok(()) };
+            begun.and(shared.drain().await)
+        });
+        log_progress(pass, counter, what).await
     }
 
     async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
@@ -213,16 +287,18 @@ impl Scheduler {
     }
 
     async fn deliver_events(self: Arc<Self>, tasks: Tasks) {
-        let (mut supervisor, mut last_error) = (Supervisor::default(), None);
+        let (mut supervisor, mut last_error) = (Supervisor::new(&self.storage), None);
         while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
             let state = *self.state.lock();
-            if !state.has_lease || state.is_restoring {
-                supervisor = Supervisor::default();
+            if state.is_restoring {
+                supervisor = Supervisor::new(&self.storage);
                 continue;
             }
-            let error =
-                supervisor.reconcile(&self.storage, &self.event_metrics, &tasks).await.err();
-            self.report(EVENTS, error, &mut last_error);
+            if supervisor.is_due(state.has_lease) {
+                let result =
+                    supervisor.reconcile(state.has_lease, &self.event_metrics, &tasks).await;
+                self.report(EVENTS, result.err(), &mut last_error);
+            }
         }
     }
 
@@ -237,21 +313,14 @@ impl Scheduler {
         *last_error = error;
     }
 
-    async fn may_run(&self, worker: Worker) -> bool {
+    fn may_run(&self, worker: Worker) -> bool {
         let state = *self.state.lock();
         match worker {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
             Worker::BucketMetrics => true,
             Worker::RootKey => !state.is_restoring,
-            _ if !state.has_lease || state.is_restoring => false,
-            Worker::Sealing | Worker::Recount | Worker::SecretKeys => true,
-            // The check below writes an anchor.
-            Worker::Collector if collector::is_idle(&self.storage.store).await == Ok(true) => false,
-            Worker::Collector | Worker::Lifecycle => {
-                let is_current = outdated::is_current(self.storage.store.catalog()).await;
-                // Expected after an election. The lease worker reports a catalog that is unavailable.
-                is_current.inspect_err(|error| tracing::debug!("S3: deletions are paused: {error}"))
-                    == Ok(true)
+            Worker::Sealing | Worker::Recount | Worker::SecretKeys => {
+                state.has_lease && !state.is_restoring
             }
         }
     }
@@ -266,15 +335,6 @@ impl Scheduler {
             },
             Worker::Downloads => storage.downloads.renew_hold(store, storage.fids.run).await,
             Worker::Batches => storage.fids.maintain(store).await,
-            Worker::Collector => {
-                let now_ms = store.now().await?.trusted_ms;
-                if state.steady_ticks < SETTLING_TICKS || self.is_leap(state, now_ms) {
-                    return Ok(());
-                }
-                let (pass, needles) =
-                    (self.collector.collect(storage), &self.collector.deleted_needles);
-                log_progress(pass, needles, "needles deleted by garbage collection").await
-            }
             Worker::Sealing => {
                 sealing::seal_abandoned(store).await?;
                 sealing::examine_sealed(storage).await
@@ -292,10 +352,6 @@ impl Scheduler {
                 counted
             }
             Worker::SecretKeys => secret_keys::seal_all(store).await,
-            Worker::Lifecycle => {
-                let (pass, rows) = (lifecycle::expire(store), &store.progress.lifecycle_rows);
-                log_progress(pass, rows, "rows examined by lifecycle rules").await
-            }
             Worker::Recount => recount::start_metering(store).await,
             Worker::BucketMetrics => match &self.bucket_metrics {
                 Some(metrics) => metrics.refresh(store).await,

@@ -1,4 +1,4 @@
-//! Keeps one delivery task for each active target on the holder of the GC lease.
+//! Keeps one delivery task for each active target whose lease this gateway holds.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -6,7 +6,13 @@ use dulse_s3_store::{
     data::storage::Storage,
     error::Result,
     metadata::{
-        events::{listeners::Expiry, targets},
+        codec::Stored,
+        encryption::secret_keys::Owner,
+        events::{
+            listeners::Expiry,
+            target_leases::{Abilities, Ability, TargetLeases},
+            targets::{self, Target},
+        },
         keys::{self, Table},
         outdated,
     },
@@ -19,34 +25,99 @@ use crate::workers::replication::replicator::Replicator;
 
 /// How soon a new or resumed target gets its events.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A gateway without any lease looks for one only at every so many polls.
+const IDLE_POLLS: u32 = 5;
+/// A gateway that has failed so often, and has never delivered to the target, may have no route to it.
+const MAX_FIRST_FAILURES: u64 = 5;
 
 /// Dropping it ends its tasks.
-#[derive(Default)]
 pub(crate) struct Supervisor {
+    storage: Arc<Storage>,
+    leases: TargetLeases,
     /// By the target's row and generation. A task ends with its channel.
     running: BTreeMap<(String, u64), oneshot::Sender<()>>,
     listeners: Expiry,
+    polls: u32,
 }
 
 impl Supervisor {
+    pub(crate) fn new(storage: &Arc<Storage>) -> Self {
+        Self {
+            storage: storage.clone(),
+            leases: TargetLeases::new(storage.fids.gateway.clone()),
+            running: BTreeMap::new(),
+            listeners: Expiry::default(),
+            polls: 0,
+        }
+    }
+
+    /// Counts a poll, and returns whether it should reconcile.
+    pub(crate) fn is_due(&mut self, has_gc_lease: bool) -> bool {
+        let is_idle_poll = self.polls == 0;
+        self.polls = (self.polls + 1) % IDLE_POLLS;
+        is_idle_poll || has_gc_lease || self.leases.is_involved()
+    }
+
     pub(crate) async fn reconcile(
         &mut self,
-        storage: &Arc<Storage>,
+        has_gc_lease: bool,
         metrics: &EventMetrics,
         tasks: &Tasks,
     ) -> Result<()> {
-        let store = &storage.store;
+        let targets = self.refresh_leases(has_gc_lease, metrics).await;
+        let now = self.storage.store.clock.boot();
+        // Leases also end while the catalog is unreachable.
+        self.running.retain(|(key, _), _| self.leases.holds(keys::name_of(key), now));
+        let mut active = targets?;
+        active.retain(|target| {
+            target.value.paused_by.is_none() && self.leases.holds(keys::name_of(&target.key), now)
+        });
+        self.run_only(active, metrics, tasks).await
+    }
+
+    /// Returns all targets. The holder of the GC lease also removes abandoned listeners.
+    async fn refresh_leases(
+        &mut self,
+        has_gc_lease: bool,
+        metrics: &EventMetrics,
+    ) -> Result<Vec<Stored<Target>>> {
+        let store = &self.storage.store;
         // After an error the listeners get their full time again.
         let mut listeners = std::mem::take(&mut self.listeners);
-        if store.walk(Table::Targets.prefix()).page_size(1).peek().await?.is_none() {
-            self.running.clear();
-            return Ok(());
+        let all = if !has_gc_lease {
+            targets::all(store).await?
+        } else if store.walk(Table::Targets.prefix()).page_size(1).peek().await?.is_some() {
+            listeners.remove_abandoned(store).await?;
+            self.listeners = listeners;
+            targets::all(store).await?
+        } else {
+            Vec::new()
+        };
+        let mut abilities = Abilities::new();
+        for target in &all {
+            let name = keys::name_of(&target.key);
+            abilities.insert(name.to_owned(), self.ability(name, &target.value, metrics));
         }
-        listeners.remove_abandoned(store).await?;
-        self.listeners = listeners;
+        self.leases.refresh(store, &abilities, has_gc_lease).await?;
+        Ok(all)
+    }
 
-        let mut active = targets::all(store).await?;
-        active.retain(|target| target.value.paused_by.is_none());
+    fn ability(&self, name: &str, target: &Target, metrics: &EventMetrics) -> Ability {
+        let (keyring, owner) = (&self.storage.store.keyring, Owner::Target(name));
+        let lacks_key = target.token.as_ref().is_some_and(|it| it.open(keyring, owner).is_err());
+        let counters = metrics.counters_of(name, target.link.is_some());
+        let has_only_failed =
+            counters.deliveries.get() == 0 && counters.failures.get() >= MAX_FIRST_FAILURES;
+        if lacks_key || has_only_failed { Ability::Unable } else { Ability::Able }
+    }
+
+    async fn run_only(
+        &mut self,
+        active: Vec<Stored<Target>>,
+        metrics: &EventMetrics,
+        tasks: &Tasks,
+    ) -> Result<()> {
+        let (storage, store) = (&self.storage, &self.storage.store);
         self.running.retain(|(key, generation), task| {
             !task.is_closed()
                 && active.iter().any(|it| it.key == *key && it.value.generation == *generation)

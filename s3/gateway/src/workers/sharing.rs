@@ -1,0 +1,121 @@
+//! Shares lifecycle rules and garbage collection among all gateways.
+//!
+//! The holder of the GC lease begins each pass. What it does not finish in one time slice becomes ranges in the
+//! catalog, which any gateway leases. So a short pass writes no lease, and a long one outlives its gateways.
+
+use std::ops::Range;
+
+use dulse_catalog::FeatureLevel;
+use dulse_s3_store::{
+    data::storage::Storage,
+    error::Result,
+    metadata::{
+        keys,
+        range_leases::{self, RangeLease, Work},
+        store::Store,
+        walk::Walk,
+    },
+};
+
+use super::{collector::Collector, lifecycle, time_slice::TimeSlice};
+
+/// Their deletion takes over ten times as long as the commit that leases them.
+const SMALL_RANGE_ROWS: usize = 800;
+const RANGES_PER_DIVISION: usize = 32;
+/// Of the keys at which a range is divided. Each is stored twice, JSON can make it six times as long, and a
+/// commit is limited to 128 KiB.
+const MAX_BOUNDARY_BYTES: usize = 5_000;
+
+/// One gateway's part in one kind of work.
+pub(crate) struct SharedWork<'a> {
+    pub(crate) work: Work,
+    pub(crate) storage: &'a Storage,
+    pub(crate) collector: &'a Collector,
+}
+
+impl SharedWork<'_> {
+    /// Begins a pass over all rows, except for the ranges that earlier passes have left.
+    pub(crate) async fn begin_pass(&self) -> Result<()> {
+        let store = &self.storage.store;
+        let is_shared = store.has_level(FeatureLevel::SHARED_WORK);
+        let tables = match self.work {
+            Work::Lifecycle if is_shared => lifecycle::ranges(),
+            Work::Garbage if is_shared => self.collector.due_ranges(store).await?,
+            Work::Lifecycle => return lifecycle::expire(store).await,
+            Work::Garbage => return self.collector.collect(self.storage).await,
+        };
+        let (unfinished, mut result) = (range_leases::all(store, self.work).await?, Ok(()));
+        for table in tables {
+            for gap in range_leases::gaps(table, &unfinished) {
+                let (remainder, outcome) = self.run_slice(&RangeLease::large(gap)).await;
+                range_leases::add(store, self.work, &remainder).await?;
+                result = result.and(outcome);
+            }
+        }
+        result
+    }
+
+    /// Works until no range is free. Rows that fail are left to the next pass.
+    pub(crate) async fn drain(&self) -> Result<()> {
+        let (store, mut result) = (&self.storage.store, Ok(()));
+        if !store.has_level(FeatureLevel::SHARED_WORK) {
+            return Ok(());
+        }
+        let mut next = range_leases::take_next(store, self.work, None, &[]).await?;
+        while let Some(held) = next {
+            let (remainder, outcome) = self.run_slice(&held.value).await;
+            result = result.and(outcome);
+            next = range_leases::take_next(store, self.work, Some(&held), &remainder).await?;
+        }
+        result
+    }
+
+    /// Returns what remains of the range, even if some of its rows have failed.
+    async fn run_slice(&self, range: &RangeLease) -> (Vec<RangeLease>, Result<()>) {
+        let store = &self.storage.store;
+        let slice = TimeSlice::begin(store, !range.is_small && !store.is_only_gateway());
+        let result = match self.work {
+            Work::Lifecycle => lifecycle::expire_range(store, &range.keys, &slice).await,
+            Work::Garbage => self.collector.collect_range(self.storage, &range.keys, &slice).await,
+        };
+        let Some(start) = slice.stopped_at().filter(|start| *start < range.keys.end) else {
+            return (Vec::new(), result);
+        };
+        let remainder = start..range.keys.end.clone();
+        if range.is_small {
+            return (vec![RangeLease::small(remainder)], result);
+        }
+        if !slice.should_divide() {
+            return (vec![RangeLease::large(remainder)], result);
+        }
+        match divide(store, remainder.clone()).await {
+            Ok(ranges) => (ranges, result),
+            Err(error) => (vec![RangeLease::large(remainder)], Err(error)),
+        }
+    }
+}
+
+/// Cuts small ranges off the front. A large one follows them if rows may remain.
+async fn divide(store: &Store, mut remainder: Range<String>) -> Result<Vec<RangeLease>> {
+    let (mut ranges, mut boundary_bytes) = (Vec::new(), 0);
+    while ranges.len() < RANGES_PER_DIVISION && boundary_bytes < MAX_BOUNDARY_BYTES {
+        let Some(end) = end_of_small_range(store, &remainder).await? else { return Ok(ranges) };
+        boundary_bytes += end.len();
+        let start = std::mem::replace(&mut remainder.start, end.clone());
+        ranges.push(RangeLease::small(start..end));
+    }
+    ranges.push(RangeLease::large(remainder));
+    Ok(ranges)
+}
+
+/// None if `range` has no rows.
+async fn end_of_small_range(store: &Store, range: &Range<String>) -> Result<Option<String>> {
+    let mut walk =
+        Walk::over(store.catalog(), range.clone()).heads_only().page_size(SMALL_RANGE_ROWS);
+    let mut last = None;
+    for _ in 0..SMALL_RANGE_ROWS {
+        let Some((key, _)) = walk.next_row().await? else { break };
+        last = Some(key);
+    }
+    Ok(last.map(|key| keys::boundary_after(&key).min(range.end.clone())))
+}
