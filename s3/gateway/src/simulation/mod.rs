@@ -13,4 +13,5 @@ mod requests;
 mod runs;
 mod scenarios;
 mod scheduler;
+mod sharing;
 mod world;

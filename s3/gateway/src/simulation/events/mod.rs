@@ -1,6 +1,7 @@
 //! The outbox under crashes, skewed clocks, overlapping senders, failing targets and database failovers.
 
 mod database;
+mod holders;
 mod levels;
 mod oracle;
 mod run;

@@ -1,4 +1,6 @@
-//! One seeded run: three gateways write and send at once, without the GC lease and with different clocks.
+//! One seeded run: three gateways write and send at once with different clocks, and come and go.
+//!
+//! Some senders follow the targets' leases. The others ignore them, like a gateway that has stalled past its lease.
 
 use std::{
     rc::Rc,
@@ -17,6 +19,7 @@ use dulse_s3_store::{
             queue::{self, Counts},
             rules::Rule,
             subscriptions,
+            target_leases::LIFETIME,
             targets::{self, TargetEndpoint, TargetSettings},
         },
         keys::{self, ObjectPath},
@@ -33,6 +36,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     database::{Database, State},
+    holders::Holders,
     oracle::{Actor, NARROW, ROOMY},
 };
 use crate::{
@@ -93,6 +97,9 @@ pub(super) struct Outbox {
     database: Arc<Database>,
     needles: Arc<Network>,
     gateways: Vec<Rc<Storage>>,
+    holders: Rc<Holders>,
+    /// A gateway that gets no new tasks.
+    stopped: Option<usize>,
     tasks: Vec<Task>,
     spawned: usize,
     step: usize,
@@ -106,6 +113,8 @@ impl Outbox {
             database,
             needles,
             gateways: Vec::new(),
+            holders: Rc::new(Holders::new(GATEWAYS)),
+            stopped: None,
             tasks: Vec::new(),
             spawned: 0,
             step: 0,
@@ -181,6 +190,26 @@ impl Outbox {
         }
     }
 
+    fn running_gateway(&self) -> usize {
+        let gateway = self.below(GATEWAYS);
+        if self.stopped == Some(gateway) { (gateway + 1) % GATEWAYS } else { gateway }
+    }
+
+    /// Two polls of a supervisor, which a handover takes, and then the senders of what it holds.
+    fn spawn_supervisor(&mut self) {
+        self.spawned += 1;
+        let (gateway, actor) = (self.running_gateway(), Actor { id: self.spawned, family: "" });
+        let storage = self.gateways[gateway].clone();
+        let (holders, database) = (self.holders.clone(), self.database.clone());
+        let work = async move {
+            holders.refresh(gateway, &storage.store, &database).await;
+            for name in holders.refresh(gateway, &storage.store, &database).await {
+                drop(send(&storage.store, &database, name).await);
+            }
+        };
+        self.tasks.push(Task { gateway, actor, paused_until_step: 0, future: work.boxed_local() });
+    }
+
     fn spawn(&mut self) {
         let [created, removed, tagged, expired] = FAMILIES;
         let (job, family) = match self.below(100) {
@@ -192,11 +221,12 @@ impl Outbox {
             59..69 => (Job::Tag, tagged),
             69..74 => (Job::Expire, expired),
             74..80 => (Job::Subscribe, ""),
-            80..94 => (Job::Send(ROOMY), ""),
-            _ => (Job::Send(NARROW), ""),
+            80..86 => (Job::Send(ROOMY), ""),
+            86..88 => (Job::Send(NARROW), ""),
+            _ => return self.spawn_supervisor(),
         };
         self.spawned += 1;
-        let (gateway, actor) = (self.below(GATEWAYS), Actor { id: self.spawned, family });
+        let (gateway, actor) = (self.running_gateway(), Actor { id: self.spawned, family });
         let mut store = self.gateways[gateway].store.confined_to(BUCKET, &Bucket::default(), None);
         store.requester =
             Some(Box::new(Requester { request_id: actor.id.to_string(), ..Requester::default() }));
@@ -214,11 +244,8 @@ impl Outbox {
 
     fn inject_fault(&mut self) {
         let (gateway, task) = (self.below(GATEWAYS), self.below(self.tasks.len().max(1)));
-        match self.below(40) {
-            0..2 => {
-                self.tasks.retain(|task| task.gateway != gateway);
-                self.gateways[gateway] = self.start(self.gateways[gateway].store.clock.clone());
-            }
+        match self.below(44) {
+            0..2 => self.replace(gateway),
             2..4 => self.advance(2 * DAY),
             4..6 => self.state().is_standby_cut_off = true,
             6..14 if self.state().is_standby_cut_off => self.state().fail_over(),
@@ -226,9 +253,21 @@ impl Outbox {
             18..26 if !self.tasks.is_empty() && self.spawned < TASKS => {
                 self.tasks[task].paused_until_step = self.step + self.below(500);
             }
-            26.. => self.deliver_late_commit(),
+            26..40 => self.deliver_late_commit(),
+            40..42 => self.advance(LIFETIME / 3),
+            42.. => match self.stopped.take() {
+                Some(stopped) => self.replace(stopped),
+                None => self.stopped = Some(gateway),
+            },
             _ => {}
         }
+    }
+
+    /// Kills a gateway. It restarts, or one with another name joins.
+    fn replace(&mut self, gateway: usize) {
+        self.tasks.retain(|task| task.gateway != gateway);
+        self.gateways[gateway] = self.start(self.gateways[gateway].store.clock.clone());
+        self.holders.restart(gateway, (gateway + GATEWAYS * self.below(2)).to_string());
     }
 
     fn deliver_late_commit(&self) {
@@ -242,7 +281,7 @@ impl Outbox {
         }
     }
 
-    /// One sender must now empty each queue, although its target still fails at first.
+    /// The last gateway must now take over and empty each queue, although its target still fails at first.
     fn check_at_rest(&self) {
         while !self.state().delayed.is_empty() {
             self.deliver_late_commit();
@@ -250,6 +289,12 @@ impl Outbox {
         self.state().is_standby_cut_off = false;
         self.state().fault_rate = 0;
         let store = &self.gateways[0].store;
+        // It may first hand a lease to a successor that has gone.
+        let holds_all = (0..6).any(|_| {
+            self.advance(LIFETIME);
+            finish(self.holders.refresh(0, store, &self.database)) == [ROOMY, NARROW]
+        });
+        assert!(holds_all, "violation: a target has no sender");
         for name in [ROOMY, NARROW] {
             let mut courier = finish(Courier::start(store, &self.database, name)).unwrap();
             let is_emptied = (0..1_000).any(|round| {
@@ -291,15 +336,17 @@ async fn execute(
         Job::Tag => Operation::Tag(current.await?, Some(body)),
         Job::Expire => return lifecycle::expire(store).await,
         Job::Subscribe => return subscribe(store).await,
-        Job::Send(name) => {
-            let mut courier = Courier::start(store, database, name).await?;
-            for _ in 0..5 {
-                courier.round(true).await;
-            }
-            return Ok(());
-        }
+        Job::Send(name) => return send(store, database, name).await,
     };
     change(storage, path, operation).await
+}
+
+async fn send(store: &Store, database: &Database, name: &str) -> Result<()> {
+    let mut courier = Courier::start(store, database, name).await?;
+    for _ in 0..5 {
+        courier.round(true).await;
+    }
+    Ok(())
 }
 
 /// Gives the bucket random rules, which match most changes.

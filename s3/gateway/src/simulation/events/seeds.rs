@@ -22,7 +22,7 @@ fn no_seed_violates_an_invariant() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_seeds_cover_every_event_without_a_violation() {
-    assert_covered(" with events", &[with_events], 10);
+    assert_covered(" with events", &[with_events], 11);
 }
 
 fn assert_found(flaw: Flaw, symptom: &str) {

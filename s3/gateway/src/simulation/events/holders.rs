@@ -1,0 +1,65 @@
+//! The gateways' real views of the targets' leases, of which no two may hold the same.
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use dulse_s3_store::metadata::{
+    events::target_leases::{Abilities, Ability, TargetLeases},
+    store::Store,
+};
+use tokio::sync::Mutex;
+
+use super::{
+    database::Database,
+    oracle::{NARROW, ROOMY},
+};
+
+pub(super) struct Holders {
+    /// By gateway. Locked while it refreshes them.
+    views: Vec<Mutex<TargetLeases>>,
+    /// The gateway that last held each target.
+    latest: RefCell<BTreeMap<&'static str, usize>>,
+}
+
+impl Holders {
+    pub(super) fn new(gateways: usize) -> Self {
+        let views = (0..gateways).map(|gateway| Mutex::new(TargetLeases::new(gateway.to_string())));
+        Self { views: views.collect(), latest: RefCell::default() }
+    }
+
+    /// The tasks of its last run must have been dropped.
+    pub(super) fn restart(&self, gateway: usize, name: String) {
+        *self.views[gateway].try_lock().unwrap() = TargetLeases::new(name);
+    }
+
+    /// Returns the targets that the gateway may send now. Each believes that it has the GC lease.
+    pub(super) async fn refresh(
+        &self,
+        gateway: usize,
+        store: &Store,
+        database: &Database,
+    ) -> Vec<&'static str> {
+        let Ok(mut view) = self.views[gateway].try_lock() else { return Vec::new() };
+        // A gateway learns of the feature level before it starts its workers.
+        if store.now().await.is_err() {
+            return Vec::new();
+        }
+        let ability = if gateway == 1 { Ability::Unable } else { Ability::Able };
+        let targets =
+            Abilities::from([(ROOMY.to_owned(), Ability::Able), (NARROW.to_owned(), ability)]);
+        drop(view.refresh(store, &targets, true).await);
+
+        // The simulation advances all boot clocks together.
+        let now = store.clock.boot();
+        let held: Vec<_> =
+            [ROOMY, NARROW].into_iter().filter(|name| view.holds(name, now)).collect();
+        for &name in &held {
+            for other in self.views.iter().filter_map(|other| other.try_lock().ok()) {
+                assert!(!other.holds(name, now), "violation: two gateways hold one lease");
+            }
+            if self.latest.borrow_mut().insert(name, gateway).is_some_and(|last| last != gateway) {
+                database.0.lock().oracle.count("moved leases");
+            }
+        }
+        held
+    }
+}
