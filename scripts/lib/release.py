@@ -10,7 +10,13 @@ from servers import say
 
 # The commit of 0.1.1.
 RELEASE = "6194be87"
+BUILDS = ("released", "current")
 BUILD_LIMIT_S = 3 * 3600
+
+
+def binary_of(build: str) -> str:
+    """The program of one of BUILDS."""
+    return released_binary() if build == "released" else os.environ["DULSE"]
 
 
 def released_source() -> Path:

@@ -33,8 +33,8 @@ def object_path(bucket: str, number: int) -> str:
     return f"{bucket}/{number:08}"
 
 
-def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS) -> None:
-    """Creates a bucket with `count` objects. One thread keeps a presigned PUT in flight on each connection."""
+def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS, first: int = 0) -> None:
+    """Creates a bucket, and `count` objects from number `first` on. One thread keeps a PUT on each connection."""
     wait_until(f"bucket {bucket} exists", lambda: s3.call("PUT", bucket)[0] in (200, 409))
     host, port = s3.address.split(":")
     concurrency = min(concurrency, 4 + count // 200)
@@ -59,7 +59,8 @@ def store(s3: S3, bucket: str, count: int, concurrency: int = MAX_CONNECTIONS) -
                 connection.sendall(request)
             raise ScriptError(f"a PUT failed {MAX_ATTEMPTS} times: {response[:600]!r}")
 
-        for number, url in enumerate(s3.links("PUT", (object_path(bucket, n) for n in range(count))), 1):
+        paths = (object_path(bucket, number) for number in range(first, first + count))
+        for number, url in enumerate(s3.links("PUT", paths), 1):
             body = url.partition("?")[0]
             request = f"PUT /{url} HTTP/1.1\r\nHost: {s3.address}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
             connection = connect() if len(in_flight) < concurrency else finish_oldest()
