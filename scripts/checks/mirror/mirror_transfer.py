@@ -3,8 +3,8 @@
     scripts/check mirror-transfer [--stored-mb 10000] [--written-mb 10]
 
 Every volume gets some of the writes. The bytes are counted on the mirror's network interface, in both directions
-and with TCP and TLS. Exit 1 if they exceed the catalog and 1.2 times the writes. Needs root, iproute2, and twice
---stored-mb of disk space.
+and with TCP and TLS. Exit 1 if they exceed the catalog's new files and 1.2 times the writes. Needs root, iproute2,
+and twice --stored-mb of disk space.
 """
 
 import argparse
@@ -12,6 +12,7 @@ import time
 
 from mirror_site import MANUAL, Site, two_sites
 
+import backup_catalog
 from entry import run_check
 from process import ScriptError
 from servers import say
@@ -32,13 +33,20 @@ def interface_bytes(site: Site) -> int:
     return sum(map(int, site.run("cat /sys/class/net/eth0/statistics/[rt]x_bytes").split()))
 
 
+def catalog_sizes(mirror: Site) -> dict[tuple[int, int], int]:
+    """By inode and time, which tell a file that a round has written from one that it has kept."""
+    files = (path.stat() for path in backup_catalog.files(mirror.directory / "mirror"))
+    return {(file.st_ino, file.st_mtime_ns): file.st_size for file in files}
+
+
 def measure_round(mirror: Site, label: str) -> int:
     """Returns the bytes that were transferred besides the catalog."""
     began, before = time.monotonic(), interface_bytes(mirror)
+    earlier = catalog_sizes(mirror)
     mirror.run(MANUAL.last_round)
-    catalog: int = mirror.manifest()["catalog"]["file"]["bytes"]
+    catalog = sum(size for file, size in catalog_sizes(mirror).items() if file not in earlier)
     transferred = interface_bytes(mirror) - before - catalog
-    say(f"{label}: {transferred / MB:.2f} MB and a catalog of {catalog / MB:.2f} MB, {time.monotonic() - began:.1f} s")
+    say(f"{label}: {transferred / MB:.2f} MB and {catalog / MB:.2f} MB of catalog, {time.monotonic() - began:.1f} s")
     return transferred
 
 

@@ -49,6 +49,15 @@ def rewrite_volumes(site: Site, mirror: Site, coded: set[int]) -> None:
         coded.add(volume)
 
 
+def await_export(mirror: Site) -> None:
+    """Polls faster than `wait_until`, which could miss the whole export of an increment."""
+    deadline = time.monotonic() + LIMIT_S
+    while not (mirror.directory / "mirror/backup.next/hold").exists():
+        if time.monotonic() > deadline:
+            raise ScriptError(f"no round has exported the catalog within {LIMIT_S} s")
+        time.sleep(0.01)
+
+
 def mirror_until_destroyed(site: Site, mirror: Site, ledger: SiteLedger, rounds: int) -> float:
     """Returns the time of the destruction."""
     coded: set[int] = set()
@@ -60,7 +69,7 @@ def mirror_until_destroyed(site: Site, mirror: Site, ledger: SiteLedger, rounds:
             # The other rounds only append.
             if number % 2:
                 rewrite_volumes(site, mirror, coded)
-        wait_until("a round exports the catalog", (mirror.directory / "mirror/backup.next/hold").exists, LIMIT_S)
+        await_export(mirror)
         destroyed = time.time()
         site.destroy()
     say(mirror.processes["mirror"].output().strip())
