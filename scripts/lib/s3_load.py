@@ -33,6 +33,7 @@ class Load(Background):
         # Writes without a definite response. Each may take effect once, at any later time.
         self.unknown: dict[str, list[bytes | None]] = defaultdict(list)
         self.writes: list[tuple[float, float]] = []
+        self.failed_writes: list[tuple[float, float]] = []
         self.failures: list[str] = []
         self.violations: list[str] = []
         self.began = self.ended = 0.0
@@ -53,6 +54,11 @@ class Load(Background):
         except ScriptError as error:
             raise ScriptError(f"{error}; last failures: {self.failures[-3:]}") from None
 
+    def longest_gap_s(self) -> float:
+        """After the load: the longest time in which no write was acknowledged."""
+        times = sorted([self.began, self.ended, *(end for _, end in self.writes)])
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
+
     def verify(self) -> None:
         """After the load: reads every key, compares the listing, and prints the counts."""
 
@@ -66,12 +72,10 @@ class Load(Background):
             self.violations.append(f"the listing and GET disagree on {sorted(different)[:10]}")
         if self.violations:
             raise ScriptError(f"{len(self.violations)} violations: {self.violations[:10]}")
-        times = sorted([self.began, self.ended, *(end for _, end in self.writes)])
-        pause = max(later - earlier for earlier, later in itertools.pairwise(times))
         latency = statistics.median(end - start for start, end in self.writes)
         say(
             f"{self.bucket}: {len(self.writes)} writes acknowledged, none lost; {len(self.failures)} requests failed; "
-            f"median write latency {latency * 1000:.0f} ms; longest time without a write {pause:.1f} s"
+            f"median write latency {latency * 1000:.0f} ms; longest time without a write {self.longest_gap_s():.1f} s"
         )
         for failure in self.failures[:5]:
             say(f"{self.bucket}: failed: {failure}")
@@ -103,6 +107,7 @@ class Load(Background):
         except (OSError, ScriptError) as error:
             if not isinstance(error, ConnectionRefusedError):
                 self.unknown[path].append(body)
+                self.failed_writes.append((start, time.monotonic()))
             raise
         self.current[path] = body
         self.writes.append((start, time.monotonic()))

@@ -92,7 +92,8 @@ class Sample:
     def __init__(self, s3: S3) -> None:
         self.s3 = s3
         self.uploads: list[Upload] = []
-        self.aborted_upload_ids: list[str] = []
+        # Of the uploads whose parts stay: the completed and the open ones.
+        self.kept_upload_ids: list[str] = []
         self.locked: list[str] = []
         self.objects: list[str] = []
         self.documents = [
@@ -191,6 +192,6 @@ class Sample:
         self.objects += [f"{base}/completed", f"{base}/completed?partNumber=2"]
         aborted = upload_parts(self.s3, f"{base}/aborted", [b"aborted"]).target
         call(self.s3, "DELETE", aborted)
-        self.aborted_upload_ids.append(aborted.rpartition("=")[2])
         self.uploads.append(upload_parts(self.s3, f"{base}/open", parts("open")))
         self.documents.append(self.uploads[-1].target)
+        self.kept_upload_ids += [upload.target.rpartition("=")[2] for upload in (completed, self.uploads[-1])]

@@ -1,4 +1,4 @@
-"""The objects that are migrated: a large bucket with default retention, and small ones with every stored feature."""
+"""What is migrated beside the plain objects: a bucket with default retention, and small ones with every feature."""
 
 import base64
 import hashlib
@@ -10,10 +10,10 @@ from process import ScriptError
 from s3_client import S3
 from s3_sample import DEFAULT_RETENTION, Response, Sample, call, tagging
 
-BUCKET = "bulk"
+BUCKET = "retained"
 # One object in this many is overwritten, and as many get a delete marker.
 CHANGE_INTERVAL = 100
-SAMPLED_OBJECTS = 100
+SAMPLE_INTERVAL = 100
 MAX_KEYS_PER_DELETE = 1000
 
 
@@ -39,17 +39,17 @@ class DataSet:
         s3_bulk.store(s3, BUCKET, objects)
         s3_bulk.store(s3, BUCKET, self.overwritten)
         with ThreadPoolExecutor(8) as pool:
-            list(pool.map(self._add_to_sample, range(0, objects, objects // SAMPLED_OBJECTS)))
+            list(pool.map(self._add_to_sample, range(0, objects, SAMPLE_INTERVAL)))
         for start in range(0, len(self.deleted), MAX_KEYS_PER_DELETE):
             self._add_delete_markers(self.deleted[start : start + MAX_KEYS_PER_DELETE])
 
     def change_sample(self) -> None:
-        """Adds, overwrites and deletes objects outside the large bucket."""
+        """Adds, overwrites and deletes objects in the small buckets."""
         self.sample.change("first")
         self.sample.write("second")
 
     def listing(self) -> Listing:
-        """Of the large bucket. Raises unless it has as many entries as were written."""
+        """Of the bucket with default retention. Raises unless it has as many entries as were written."""
         digest, versions, markers = hashlib.sha256(), 0, 0
         for page in s3_bulk.version_pages(self.s3, BUCKET):
             digest.update(page.encode())
@@ -76,7 +76,7 @@ class DataSet:
         """Every other sampled version gets a legal hold and a tag, the rest have only retention."""
         path = s3_bulk.object_path(BUCKET, number)
         target = f"{path}?versionId={call(self.s3, 'HEAD', path)[0]['x-amz-version-id']}"
-        if number // (self.objects // SAMPLED_OBJECTS) % 2:
+        if number // SAMPLE_INTERVAL % 2:
             call(self.s3, "PUT", f"{target}&legal-hold", "<LegalHold><Status>ON</Status></LegalHold>")
             call(self.s3, "PUT", f"{target}&tagging", tagging(str(number)))
         self.sample.locked.append(target)

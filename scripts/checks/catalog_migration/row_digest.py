@@ -1,20 +1,21 @@
-"""A SHA-256 of a catalog's keys and values, read from either back end without dulse's migration code."""
+"""SHA-256 digests of a catalog's keys and values, read from either back end without dulse's migration code."""
 
 import hashlib
-import json
-import os
+import itertools
 import shutil
 import subprocess
-from collections.abc import Iterable
-from pathlib import Path
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+import backup_catalog
 from catalog_deployment import CatalogDeployment
 from postgres import Postgres
 from process import ScriptError
 
-# Access keys, identities, buckets, policies, objects, versions, uploads and parts. Workers change the other rows.
-TABLES = "aiGRPOblovup"
+# Access keys, identities, buckets, policies, objects, versions and uploads. Workers change the other rows.
+TABLES = "aiGRPOblovu"
+
+Row = tuple[bytes, bytes]
 
 
 class RowDigest(NamedTuple):
@@ -22,36 +23,52 @@ class RowDigest(NamedTuple):
     sha256: str
 
 
-def of_embedded(cluster: CatalogDeployment, aborted_upload_ids: list[str]) -> RowDigest:
+def embedded_rows(cluster: CatalogDeployment) -> Iterator[Row]:
     """A backup is the documented way to read these rows."""
-    backup = Path(os.environ["SCRATCH"]) / "backup"
-    cluster.admin("cluster", "backup", str(backup))
-    with (backup / "catalog.jsonl").open("rb") as lines:
-        rows = (row for row in map(json.loads, lines) if row[0][0] in TABLES)
-        encoded = (f"{key.encode().hex()}\t{value.encode().hex()}\n".encode() for key, value in rows)
-        digest = _digest(encoded, aborted_upload_ids)
+    backup = cluster.directory / "backup"
+    cluster.admin("cluster", "backup", backup)
+    for key, value in backup_catalog.rows(backup):
+        yield key.encode(), value.encode()
     shutil.rmtree(backup)
-    return digest
 
 
-def of_postgres(server: Postgres, database: str, aborted_upload_ids: list[str]) -> RowDigest:
-    query = f"""COPY (
-        SELECT encode(key, 'hex'), encode(value, 'hex') FROM dulse_rows
-        WHERE position(substring(key FOR 1) IN '{TABLES}') > 0 ORDER BY key
-    ) TO STDOUT"""
-    with subprocess.Popen([*server.psql_command(database), f"--command={query}"], stdout=subprocess.PIPE) as psql:
-        digest = _digest(psql.stdout or (), aborted_upload_ids)
+def postgres_rows(server: Postgres) -> Iterator[Row]:
+    query = "COPY (SELECT encode(key, 'hex'), encode(value, 'hex') FROM dulse_rows ORDER BY key) TO STDOUT"
+    with subprocess.Popen([*server.psql_command(), f"--command={query}"], stdout=subprocess.PIPE, text=True) as psql:
+        for line in psql.stdout or ():
+            key, value = line.split("\t")
+            yield bytes.fromhex(key), bytes.fromhex(value)
     if psql.returncode:
         raise ScriptError(f"cannot read dulse_rows: psql exited with {psql.returncode}")
-    return digest
 
 
-def _digest(lines: Iterable[bytes], aborted_upload_ids: list[str]) -> RowDigest:
-    """Skips the parts of aborted uploads, which garbage collection may delete at any time."""
-    garbage = tuple(f"p{upload_id}\0".encode().hex().encode() for upload_id in aborted_upload_ids)
-    digest, rows = hashlib.sha256(), 0
-    for line in lines:
-        if not line.startswith(garbage):
-            digest.update(line)
-            rows += 1
-    return RowDigest(rows, digest.hexdigest())
+def of_unchanging(rows: Iterable[Row], busy_prefix: str, upload_ids: list[str]) -> RowDigest:
+    """Leaves out the buckets whose names have `busy_prefix`, and the parts of all other uploads than these."""
+    wanted = tuple(prefix.encode() for prefix in (*TABLES, *(f"p{upload}\0" for upload in upload_ids)))
+    busy = busy_prefix.encode()
+    return _digest((key, value) for key, value in rows if key.startswith(wanted) and not key.startswith(busy, 1))
+
+
+def of_retired_database(server: Postgres) -> RowDigest:
+    """What the migrate command prints: all rows but the back end's own, with each counter as one."""
+    rows = _sum_counters(postgres_rows(server))
+    return _digest((key, value) for key, value in rows if not key.startswith(b"#") and key not in (b"m", b"s"))
+
+
+def _sum_counters(rows: Iterable[Row]) -> Iterator[Row]:
+    """The key of a shard is its counter's, NUL, and one or two digits."""
+    for is_counter, run in itertools.groupby(rows, lambda row: row[0].startswith(b"+")):
+        if not is_counter:
+            yield from run
+            continue
+        for key, shards in itertools.groupby(run, lambda row: row[0].rpartition(b"\0")[0]):
+            fields = itertools.zip_longest(*(value.split() for _, value in shards), fillvalue=b"0")
+            yield key, " ".join(str(sum(map(int, field))) for field in fields).encode()
+
+
+def _digest(rows: Iterable[Row]) -> RowDigest:
+    digest, count = hashlib.sha256(), 0
+    for key, value in rows:
+        digest.update(len(key).to_bytes(8) + key + len(value).to_bytes(8) + value)
+        count += 1
+    return RowDigest(count, digest.hexdigest())
