@@ -27,6 +27,8 @@ from process import STOP_LIMIT_S, TICKS_PER_S, ScriptError
 from servers import READY_LIMIT_S
 
 SUPERUSER = "postgres"
+# The limit of `commit_delay`.
+MAX_COMMIT_MS = 100
 BASE_SETTINGS = {
     "listen_addresses": "127.0.0.1",
     "unix_socket_directories": "",
@@ -68,6 +70,14 @@ class Postgres(Process):
     def sql(self, text: str, database: str = "postgres") -> str:
         """Runs statements, and returns their rows as `psql_command` prints them."""
         return run(*self.psql_command(database), stdin=text)
+
+    def delay_commits(self, milliseconds: float) -> None:
+        """Sleeps before each flush of the log. As with a slow disk, commits that arrive meanwhile share the flush."""
+        self.sql(f"""
+            ALTER SYSTEM SET commit_delay = {round(milliseconds * 1000)};
+            ALTER SYSTEM SET commit_siblings = 0;
+            SELECT pg_reload_conf()
+        """)
 
     def launch(self) -> None:
         """A restart keeps the port."""

@@ -50,7 +50,8 @@ SOAK_ONCE = (
     "admin-pages",
     "applications listings",
     "catalog-failover",
-    "catalog-migration",
+    "catalog-migration --builds current",
+    "catalog-migration --kills activate never --objects 10000 --builds current --prune",
     "console",
     "container",
     "event-clients",
@@ -99,6 +100,9 @@ BENCHMARKS_COMPARED = (
     "vacuum-under-load",
 )
 BENCHMARKS_REPORTED = (
+    "backup-cost",
+    "catalog-expiry --gateways 1 4 --objects 30000 --commit-ms 50 --round-trip-ms 0 --builds released current",
+    "catalog-migration --kills never",
     "catalog-scale",
     "catalog-vs-weed",
     "codec",
@@ -107,6 +111,7 @@ BENCHMARKS_REPORTED = (
     "erasure",
     "event-cost",
     "first-run",
+    "gateway-rates",
     "mark-cost",
     "parquet",
     "peers",

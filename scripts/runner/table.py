@@ -5,7 +5,6 @@ from .check import Check, NoSmall, Small
 DOWNLOAD = NoSmall("it downloads other programs")
 OWN_BUILD = NoSmall("it needs a build of its own")
 CARGO_TEST = NoSmall("`cargo test` has one")
-SLOW = NoSmall("its smallest size takes minutes with an unoptimized binary")
 SPEED = NoSmall("its figures need the full size and an idle machine")
 
 ISOLATED = "namespaces ip"
@@ -111,7 +110,11 @@ GROUPS = {
     },
     "S3 faults": {
         "catalog-failover": Check("checks/catalog_failover/catalog_failover.py", Small("--races 40"), POSTGRES),
-        "catalog-migration": Check("checks/catalog_migration/catalog_migration.py", SLOW, POSTGRES),
+        "catalog-migration": Check(
+            "checks/catalog_migration/catalog_migration.py",
+            Small("--objects 200 --builds current --filled-by current --kills catch-up"),
+            POSTGRES,
+        ),
         "copies": Check("checks/copies/copies.py", Small("--seeds 1,2"), ISOLATED, "micromamba openssl", AWS_CLIENTS),
         "event-deaths": Check(
             "checks/event_deaths/event_deaths.py", Small("--writes 500 --cycles 1"), f"{ISOLATED} nats-server"
@@ -218,6 +221,11 @@ GROUPS = {
         ),
     },
     "Benchmarks of startup and scale": {
+        "backup-cost": Check(
+            "bench/backup_cost/backup_cost.py",
+            Small("--objects 2000 --builds current --filled-by current --backends embedded --rounds 1"),
+            f"{POSTGRES} strace",
+        ),
         "catalog-scale": Check(
             "bench/peers/catalog_scale.py",
             Small("--small 2100 --large 2100 --deployments small --stages load,migrate"),
@@ -225,6 +233,11 @@ GROUPS = {
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False),
         **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
+        "gateway-rates": Check(
+            "bench/gateway_rates.py",
+            Small("--builds current --gateways 2 --many-gateways 2 --seconds 0.3 --rounds 1"),
+            POSTGRES,
+        ),
         **standalone("large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK),
         **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
         "mark-cost": Check("bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK),
@@ -238,7 +251,7 @@ GROUPS = {
         **standalone("start-time", "Measures the time to the first write, and an idle server's memory and CPU", SPEED),
     },
     "Benchmarks of failover and background work": {
-        "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1"), POSTGRES),
+        "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --gateways 2 --settle 0"), POSTGRES),
         "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False),
         "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED),
         **standalone(

@@ -15,8 +15,6 @@ from postgres import Postgres
 from s3_client import S3
 
 COMMIT_MS = 5
-# The server sleeps before each flush of its log. As with a slow disk, commits that arrive meanwhile share the flush.
-SLOW_COMMITS = {"commit_delay": str(COMMIT_MS * 1000), "commit_siblings": "0"}
 # Enough for a gateway to always have a commit waiting, and few enough to leave the cores idle at times.
 CONNECTIONS_PER_GATEWAY = 2
 
@@ -65,5 +63,6 @@ class BatchCounter(S3Client):
 
 @contextlib.contextmanager
 def slow_database() -> Iterator[None]:
-    with Postgres(Path(os.environ["SCRATCH"], "slow-database"), SLOW_COMMITS) as Gateways.database:
+    with Postgres(Path(os.environ["SCRATCH"], "slow-database")) as Gateways.database:
+        Gateways.database.delay_commits(COMMIT_MS)
         yield

@@ -91,7 +91,7 @@ class _Session:
         query = message[5:-1]
         if query.startswith((b"BEGIN", b"START")):
             self.read_only = b"READ ONLY" in query or b"REPEATABLE READ" in query
-        # The first is how schema 2 commits, and the second how schema 1 does.
+        # The first is how schemas 2 and 3 commit, and the second how schema 1 does.
         return query.startswith(b"LOCK") or (query == b"COMMIT" and not self.read_only)
 
     def _cut(self, cut: Cut, commit: bytes) -> None:

@@ -1,0 +1,50 @@
+"""What a series of backups must do at any size: go on after an upgrade, and restore into either back end."""
+
+from backup_series import COMMANDS, Series
+
+from filled_stores import BACKENDS, FilledStores
+from process import ScriptError
+from release import binary_of
+
+# Enough that two increments are small beside the base, and so are not merged into it.
+OBJECTS = 2000
+
+
+def check_upgrade(stores: FilledStores, backend: str) -> None:
+    with stores.running(OBJECTS, backend, "released") as store:
+        series = Series(store, OBJECTS)
+        series.run("backup")
+        store.server.binary = binary_of("current")
+        store.start_on(backend)
+        _continue(series, "before the upgrade is finalized", has_increments=False)
+        store.finalize_upgrade()
+        _continue(series, "after the first run at the new level", has_increments=False)
+        _continue(series, "after the second run at the new level", has_increments=True)
+    print(f"{backend}: a series of the last release goes on, with a full copy and then an increment")
+
+
+def check_restore(stores: FilledStores, backend: str) -> None:
+    with stores.running(OBJECTS, backend, "current") as store:
+        series = Series(store, OBJECTS)
+        series.run("backup")
+        for command in COMMANDS:
+            series.change()
+            series.run(command)
+        series.require_increments(True, "after three runs")
+        series.verify()
+        for destination in BACKENDS:
+            with stores.temporary("current") as restored:
+                restored.start_on(destination)
+                restored.admin("cluster", "wait", "--servers=1")
+                restored.admin("cluster", "restore", series.directory)
+                series.require_restored(restored.server.s3)
+                if (found := restored.usage()) != (expected := store.usage()):
+                    raise ScriptError(f"the restored usage is {found}, and the original {expected}")
+            print(f"{backend}: a backup with increments restores into {destination}")
+
+
+def _continue(series: Series, when: str, has_increments: bool) -> None:
+    series.change()
+    series.run("backup")
+    series.require_increments(has_increments, when)
+    series.verify()
