@@ -48,15 +48,24 @@ impl Import {
 
     /// Imports these buckets, or all if none is named. An error means that it stopped early.
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
-        self.check_cluster().await.map_err(|error| error.to_string())?;
-        let outcome = tokio::select! {
-            outcome = self.import(buckets) => outcome,
-            never = self.keep_up() => match never {},
-        };
-        if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
-            tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
-        }
-        outcome.map_err(|failure| failure.to_string())
+        self.run_with_upkeep(buckets).await
+    }
+
+    fn run_with_upkeep<'a>(
+        &'a self,
+        buckets: &'a [String],
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.check_cluster().await.map_err(|error| error.to_string())?;
+            let outcome = tokio::select! {
+                outcome = self.import(buckets) => outcome,
+                never = self.keep_up() => match never {},
+            };
+            if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
+                tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
+            }
+            outcome.map_err(|failure| failure.to_string())
+        })
     }
 
     async fn check_cluster(&self) -> Result<()> {
@@ -80,24 +89,22 @@ impl Import {
         self.follow_master_keys().await
     }
 
-    fn import<'a>(&'a self, named: &'a [String]) -> LocalBoxFuture<'a, Outcome<()>> {
-        Box::pin(async move {
-            let mut buckets = self.source.0.list_buckets().await?;
-            let named: BTreeSet<&String> = named.iter().collect();
-            if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
-                return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
-            }
-            if buckets.is_empty() && !self.options.accepts_empty_source {
-                return Err(Failure::Refused(
-                    "the source lists no bucket for this access key".to_owned(),
-                ));
-            }
-            buckets.retain(|name, _| named.is_empty() || named.contains(name));
-            for (name, created_ms) in buckets {
-                self.import_bucket(&name, created_ms).await?;
-            }
-            Ok(())
-        })
+    async fn import(&self, named: &[String]) -> Outcome<()> {
+        let mut buckets = self.source.0.list_buckets().await?;
+        let named: BTreeSet<&String> = named.iter().collect();
+        if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
+            return Err(Failure::Refused(format!("the source lists no bucket {missing}")));
+        }
+        if buckets.is_empty() && !self.options.accepts_empty_source {
+            return Err(Failure::Refused(
+                "the source lists no bucket for this access key".to_owned(),
+            ));
+        }
+        buckets.retain(|name, _| named.is_empty() || named.contains(name));
+        for (name, created_ms) in buckets {
+            self.import_bucket(&name, created_ms).await?;
+        }
+        Ok(())
     }
 
     async fn import_bucket(&self, name: &str, created_ms: u64) -> Outcome<()> {
