@@ -198,21 +198,22 @@ async fn assemble(
     *manifests = needles;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
-    let mut turn = None;
+    let (mut turn, mut upload) = (None, closed.clone());
     loop {
         let now = store.now().await?;
         object.metadata = arrival.admit(store, &history, now)?.metadata;
         let mut version = arrival.stage(&mut txn, &history, object.clone(), now)?;
         check_quota(store, &mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
-        txn.claim(closed);
+        txn.claim(&upload);
         outbox::stage(store, &mut txn, Change::new(Kind::Multipart, &history, &version)).await?;
         if storage.fids.commit(store, &mut txn, manifests).await? {
             digests::reveal_object(&mut version, key.as_ref())?;
             return Ok(version);
         }
         store.turns.wait(contended(&history), &mut turn).await;
-        if uploads::find(store, *path, upload_id).await?.revision != closed.revision {
+        upload = uploads::find(store, *path, upload_id).await?;
+        if upload.value != closed.value {
             return Err(Error::CompletionSuperseded);
         }
         history = read_history(&mut txn, *path, arrival.purpose()).await?;

@@ -19,8 +19,7 @@ use super::needles::{FidRequest, NeedleStore};
 use crate::{
     error::{Error, Result},
     metadata::{
-        batches::{self, Batch},
-        codec::Stored,
+        batches::{self, Batch, Fence},
         garbage::Garbage,
         store::Store,
         transaction::Transaction,
@@ -64,7 +63,7 @@ pub enum SizeClass {
 }
 
 struct OpenBatch {
-    fence: Stored<Batch>,
+    fence: Fence,
     class: SizeClass,
     /// What the masters were told to expect. A batch for large needles is replaced when it has taken this much.
     total_bytes: u64,
@@ -128,7 +127,7 @@ pub(crate) async fn make_incomplete(
         return Err(Problem::new(Code::VolumeUnavailable, text).into());
     };
     let mut txn = store.begin();
-    txn.require(&needle.batch.fence);
+    needle.batch.fence.require(&mut txn);
     Garbage::of_needles(vec![needle.fid])
         .enqueue(&mut txn.writes, store.now().await?.trusted_ms)?;
     if !txn.commit().await? {
@@ -192,8 +191,8 @@ impl Pool {
     fn add(&mut self, batch: OpenBatch) {
         let (class, at) = (batch.class, batch.opened_at);
         if self.is_renewal_due(class, at) {
-            let oldest = self.active_for(class).next().map(|oldest| oldest.fence.value.first);
-            self.retire(|other| Some(other.fence.value.first) == oldest);
+            let oldest = self.active_for(class).next().map(|oldest| oldest.fence.batch.first);
+            self.retire(|other| Some(other.fence.batch.first) == oldest);
         }
         if class == SizeClass::Large {
             self.retire(OpenBatch::is_overdrawn);
@@ -211,7 +210,7 @@ impl Pool {
         self.retire(|batch| {
             let usage = batch.usage.lock();
             usage.needs_examination
-                || batch.fence.value.fid(usage.handed_out).is_none()
+                || batch.fence.batch.fid(usage.handed_out).is_none()
                 || now.since(batch.opened_at).as_secs() >= MAX_BATCH_AGE_SECS
         });
     }
@@ -230,7 +229,7 @@ impl Pool {
                 batches.iter().filter(|batch| !batch.is_overdrawn()).count() < LARGE_BATCHES
             }
             (SizeClass::Small, [only]) => {
-                let count = only.fence.value.count;
+                let count = only.fence.batch.count;
                 count.saturating_sub(only.usage.lock().handed_out) <= count / RESERVE_DIVISOR
             }
             (SizeClass::Small, _) => batches.is_empty(),
@@ -262,7 +261,7 @@ impl Pool {
         }
         let batch = self.active_for(class).nth(position)?;
         let mut usage = batch.usage.lock();
-        let fid = batch.fence.value.fid(usage.handed_out)?;
+        let fid = batch.fence.batch.fid(usage.handed_out)?;
         usage.handed_out += 1;
         usage.bytes += size;
         Some(NewNeedle {
@@ -338,7 +337,7 @@ impl Fids {
 
     /// Stops using the volume that refused this needle.
     pub(crate) fn avoid(&self, needle: &NewNeedle) {
-        self.pool.lock().retire(|batch| batch.fence.value.first.volume == needle.fid.volume);
+        self.pool.lock().retire(|batch| batch.fence.batch.first.volume == needle.fid.volume);
     }
 
     /// Takes the next fids from any volumes, because the local ones may all be failing.
@@ -354,7 +353,7 @@ impl Fids {
         needles: &mut [NewNeedle],
     ) -> Result<bool> {
         let batches: Vec<_> = needles.iter().flat_map(NewNeedle::batches).collect();
-        batches.iter().for_each(|batch| txn.require(&batch.fence));
+        batches.iter().for_each(|batch| batch.fence.require(txn));
         let failed = needles
             .iter()
             .flat_map(|needle| &needle.failed_attempts)
@@ -379,8 +378,10 @@ impl Fids {
     async fn retire_if_sealed(&self, store: &Store, batches: Vec<Arc<OpenBatch>>) -> Result<bool> {
         let keys: Vec<String> = batches.iter().map(|batch| batch.fence.key.clone()).collect();
         let rows = store.catalog().get(&keys).await?;
-        let revisions = rows.iter().map(|row| row.as_ref().map(|row| row.revision));
-        let is_sealed = revisions.ne(batches.iter().map(|batch| Some(batch.fence.revision)));
+        let mut is_sealed = false;
+        for (batch, row) in batches.iter().zip(rows) {
+            is_sealed |= !batch.fence.follow(row);
+        }
         if is_sealed {
             self.pool.lock().retire(|_| true);
         }
@@ -418,7 +419,7 @@ impl Fids {
         for batch in idle {
             let needs_examination = batch.usage.lock().needs_examination;
             match needs_examination {
-                true => batches::seal(store, &batch.fence.value).await?,
+                true => batches::seal(store, &batch.fence.batch).await?,
                 false => batches::close(store, &batch.fence).await?,
             }
             self.pool.lock().retired.retain(|other| !Arc::ptr_eq(other, &batch));
@@ -441,7 +442,7 @@ impl OpenBatch {
         }
         let now = store.now().await?;
         let mut txn = store.begin();
-        txn.require(&self.fence);
+        self.fence.require(&mut txn);
         for (fid, stage) in &rejected {
             let due_ms = if *stage == Stage::Written { now.trusted_ms } else { now.garbage_due_ms };
             Garbage::of_needles(vec![*fid]).enqueue(&mut txn.writes, due_ms)?;

@@ -1,9 +1,12 @@
 //! The rows of fid batches, which fence uploads against the garbage collector.
 //!
 //! A batch's row exists before any of its needles does, and a commit that references new needles requires
-//! that row at its first revision. Sealing deletes it for good, so afterwards a needle of the batch that is
+//! that row. Sealing deletes it for good, so afterwards a needle of the batch that is
 //! unreferenced stays so.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use dulse_catalog::Row;
 use dulse_shared::id::{Fid, NeedleKey};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +14,7 @@ use super::{
     codec::{self, RowValue, Stored},
     keys::Table,
     store::Store,
+    transaction::Transaction,
 };
 use crate::error::{Error, Result};
 
@@ -41,8 +45,32 @@ impl Batch {
     }
 }
 
-/// Records a batch and returns its fence. The row is never rewritten, so the revision read here is its first.
-pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Stored<Batch>> {
+/// The row of an open batch. It is never rewritten, but a migration of the catalog changes its revision.
+pub(crate) struct Fence {
+    pub(crate) key: String,
+    pub(crate) batch: Batch,
+    revision: AtomicU64,
+}
+
+impl Fence {
+    pub(crate) fn require(&self, txn: &mut Transaction<'_>) {
+        let revision = self.revision.load(Ordering::Relaxed);
+        txn.require(&Stored { key: self.key.clone(), revision, value: () });
+    }
+
+    /// Takes the row as it is now, and returns whether the batch is still open.
+    pub(crate) fn follow(&self, row: Option<Row>) -> bool {
+        let is_own = |row: &Row| {
+            codec::decode(&self.key, &row.value).is_ok_and(|it: Batch| it == self.batch)
+        };
+        row.filter(is_own)
+            .inspect(|row| self.revision.store(row.revision, Ordering::Relaxed))
+            .is_some()
+    }
+}
+
+/// Records a batch.
+pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Fence> {
     let key = Table::OpenBatches.key(batch.first);
     let mut txn = store.begin();
     txn.require_absent(key.clone());
@@ -50,14 +78,17 @@ pub(crate) async fn open(store: &Store, batch: &Batch) -> Result<Stored<Batch>> 
     if !txn.commit().await? {
         return Err(Error::internal(format!("fid {} was assigned twice", batch.first)));
     }
-    codec::get(store.catalog(), key).await?.ok_or(Error::BatchSealed)
+    let Stored { key, revision, value } =
+        codec::get(store.catalog(), key).await?.ok_or(Error::BatchSealed)?;
+    Ok(Fence { key, batch: value, revision: AtomicU64::new(revision) })
 }
 
 /// Forgets a batch whose needles are all referenced or released.
-pub(crate) async fn close(store: &Store, fence: &Stored<Batch>) -> Result<()> {
+pub(crate) async fn close(store: &Store, fence: &Fence) -> Result<()> {
     let mut txn = store.begin();
-    txn.claim(fence);
-    // On a conflict it was sealed, which is as good.
+    fence.require(&mut txn);
+    txn.writes.delete(fence.key.clone());
+    // On a conflict it was sealed, or will be as an abandoned one.
     txn.commit().await.map(drop)
 }
 

@@ -119,7 +119,9 @@ pub(crate) async fn close(store: &Store, path: ObjectPath<'_>, id: &str) -> Resu
 /// Accepts parts again, unless the upload was completed or closed by another attempt meanwhile.
 pub(crate) async fn reopen(store: &Store, closed: Stored<Upload>) -> Result<()> {
     let mut txn = store.begin();
-    txn.require(&closed);
+    if txn.get::<Upload>(closed.key.clone()).await?.is_none_or(|now| now.value != closed.value) {
+        return Ok(());
+    }
     txn.writes.put(closed.key, &Upload { closed_by: None, ..closed.value })?;
     txn.commit().await.map(drop)
 }

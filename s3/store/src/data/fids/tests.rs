@@ -72,3 +72,22 @@ async fn large_batches_end_by_their_bytes_but_outlast_an_outage_of_the_masters()
         take().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn an_upload_outlasts_a_migration_of_its_batch_but_not_a_seal() {
+    let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(1));
+    let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
+    let (fids, masters) = (Fids::new("gateway".to_owned(), 1), Masters::default());
+    let mut needles = [fids.take(&store, &masters, SizeClass::Small, 1).await.unwrap()];
+    let (open, mut migration) = (needles[0].batch.clone(), store.begin());
+    migration.writes.put(open.fence.key.clone(), &open.fence.batch).unwrap();
+    migration.commit().await.unwrap();
+    for is_committed in [false, true] {
+        assert_eq!(fids.commit(&store, &mut store.begin(), &mut needles).await, Ok(is_committed));
+    }
+    batches::seal(&store, &open.fence.batch).await.unwrap();
+    assert_eq!(
+        fids.commit(&store, &mut store.begin(), &mut needles).await,
+        Err(Error::BatchSealed)
+    );
+}
