@@ -143,7 +143,10 @@ pub(crate) fn spawn(
         }
         has_started.send_replace(true);
         inner.spawn("s3 worker", scheduler.clone().watch_keys(keys, inner.clone()));
-        spawn_until_stopped(&inner, scheduler.clone().deliver_events(inner.clone()));
+        spawn_until_stopped(
+            &inner,
+            scheduler.clone().deliver_events(has_unique_name, inner.clone()),
+        );
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
         }
@@ -286,12 +289,13 @@ impl Scheduler {
         }
     }
 
-    async fn deliver_events(self: Arc<Self>, tasks: Tasks) {
-        let (mut supervisor, mut last_error) = (Supervisor::new(&self.storage), None);
+    async fn deliver_events(self: Arc<Self>, has_unique_name: bool, tasks: Tasks) {
+        let (mut supervisor, mut last_error) =
+            (Supervisor::new(&self.storage, has_unique_name), None);
         while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
             let state = *self.state.lock();
             if state.is_restoring {
-                supervisor = Supervisor::new(&self.storage);
+                supervisor = Supervisor::new(&self.storage, has_unique_name);
                 continue;
             }
             if supervisor.is_due(state.has_lease) {

@@ -17,7 +17,7 @@ use dulse_s3_store::{
         outdated,
     },
 };
-use dulse_shared::net::tasks::Tasks;
+use dulse_shared::{clock::BootTime, net::tasks::Tasks};
 use tokio::sync::{OnceCell, oneshot};
 
 use super::{delivery::Delivery, metrics::EventMetrics};
@@ -29,6 +29,26 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_POLLS: u32 = 5;
 /// A gateway that has failed so often, and has never delivered to the target, may have no route to it.
 const MAX_FIRST_FAILURES: u64 = 5;
+/// It then leaves the target to the others for this long, because the target itself may have been down.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The attempts at a target to which this gateway has never delivered.
+#[derive(Default)]
+struct FirstAttempts {
+    ignored_failures: u64,
+    last_held_at: Option<BootTime>,
+}
+
+impl FirstAttempts {
+    fn have_failed(&mut self, failures: u64, is_holder: bool, now: BootTime) -> bool {
+        if is_holder {
+            self.last_held_at = Some(now);
+        } else if self.last_held_at.is_none_or(|at| now.since(at) >= RETRY_AFTER) {
+            self.ignored_failures = failures;
+        }
+        failures >= self.ignored_failures + MAX_FIRST_FAILURES
+    }
+}
 
 /// Dropping it ends its tasks.
 pub(crate) struct Supervisor {
@@ -37,16 +57,22 @@ pub(crate) struct Supervisor {
     /// By the target's row and generation. A task ends with its channel.
     running: BTreeMap<(String, u64), oneshot::Sender<()>>,
     listeners: Expiry,
+    first_attempts: BTreeMap<String, FirstAttempts>,
     polls: u32,
 }
 
 impl Supervisor {
-    pub(crate) fn new(storage: &Arc<Storage>) -> Self {
+    pub(crate) fn new(storage: &Arc<Storage>, has_unique_name: bool) -> Self {
+        let holder = match has_unique_name {
+            true => storage.fids.gateway.clone(),
+            false => format!("{}/{:016x}", storage.fids.gateway, storage.fids.run),
+        };
         Self {
             storage: storage.clone(),
-            leases: TargetLeases::new(storage.fids.gateway.clone()),
+            leases: TargetLeases::new(holder),
             running: BTreeMap::new(),
             listeners: Expiry::default(),
+            first_attempts: BTreeMap::new(),
             polls: 0,
         }
     }
@@ -98,16 +124,21 @@ impl Supervisor {
             let name = keys::name_of(&target.key);
             abilities.insert(name.to_owned(), self.ability(name, &target.value, metrics));
         }
-        self.leases.refresh(store, &abilities, has_gc_lease).await?;
+        self.first_attempts.retain(|name, _| abilities.contains_key(name));
+        self.leases.refresh(&self.storage.store, &abilities, has_gc_lease).await?;
         Ok(all)
     }
 
-    fn ability(&self, name: &str, target: &Target, metrics: &EventMetrics) -> Ability {
+    fn ability(&mut self, name: &str, target: &Target, metrics: &EventMetrics) -> Ability {
         let (keyring, owner) = (&self.storage.store.keyring, Owner::Target(name));
         let lacks_key = target.token.as_ref().is_some_and(|it| it.open(keyring, owner).is_err());
         let counters = metrics.counters_of(name, target.link.is_some());
-        let has_only_failed =
-            counters.deliveries.get() == 0 && counters.failures.get() >= MAX_FIRST_FAILURES;
+        let (attempts, now) = (
+            self.first_attempts.entry(name.to_owned()).or_default(),
+            self.storage.store.clock.boot(),
+        );
+        let has_only_failed = counters.deliveries.get() == 0
+            && attempts.have_failed(counters.failures.get(), self.leases.holds(name, now), now);
         if lacks_key || has_only_failed { Ability::Unable } else { Ability::Able }
     }
 
@@ -156,4 +187,21 @@ fn spawn(delivery: Delivery, tasks: &Tasks) -> oneshot::Sender<()> {
         }
     });
     handle
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::clock::Clock;
+
+    use super::*;
+
+    #[test]
+    fn a_gateway_tries_a_target_again_after_it_has_left_it_to_others() {
+        let (mut attempts, start) = (FirstAttempts::default(), Clock::System.boot());
+        let at = |secs| start.plus(Duration::from_secs(secs));
+        assert!(!attempts.have_failed(4, true, at(0)));
+        assert!(attempts.have_failed(5, true, at(100)) && attempts.have_failed(5, false, at(159)));
+        assert!(!attempts.have_failed(5, false, at(160)));
+        assert!(attempts.have_failed(10, true, at(170)));
+    }
 }

@@ -26,7 +26,7 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TargetLease {
-    /// A gateway's `host:port`.
+    /// A gateway's `host:port`, and its run if that is not unique.
     holder: String,
     /// Changes with each renewal. The revision also changes with a request, or a migration of the catalog.
     nonce: u64,
