@@ -130,6 +130,17 @@ impl<'a> Link<'a> {
 
     /// Like [`Self::verify`]. Afterwards, a rollback of either end to a time before the call is detected.
     pub async fn anchor(&self) -> Result<bool, Problem> {
+        self.anchor_ends(true).await
+    }
+
+    /// Like [`Self::anchor`] for the database alone, which saves one of its commits. The caller then anchors the
+    /// masters in the volume servers.
+    #[doc(hidden)]
+    pub async fn anchor_database(&self) -> Result<bool, Problem> {
+        self.anchor_ends(false).await
+    }
+
+    async fn anchor_ends(&self, anchors_masters: bool) -> Result<bool, Problem> {
         let (mut has_marked, mut epochs_before) = (false, None);
         for _ in 0..MAX_ATTEMPTS {
             let Compared { masters, database, .. } = self.reconcile(&mut has_marked).await?;
@@ -137,15 +148,16 @@ impl<'a> Link<'a> {
             let (masters_before, database_before) = *epochs_before.get_or_insert(epochs);
             let has_masters_part =
                 epochs.0 > masters_before && masters.records.other.epoch() > database_before;
-            if has_masters_part && database.records.other.epoch() > masters_before {
+            let has_database_part = database.records.other.epoch() > masters_before;
+            if has_masters_part && (has_database_part || !anchors_masters) {
                 return Ok(has_marked);
             }
-            let (end, old, other) = match epochs.1 > database_before && !has_masters_part {
-                true => (self.masters, &masters, &database),
-                false => (self.database, &database, &masters),
+            let (end, old, other, is_last) = match epochs.1 > database_before && !has_masters_part {
+                true => (self.masters, &masters, &database, !anchors_masters),
+                false => (self.database, &database, &masters, has_masters_part),
             };
             let new = self.extended(&old.records, &other.records.own);
-            if end.write(old, &new, Commit::default()).await? && has_masters_part {
+            if end.write(old, &new, Commit::default()).await? && is_last {
                 return Ok(has_marked);
             }
         }

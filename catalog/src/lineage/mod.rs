@@ -14,7 +14,7 @@ mod row;
 mod witnesses;
 
 pub use link::{LINK_KEY, Link, LinkEnd};
-pub use receipt::{ReceiptSweeper, commit_anchored};
+pub use receipt::{ReceiptSweeper, commit_anchored, commit_anchored_lazily};
 pub use rounds::SharedRounds;
 pub use row::{marker_revision, marker_row};
 pub use witnesses::{VolumeServers, Witnesses};

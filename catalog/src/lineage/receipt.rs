@@ -6,12 +6,15 @@
 use std::collections::BTreeSet;
 
 use dulse_shared::wire::{Code, Commit, Item, Problem, Scan, behind_all};
+use parking_lot::Mutex;
 
 use super::row::try_commit;
 use crate::contract::{Catalog, CommitOutcome};
 
 const RECEIPT_PREFIX: &str = "#receipt/";
 const RECEIPTS_PER_SWEEP: usize = 1_000;
+/// More than the one that a commit adds, so that those of a burst go too.
+const SPENT_PER_COMMIT: usize = 4;
 
 /// Applies `commit`, then runs `anchor`. The outcome is unknown unless both succeed. `token` is random.
 pub async fn commit_anchored(
@@ -20,23 +23,61 @@ pub async fn commit_anchored(
     token: u64,
     anchor: impl Future<Output = Result<(), Problem>>,
 ) -> Result<CommitOutcome, Problem> {
+    commit_anchored_lazily(catalog, commit, token, anchor, None).await
+}
+
+/// Like [`commit_anchored`]. With a list of `spent` receipts, a later call deletes this one, which saves a commit.
+#[doc(hidden)]
+pub async fn commit_anchored_lazily(
+    catalog: &dyn Catalog,
+    commit: &Commit,
+    token: u64,
+    anchor: impl Future<Output = Result<(), Problem>>,
+    spent: Option<&Mutex<Vec<String>>>,
+) -> Result<CommitOutcome, Problem> {
     let (key, mut commit) = (format!("{RECEIPT_PREFIX}{token:016x}"), commit.clone());
+    let earlier: Vec<String> = (0..SPENT_PER_COMMIT).map_while(|_| spent?.lock().pop()).collect();
+    commit.rows.extend(earlier.iter().map(|key| (key.clone(), None)));
     commit.rows.push((key.clone(), Some("".into())));
-    let if_absent = match catalog.commit(&commit).await? {
-        CommitOutcome::Conflict => return Ok(CommitOutcome::Conflict),
-        CommitOutcome::Unknown(problem) => problem,
-        CommitOutcome::Committed => rolled_back(),
+    let redeemed = match (catalog.commit(&commit).await?, spent) {
+        (CommitOutcome::Conflict, _) => {
+            spent.inspect(|spent| spent.lock().extend(earlier));
+            return Ok(CommitOutcome::Conflict);
+        }
+        (CommitOutcome::Committed, Some(spent)) => {
+            let found = async {
+                anchor.await?;
+                find(catalog, &key, rolled_back()).await
+            }
+            .await;
+            spent.lock().push(key);
+            found.map(drop)
+        }
+        (CommitOutcome::Committed, None) => redeem(catalog, key, anchor, rolled_back()).await,
+        // Only another commit makes this one durable.
+        (CommitOutcome::Unknown(problem), _) => redeem(catalog, key, anchor, problem).await,
     };
-    let redeem = async {
-        let receipt = catalog.get(std::slice::from_ref(&key)).await?.pop().flatten();
-        let expect = vec![(key.clone(), receipt.ok_or(if_absent)?.revision)];
-        let anchored = anchor.await;
-        let removal = Commit { expect, rows: vec![(key.clone(), None)], ..Commit::default() };
-        let was_present = try_commit(catalog, &removal).await;
-        anchored?;
-        was_present?.then_some(()).ok_or_else(rolled_back)
-    };
-    Ok(redeem.await.map_or_else(CommitOutcome::Unknown, |()| CommitOutcome::Committed))
+    Ok(redeemed.map_or_else(CommitOutcome::Unknown, |()| CommitOutcome::Committed))
+}
+
+/// Deletes a receipt that exists before and after the anchor.
+async fn redeem(
+    catalog: &dyn Catalog,
+    key: String,
+    anchor: impl Future<Output = Result<(), Problem>>,
+    if_absent: Problem,
+) -> Result<(), Problem> {
+    let expect = vec![(key.clone(), find(catalog, &key, if_absent).await?)];
+    let anchored = anchor.await;
+    let removal = Commit { expect, rows: vec![(key, None)], ..Commit::default() };
+    let was_present = try_commit(catalog, &removal).await;
+    anchored?;
+    was_present?.then_some(()).ok_or_else(rolled_back)
+}
+
+/// The revision of a receipt.
+async fn find(catalog: &dyn Catalog, key: &str, if_absent: Problem) -> Result<u64, Problem> {
+    Ok(catalog.get(&[key.to_owned()]).await?.pop().flatten().ok_or(if_absent)?.revision)
 }
 
 fn rolled_back() -> Problem {
@@ -97,6 +138,24 @@ mod tests {
         let after_rollback = async { catalog.commit(&loss).await.map(drop) };
         let outcome = commit_anchored(&catalog, &commit, 3, after_rollback).await;
         assert_eq!(outcome, Ok(CommitOutcome::Unknown(rolled_back())));
+    }
+
+    #[tokio::test]
+    async fn a_spent_receipt_goes_with_the_next_commit_and_a_lost_one_is_noticed() {
+        let (catalog, commit) = (MemoryCatalog::default(), writing("a", Some("")));
+        let spent = Mutex::default();
+        for token in 0..3 {
+            let outcome =
+                commit_anchored_lazily(&catalog, &commit, token, ready(Ok(())), Some(&spent));
+            assert_eq!(
+                (outcome.await, catalog.snapshot().len()),
+                (Ok(CommitOutcome::Committed), 2)
+            );
+        }
+        let loss = writing("#receipt/0000000000000003", None);
+        let after_rollback = async { catalog.commit(&loss).await.map(drop) };
+        let outcome = commit_anchored_lazily(&catalog, &commit, 3, after_rollback, Some(&spent));
+        assert_eq!(outcome.await, Ok(CommitOutcome::Unknown(rolled_back())));
     }
 
     #[tokio::test]

@@ -16,7 +16,9 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use dulse_catalog::{
     Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan,
-    lineage::{LINK_KEY, Link, LinkEnd, SharedRounds, VolumeServers, Witnesses, commit_anchored},
+    lineage::{
+        LINK_KEY, Link, LinkEnd, SharedRounds, VolumeServers, Witnesses, commit_anchored_lazily,
+    },
 };
 use dulse_s3_store::{
     data::{
@@ -239,7 +241,9 @@ pub(super) struct Selected {
     database: Option<Remote>,
     servers: Servers,
     anchors: SharedRounds,
+    masters_anchors: SharedRounds,
     has_anchored: AtomicBool,
+    spent_receipts: parking_lot::Mutex<Vec<String>>,
 }
 
 impl Selected {
@@ -250,7 +254,9 @@ impl Selected {
             database: site.database.map(|rows| remote(rows, true)),
             servers: Servers { world: world.clone(), site },
             anchors: SharedRounds::default(),
+            masters_anchors: SharedRounds::default(),
             has_anchored: AtomicBool::new(false),
+            spent_receipts: Default::default(),
         }
     }
 
@@ -263,13 +269,29 @@ impl Selected {
     }
 
     async fn round(&self) -> Result<(), Problem> {
-        let live = self.servers.live();
-        Witnesses::read(&self.masters, &self.servers, 1.into(), &live).await?.anchor().await?;
+        self.anchor_masters().await?;
+        self.anchor_link(true).await
+    }
+
+    async fn anchor_commit(&self) -> Result<(), Problem> {
+        self.anchor_link(false).await?;
+        self.anchor_masters().await
+    }
+
+    async fn anchor_masters(&self) -> Result<(), Problem> {
+        let round = async {
+            let live = self.servers.live();
+            Witnesses::read(&self.masters, &self.servers, 1.into(), &live).await?.anchor().await
+        };
+        self.masters_anchors.run(round).await
+    }
+
+    async fn anchor_link(&self, has_both_ends: bool) -> Result<(), Problem> {
         let Some(database) = &self.database else { return Ok(()) };
         let (id, token) = (self.servers.world.lock().database_id, || self.servers.token());
         let link = Link::new(LinkEnd::new(&self.masters, 0), LinkEnd::new(database, 0), id, &token);
-        match link.anchor().await {
-            Ok(_) => self.has_anchored.store(true, Ordering::Relaxed),
+        match if has_both_ends { link.anchor().await } else { link.anchor_database().await } {
+            Ok(_) => _ = self.has_anchored.fetch_or(has_both_ends, Ordering::Relaxed),
             Err(problem) if problem.code == Code::Conflict => {
                 self.servers.world.lock().oracle.note_alarm();
                 self.has_anchored.store(false, Ordering::Relaxed);
@@ -310,7 +332,10 @@ impl Catalog for Selected {
     ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
         match Flaw::AcknowledgeBeforeAnchor.is_active() {
             true => self.commit(commit),
-            false => commit_anchored(self, commit, self.servers.token(), self.anchor()).boxed(),
+            false => {
+                let (token, spent) = (self.servers.token(), Some(&self.spent_receipts));
+                commit_anchored_lazily(self, commit, token, self.anchor_commit(), spent).boxed()
+            }
         }
     }
 
