@@ -1,11 +1,14 @@
 //! The checks that every back end has to pass. They panic on a violation of the contract.
 
+mod two_clients;
+
 use dulse_shared::wire::{Commit, Fold, Item, Problem, Row, Scan};
 use futures_util::{
     TryStreamExt,
     future::{try_join, try_join_all},
 };
 
+pub use self::two_clients::two_client_checks;
 use crate::contract::{
     Catalog,
     CommitOutcome::{Committed, Conflict},
