@@ -41,6 +41,19 @@ pub trait Catalog: Send + Sync {
     /// Every row of one state that existed during the call.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
 
+    /// Whether the back end can keep a change log, which the crate `dulse-catalog-changes` describes.
+    #[doc(hidden)]
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    /// From one state: the log's slots, its records from a segment on, and the rows that they name, in any order.
+    /// Without a segment, every row in key order, the log's included.
+    #[doc(hidden)]
+    fn export_changes(&self, _since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no change log")) })
+    }
+
     /// The cluster's feature level, which decides the formats that may be written. It may lag.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>>;
 

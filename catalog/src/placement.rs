@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 pub const PREFIX: char = '#';
 /// The key of a back end's [`Placement`]. An embedded catalog without this row is current.
 pub const PLACEMENT_KEY: &str = "#placement";
+/// The source of a migration has this row, unless the migration pauses writes throughout.
+#[doc(hidden)]
+pub const MIGRATION_KEY: &str = "#migration";
 /// The key of the latest [`Fault`], in the embedded catalog.
 pub const FAULT_KEY: &str = "#fault";
 /// From feature level 3, the embedded catalog has this row from the loss of an S3 volume until a check finds

@@ -21,6 +21,9 @@ pub const COMMIT: &str = "/leader/catalog/commit";
 pub const COMMITS: &str = "/leader/catalog/commits";
 /// `GET` a [row stream](crate::row_stream).
 pub const EXPORT: &str = "/leader/catalog/export";
+/// `GET` with `/SEGMENT` appended: the changes since that segment, as a row stream. From feature level 5 on.
+#[doc(hidden)]
+pub const CHANGES: &str = "/leader/catalog/changes";
 /// `POST` nothing; returns the cluster's feature level.
 pub const LEVEL: &str = "/leader/catalog/level";
 /// `POST` nothing; returns the cluster's id. From feature level 2 on.

@@ -3,7 +3,7 @@
 #
 #   scripts/check s3-simulation [SEEDS [PART [FIRST_SEED]]]
 #
-# 100000 seeds from 0 by default. PART is all, events, forks, replication or runs.
+# 100000 seeds from 0 by default. PART is all, events, forks, increments, replication or runs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seeds=${1:-100000}
@@ -11,12 +11,14 @@ first=${3:-0}
 case ${2:-all} in
   all) filter=no_seed_violates_an_invariant ;;
   runs) filter=simulation::runs::no_seed_violates_an_invariant ;;
+  increments) filter=simulation::seeds::no_seed_violates_an_invariant ;;
   events | forks | replication) filter=simulation::$2::seeds::no_seed_violates_an_invariant ;;
   *) echo "unknown part: $2" >&2 && exit 2 ;;
 esac
 shards=$(nproc)
-# Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.
-options=(--locked --quiet --package dulse --package dulse-s3-gateway --lib
+# Only the crates that the simulation spends its time in are optimized, so the tests' build is reused.
+options=(--locked --quiet --package dulse --package dulse-s3-gateway --package dulse-catalog-changes --lib
+  --config profile.dev.package.dulse-catalog-changes.opt-level=3
   --config profile.dev.package.dulse-s3-gateway.opt-level=3
   --config profile.dev.package.dulse-s3-store.opt-level=3
   --config profile.dev.package.dulse-catalog.opt-level=3)

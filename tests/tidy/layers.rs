@@ -26,6 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "contract",
         ],
     ),
+    ("catalog/changes/src/", &["memory", "trim", "reader", "walk", "slots", "log"]),
     ("client/src/", &["guide", "command", "backup"]),
     ("client/backup/directory/src/", &[]),
     (
@@ -36,6 +37,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "catalog_import",
             "contents",
             "hold",
+            "catalog_export",
+            "suspects",
+            "catalog_copy",
+            "reference_index",
             "references",
             "tail",
             "needles",
@@ -134,7 +139,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "platform",
         ],
     ),
-    ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
+    (
+        "shared/process/src/",
+        &["allocator", "command_runtime", "error", "resources", "signals", "exit"],
+    ),
     (
         "shared/protocol/src/",
         &[

@@ -132,8 +132,17 @@ impl Catalog for S3Catalog {
 
     /// Fails with [`Code::NoRoute`] if the leader is too old to export.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
-        Box::pin(async {
-            let (peers, path) = (self.0.peers(), protocol::EXPORT);
+        self.export_changes(None)
+    }
+
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(self.feature_level().await? >= FeatureLevel::CHANGE_LOG) })
+    }
+
+    fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async move {
+            let changes = since.map(|segment| format!("{}/{segment}", protocol::CHANGES));
+            let (peers, path) = (self.0.peers(), changes.as_deref().unwrap_or(protocol::EXPORT));
             let download = |address: String| async move { peers.download(&address, path).await };
             let body = self.0.call_leader(download, missed_leader).await.map_err(|error| {
                 let outdated = "the leader is too old to export the catalog: upgrade the masters";

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     body::{Body, Bytes},
-    extract::{DefaultBodyLimit, Request, State},
+    extract::{DefaultBodyLimit, Path, Request, State},
     middleware::{self, Next},
     response::Response,
     routing::{get, post},
 };
 use dulse_catalog::protocol::{
-    CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
+    CHANGES, CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
 };
 use dulse_protocol::{
     call::{decode, encode, serve_calls},
@@ -38,6 +38,7 @@ impl CatalogService {
             .route(COMMIT, post(commit).get(commit_calls))
             .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
+            .route(&format!("{CHANGES}/{{segment}}"), get(changes))
             .route(LEVEL, post(level))
             .route(CLUSTER, post(cluster))
             .route(SALVAGE, post(salvage))
@@ -113,7 +114,14 @@ async fn commits(
 }
 
 async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> {
-    service.export_here().await
+    service.export_here(None).await
+}
+
+async fn changes(
+    State(service): State<CatalogService>,
+    Path(segment): Path<u64>,
+) -> Result<Body, Problem> {
+    service.export_here(Some(segment)).await
 }
 
 async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {

@@ -163,12 +163,12 @@ impl CatalogService {
         held
     }
 
-    pub(super) async fn export_here(&self) -> Result<Body, Problem> {
+    pub(super) async fn export_here(&self, since: Option<u64>) -> Result<Body, Problem> {
         self.confirm().await?;
         self.0
             .raft
             .catalog
-            .send(FeatureLevel::HIGHEST)
+            .send_since(FeatureLevel::HIGHEST, since)
             .await
             .map_err(|error| self.read_failed(&error))
     }
@@ -209,7 +209,7 @@ impl dulse_catalog::Catalog for CatalogService {
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async {
-            let (here, there) = (|| self.export_here(), |leader| self.export_at(leader));
+            let (here, there) = (|| self.export_here(None), |leader| self.export_at(leader));
             let body = route_to_leader(&self.0.cluster, here, there).await?;
             read_export(body.into_data_stream()).await
         })

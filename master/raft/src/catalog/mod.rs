@@ -6,6 +6,7 @@
 //! Every read of the file is verified (`view`). A damaged catalog serves and decides nothing until it
 //! is replaced by another master's (`transfer`) or, as a last resort, salvaged (`salvage`).
 
+mod changed_rows;
 mod checked_file;
 mod commit_size;
 mod corruption;

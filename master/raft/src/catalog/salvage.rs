@@ -9,6 +9,7 @@ mod replay;
 use std::{fs, io, sync::Arc};
 
 use dulse_catalog::protocol::Salvage;
+use dulse_catalog_changes::log::SLOTS_KEY;
 use dulse_shared::wire::Row;
 
 use self::{
@@ -20,6 +21,7 @@ use super::{
     file::{CatalogFile, Header, Table},
     persist::update,
     rows::Catalog,
+    state::Change,
     view::View,
 };
 
@@ -79,6 +81,8 @@ impl Catalog {
         };
         let first = current.map_or(flushed, |header| header.applied) + 1;
         summary.commits_dropped = Replay::new(&mut state, unknown).run(first..entry)?;
+        // The change log does not name the rows that were lost.
+        state.changed.insert(SLOTS_KEY.into(), Change { revision: entry, value: None });
         let salvaged = update(&state.view, entry, &state.all_changed())?;
         summary.rows_kept = salvaged.header.digest.rows;
         summary.damaged_file = self.keep_aside(entry)?;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use dulse_catalog::counter;
+use dulse_catalog_changes::log::{self, SEGMENT_KEY};
 use dulse_shared::wire::{Commit, Row};
 
 use super::{corruption::corrupt, file::Format, merge::Window, view::View};
@@ -79,6 +80,11 @@ impl State {
                 }
             }
             held.push(holds);
+        }
+        if let Some(segment) = self.row(SEGMENT_KEY, &pending)? {
+            let records =
+                log::records(&segment.value, entry, &mut pending.keys().map(|key| &**key));
+            pending.extend(changes_of(&Commit { rows: records, ..Commit::default() }, entry));
         }
         Ok((held, pending))
     }

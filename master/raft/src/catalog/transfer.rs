@@ -1,4 +1,4 @@
-//! Streams the whole catalog to a backup or to another master.
+//! Streams the catalog or its changes to a backup or to another master.
 //!
 //! The sender writes the end marker only after its file's digest is verified. The receiver replaces
 //! its file only after the end marker is verified.
@@ -15,17 +15,19 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use super::{file::KeyedRow, merge::Merge, rows::Catalog, state::State};
+use super::{changed_rows::ChangedRows, file::KeyedRow, merge::Merge, rows::Catalog, state::State};
 
 /// Bytes that are sent, or handed to the writing thread, at a time.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks that wait for the writing thread.
 const QUEUED_CHUNKS: usize = 4;
 
+type NextRow = Box<dyn FnMut() -> io::Result<Option<KeyedRow>> + Send>;
+
 struct Sender {
     catalog: Catalog,
     generation: u64,
-    rows: Merge,
+    next_row: NextRow,
     writer: RowWriter,
     _permit: OwnedSemaphorePermit,
 }
@@ -34,7 +36,7 @@ impl Sender {
     /// The next chunk, and the sender unless that is the last. Blocks.
     fn next_chunk(mut self) -> io::Result<(Bytes, Option<Self>)> {
         loop {
-            let next = self.rows.next();
+            let next = (self.next_row)();
             match next.inspect_err(|error| self.catalog.report(self.generation, error))? {
                 Some((key, row)) => self.writer.push(&key, &row)?,
                 None => return Ok((self.writer.finish()?, None)),
@@ -58,14 +60,19 @@ impl Catalog {
 
     /// Streams the current state to a receiver that supports `level`.
     pub async fn send(&self, level: FeatureLevel) -> io::Result<Body> {
-        let sender = self.blocking(move |catalog| catalog.sender(level)).await?;
+        self.send_since(level, None).await
+    }
+
+    /// With a segment of the change log, it streams only what has changed since.
+    pub async fn send_since(&self, level: FeatureLevel, segment: Option<u64>) -> io::Result<Body> {
+        let sender = self.blocking(move |catalog| catalog.sender(level, segment)).await?;
         Ok(Body::from_stream(stream::try_unfold(Some(sender), |sender| async move {
             let Some(sender) = sender else { return Ok(None) };
             spawn_blocking(move || sender.next_chunk()).await?.map(Some)
         })))
     }
 
-    fn sender(&self, level: FeatureLevel) -> io::Result<Sender> {
+    fn sender(&self, level: FeatureLevel, segment: Option<u64>) -> io::Result<Sender> {
         let _permit = self.0.streams.clone().try_acquire_owned().map_err(|_| {
             io::Error::new(
                 io::ErrorKind::ResourceBusy,
@@ -78,8 +85,17 @@ impl Catalog {
                 FeatureLevel::INITIAL => RowWriter::without_end_marker(applied)?,
                 _ => RowWriter::new(applied)?,
             };
-            let rows = Merge::new(changed, view, "")?;
-            Ok(Sender { catalog: self.clone(), generation, rows, writer, _permit })
+            let next_row: NextRow = match segment {
+                Some(segment) => {
+                    let mut rows = ChangedRows::new(changed, view, segment);
+                    Box::new(move || rows.next())
+                }
+                None => {
+                    let mut rows = Merge::new(changed, view, "")?;
+                    Box::new(move || rows.next())
+                }
+            };
+            Ok(Sender { catalog: self.clone(), generation, next_row, writer, _permit })
         })
     }
 

@@ -10,12 +10,16 @@ use std::{
 };
 
 use dulse_catalog::{checksum::Digest, placement::PLACEMENT_KEY};
+use dulse_catalog_changes::log::SEGMENT_KEY;
 use dulse_shared::wire::Row;
 
 use super::{
     corruption::{corrupt, failed, guarded},
     file::{CatalogFile, Header, KeyedRow, Range, StoredRow, Table},
 };
+
+/// Every commit reads these rows, and they are usually absent, which is slow to verify.
+const CACHED_KEYS: [&str; 2] = [PLACEMENT_KEY, SEGMENT_KEY];
 
 /// The file as of one commit. The default is a catalog that has no file yet. Cheap to clone.
 #[derive(Clone, Default)]
@@ -24,8 +28,8 @@ pub(super) struct View {
     /// `None` before the first commit.
     pub(super) table: Option<Arc<Table>>,
     pub(super) file: Option<Arc<CatalogFile>>,
-    /// Gateways read this row with every other, and it is usually absent, which is slow to verify.
-    placement: Arc<OnceLock<Option<Row>>>,
+    /// Those of [`CACHED_KEYS`].
+    cached: Arc<[OnceLock<Option<Row>>; CACHED_KEYS.len()]>,
 }
 
 impl View {
@@ -39,18 +43,19 @@ impl View {
             }
             Ok((Header::read(&transaction)?, Some(Arc::new(Table::open(&transaction)?))))
         })?;
-        Ok(Self { header, table, file: Some(file), placement: Arc::default() })
+        Ok(Self { header, table, file: Some(file), cached: Arc::default() })
     }
 
     pub(super) fn row(&self, key: &str) -> io::Result<Option<Row>> {
-        if key != PLACEMENT_KEY {
+        let Some((_, cached)) = CACHED_KEYS.iter().zip(&*self.cached).find(|(it, _)| **it == key)
+        else {
             return self.look_up(key);
-        }
-        if let Some(known) = self.placement.get() {
+        };
+        if let Some(known) = cached.get() {
             return Ok(known.clone());
         }
         let row = self.look_up(key)?;
-        Ok(self.placement.get_or_init(|| row).clone())
+        Ok(cached.get_or_init(|| row).clone())
     }
 
     fn look_up(&self, key: &str) -> io::Result<Option<Row>> {

@@ -196,6 +196,14 @@ impl Catalog for BucketScope {
         refuse("export the catalog")
     }
 
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn export_changes(&self, _: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        self.export()
+    }
+
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         self.catalog.feature_level()
     }

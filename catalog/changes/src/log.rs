@@ -1,0 +1,70 @@
+//! The keys of the log's rows, and the records that a batch adds.
+
+use std::sync::Arc;
+
+use dulse_catalog::{Problem, placement};
+use dulse_shared::wire::Code;
+
+/// The row with the number of the open segment. Nothing is logged without it.
+pub const SEGMENT_KEY: &str = "#changes";
+/// The row with the readers' slots.
+pub const SLOTS_KEY: &str = "#changes-slots";
+/// Sorts after every record.
+pub const END: &str = "#changes0";
+const RECORD_PREFIX: &str = "#changes/";
+/// A record ends once its keys are this long. It then fits into a commit even if every byte is escaped.
+const RECORD_BYTES: usize = 8 << 10;
+
+pub type Write = (String, Option<Arc<str>>);
+
+/// The records for the keys that a batch changes. `segment` is the value of [`SEGMENT_KEY`] after the batch, and
+/// `batch` is unique.
+pub fn records(segment: &str, batch: u64, keys: &mut dyn Iterator<Item = &str>) -> Vec<Write> {
+    let mut keys = keys.filter(|key| is_logged(key)).peekable();
+    let mut records = Vec::new();
+    while keys.peek().is_some() {
+        let (mut listed, mut bytes) = (Vec::new(), 0);
+        while let Some(key) = keys.next_if(|_| bytes < RECORD_BYTES) {
+            bytes += key.len();
+            listed.push(key);
+        }
+        let key = format!("{RECORD_PREFIX}{segment}/{batch:016x}/{}", records.len());
+        records.push((key, Some(serde_json::Value::from(listed).to_string().into())));
+    }
+    records
+}
+
+/// The writes that end the log and void all slots.
+pub fn ending() -> Vec<Write> {
+    vec![(SEGMENT_KEY.to_owned(), None), (SLOTS_KEY.to_owned(), None)]
+}
+
+pub(crate) fn is_logged(key: &str) -> bool {
+    !key.starts_with(placement::PREFIX)
+}
+
+pub(crate) fn segment_name(segment: u64) -> String {
+    format!("{segment:016x}")
+}
+
+pub(crate) fn parse_segment(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16).ok()
+}
+
+/// Sorts before the records of this segment, and after those of earlier ones.
+pub(crate) fn segment_start(segment: u64) -> String {
+    format!("{RECORD_PREFIX}{}", segment_name(segment))
+}
+
+/// None unless the key is a record's.
+pub(crate) fn segment_of(key: &str) -> Option<u64> {
+    parse_segment(key.strip_prefix(RECORD_PREFIX)?.split('/').next()?)
+}
+
+pub(crate) fn keys_of(record: &str) -> Result<Vec<String>, Problem> {
+    serde_json::from_str(record).map_err(|error| {
+        let message =
+            format!("the catalog's change log is invalid ({error}): run `dulse s3 rebuild`");
+        Problem::new(Code::Corrupt, message)
+    })
+}

@@ -1,0 +1,137 @@
+//! Brings a copy of the catalog from one instant to a later one.
+
+use std::sync::Arc;
+
+use dulse_catalog::{Catalog, Export, Problem};
+use dulse_shared::wire::Code;
+use futures_util::TryStreamExt;
+
+use crate::{
+    log::{self, SLOTS_KEY},
+    slots::{Slot, Slots, update},
+};
+
+/// A slot may keep as much log as its copy is large, and at least this.
+const MIN_LIMIT_BYTES: u64 = if cfg!(test) { 600 } else { 64 << 20 };
+/// The oldest make room for new ones.
+const MAX_SLOTS: usize = 64;
+
+/// The token of a slot. The log has all changes since its copy for as long as the slot exists.
+pub type Position = u64;
+/// A row's key and value. None if it was deleted.
+pub type Change = (Arc<str>, Option<Arc<str>>);
+
+/// One copy's access to the log.
+#[derive(Clone, Copy)]
+pub struct Reader<'a> {
+    pub catalog: &'a dyn Catalog,
+    /// Identifies the copy.
+    pub owner: u64,
+    pub random: &'a (dyn Fn() -> u64 + Sync),
+}
+
+/// A new slot, at the start of a new segment.
+#[derive(Clone, Copy)]
+pub struct Cut {
+    /// For a copy that is read after the cut, and not from a [`Snapshot`].
+    pub position: Position,
+    segment: u64,
+    previous: Option<Slot>,
+}
+
+impl Cut {
+    /// Whether the log has all changes since the previous position.
+    pub fn is_incremental(self) -> bool {
+        self.previous.is_some()
+    }
+}
+
+/// Rows of one instant: those that changed, in any order and possibly repeated, or all, in key order.
+pub struct Snapshot {
+    cut: Cut,
+    rows: Export,
+    slots: Slots,
+    /// The keys that changed between the cut and the snapshot.
+    late_keys: Vec<String>,
+}
+
+impl Snapshot {
+    /// Ends without an error only if it is complete.
+    pub async fn next_change(&mut self) -> Result<Option<Change>, Problem> {
+        while let Some((key, row)) = self.rows.try_next().await? {
+            if log::is_logged(&key) {
+                return Ok(Some((key, (row.revision != 0).then_some(row.value))));
+            } else if &*key == SLOTS_KEY {
+                self.slots = Slots::decode(&row.value);
+            } else if log::segment_of(&key) >= Some(self.cut.segment) {
+                self.late_keys.extend(log::keys_of(&row.value)?);
+            }
+        }
+        if self.cut.previous.is_some_and(|previous| self.slots.find(previous.token).is_none()) {
+            let message = "the catalog's change log was truncated while it was read: try again";
+            return Err(Problem::new(Code::NotReady, message));
+        }
+        Ok(None)
+    }
+}
+
+impl Reader<'_> {
+    /// Adds a slot for a copy of about `copy_bytes`. The `previous` position stays valid.
+    pub async fn cut(self, previous: Option<Position>, copy_bytes: u64) -> Result<Cut, Problem> {
+        let (token, limit_bytes) = ((self.random)(), copy_bytes.max(MIN_LIMIT_BYTES));
+        let add = |all: &mut Slots| {
+            self.drop_others(all, previous);
+            all.open_segment += 1;
+            let (owner, segment) = (self.owner, all.open_segment);
+            all.slots.push(Slot { token, owner, segment, backlog_bytes: 0, limit_bytes });
+            all.slots.drain(..all.slots.len().saturating_sub(MAX_SLOTS));
+        };
+        let mut slots = update(self.catalog, &[], &add).await?;
+        let previous = previous.and_then(|token| slots.find(token).copied());
+        Ok(Cut { position: token, segment: slots.open_segment, previous })
+    }
+
+    pub async fn read(self, cut: Cut) -> Result<Snapshot, Problem> {
+        let rows = self.catalog.export_changes(cut.previous.map(|slot| slot.segment)).await?;
+        Ok(Snapshot { cut, rows, slots: Slots::default(), late_keys: Vec::new() })
+    }
+
+    /// The position of a copy that has all of a snapshot. None if its slot is gone.
+    ///
+    /// A rollback may have undone the latest changes that the snapshot showed, so they are logged again. Each commit
+    /// replaces the token, so that none can be lost unnoticed.
+    pub async fn confirm(
+        self,
+        mut snapshot: Snapshot,
+        copy_bytes: u64,
+    ) -> Result<Option<Position>, Problem> {
+        let Cut { mut position, segment, .. } = snapshot.cut;
+        if snapshot.slots.find(position).is_none() {
+            return Ok(None);
+        }
+        let mut keys = snapshot.late_keys.iter().map(String::as_str);
+        let records = log::records(&log::segment_name(segment), (self.random)(), &mut keys);
+        for rows in records.chunks(1).chain(records.is_empty().then_some(&records[..])) {
+            let token = (self.random)();
+            let renew = |slots: &mut Slots| {
+                if let Some(slot) = slots.find(position) {
+                    *slot = Slot { token, limit_bytes: copy_bytes.max(MIN_LIMIT_BYTES), ..*slot };
+                }
+            };
+            if update(self.catalog, rows, &renew).await?.find(token).is_none() {
+                return Ok(None);
+            }
+            position = token;
+        }
+        Ok(Some(position))
+    }
+
+    /// Drops the copy's slots, except for the position that it has stored.
+    pub async fn keep_only(self, stored: Option<Position>) -> Result<(), Problem> {
+        update(self.catalog, &[], &|slots| self.drop_others(slots, stored)).await.map(drop)
+    }
+
+    fn drop_others(self, all: &mut Slots, kept: Option<Position>) {
+        all.slots.retain(|slot| slot.owner != self.owner || Some(slot.token) == kept);
+    }
+}

@@ -1,0 +1,58 @@
+//! What a back end reads from one snapshot for `Catalog::export_changes`. Pure.
+
+use std::{collections::HashSet, sync::Arc};
+
+use dulse_catalog::{Problem, Row};
+
+use crate::log::{self, SLOTS_KEY};
+
+const ROWS_PER_STEP: usize = 500;
+/// Bounds the memory. A key that changes again after so many others is exported twice.
+const MAX_RECENT_KEYS: usize = 50_000;
+
+/// The next read. All that it finds is exported.
+pub enum Step {
+    /// The first records up to [`log::END`]. Pass them to [`Walk::add_records`].
+    Records { from: String, limit: usize },
+    /// These rows. Pass each through [`Walk::exported`].
+    Rows(Vec<String>),
+}
+
+/// The steps of one export.
+pub struct Walk {
+    next_record: Option<String>,
+    unread: Vec<String>,
+    recent: HashSet<String>,
+}
+
+impl Walk {
+    pub fn since(segment: u64) -> Self {
+        let next_record = Some(log::segment_start(segment));
+        Self { next_record, unread: vec![SLOTS_KEY.to_owned()], recent: HashSet::new() }
+    }
+
+    /// None at the end.
+    pub fn next_step(&mut self) -> Option<Step> {
+        if self.unread.is_empty() {
+            return Some(Step::Records { from: self.next_record.take()?, limit: ROWS_PER_STEP });
+        }
+        Some(Step::Rows(self.unread.split_off(self.unread.len().saturating_sub(ROWS_PER_STEP))))
+    }
+
+    pub fn add_records(&mut self, records: &[(Arc<str>, Row)]) -> Result<(), Problem> {
+        if self.recent.len() > MAX_RECENT_KEYS {
+            self.recent.clear();
+        }
+        for (_, record) in records {
+            let keys = log::keys_of(&record.value)?.into_iter();
+            self.unread.extend(keys.filter(|key| self.recent.insert(key.clone())));
+        }
+        self.next_record = records.last().map(|(key, _)| format!("{key}\0"));
+        Ok(())
+    }
+
+    /// An absent row has revision 0.
+    pub fn exported(key: &str, row: Option<Row>) -> (Arc<str>, Row) {
+        (key.into(), row.unwrap_or_else(|| Row { revision: 0, value: Arc::default() }))
+    }
+}

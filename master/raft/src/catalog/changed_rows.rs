@@ -1,0 +1,58 @@
+//! The change log from a segment on, and the rows that it names, from one state.
+
+use std::io;
+
+use dulse_catalog_changes::{Step, Walk, log};
+
+use super::{
+    file::KeyedRow,
+    merge::{Merge, Window},
+    view::View,
+};
+
+pub(super) struct ChangedRows {
+    walk: Walk,
+    changed: Window,
+    view: View,
+    found: Vec<KeyedRow>,
+}
+
+impl ChangedRows {
+    pub(super) fn new(changed: Window, view: &View, segment: u64) -> Self {
+        Self { walk: Walk::since(segment), changed, view: view.clone(), found: Vec::new() }
+    }
+
+    pub(super) fn next(&mut self) -> io::Result<Option<KeyedRow>> {
+        while self.found.is_empty()
+            && let Some(step) = self.walk.next_step()
+        {
+            self.found = match step {
+                Step::Records { from, limit } => self.records(&from, limit)?,
+                Step::Rows(keys) => {
+                    keys.iter().map(|key| self.row(key)).collect::<io::Result<_>>()?
+                }
+            };
+        }
+        Ok(self.found.pop())
+    }
+
+    fn records(&mut self, from: &str, limit: usize) -> io::Result<Vec<KeyedRow>> {
+        let (mut rows, mut records) =
+            (Merge::new(self.changed.clone(), &self.view, from)?, Vec::new());
+        while records.len() < limit
+            && let Some(record) = rows.next()?.filter(|(key, _)| &**key < log::END)
+        {
+            records.push(record);
+        }
+        self.walk.add_records(&records).map_err(|problem| io::Error::other(problem.message))?;
+        Ok(records)
+    }
+
+    fn row(&self, key: &str) -> io::Result<KeyedRow> {
+        let row = match self.changed.binary_search_by(|(changed, _)| (**changed).cmp(key)) {
+            Ok(index) => self.changed[index].1.clone(),
+            Err(_) => self.view.row(key)?,
+        };
+        Ok(Walk::exported(key, row))
+    }
+}
