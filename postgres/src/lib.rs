@@ -11,6 +11,6 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
-pub use database::{Database, DatabaseUrl, PostgresCatalog};
+pub use database::{Database, DatabaseUrl, PostgresCatalog, test_database};
 pub use migration::{Backend, CatalogStatus, DatabaseContent, Migrated, Migration, Progress};
 pub use selection::SelectedCatalog;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use dulse_catalog::{Commit, Row, counter};
+use dulse_catalog_changes::log::{self, SEGMENT_KEY};
 
 use super::stored::{self, shard_key, stored_bound, stored_keys};
 
@@ -33,6 +34,8 @@ pub(super) struct Batch<'a> {
     pub(super) shard: u8,
     /// The revision of every row that the batch writes.
     pub(super) revision: u64,
+    /// Whether the schema has a change log.
+    pub(super) logs_changes: bool,
 }
 
 /// The new value of each stored row, in key order, so that transactions rarely deadlock.
@@ -74,6 +77,7 @@ impl Batch<'_> {
 
     fn reads_of<'a>(self, commits: impl Iterator<Item = &'a Commit>) -> Reads {
         let mut reads = Reads::default();
+        reads.keys.extend(self.logs_changes.then(|| SEGMENT_KEY.to_owned()));
         for commit in commits {
             reads.keys.extend(commit.expect.iter().flat_map(|(key, _)| stored_keys(key)));
             let added = commit
@@ -115,7 +119,21 @@ impl Batch<'_> {
             }
             outcomes.push(holds);
         }
+        if let Some(segment) = self.row(SEGMENT_KEY, &writes, found) {
+            let mut keys: Vec<&str> = writes.keys().map(|key| stored::owner_key(key)).collect();
+            keys.dedup();
+            let records = log::records(&segment.value, self.revision, &mut keys.into_iter());
+            writes.extend(records);
+        }
         (outcomes, writes)
+    }
+
+    /// Changes whenever one of the counter shards does to which the batch adds.
+    pub(super) fn shard_revision(self, found: &Found) -> u64 {
+        let suffix = shard_key("", self.shard);
+        let shards =
+            found.rows.iter().filter(|(key, _)| counter::is_counter(key) && key.ends_with(&suffix));
+        shards.fold(0, |sum, (_, row)| sum.wrapping_add(row.revision))
     }
 
     fn row(self, key: &str, writes: &Writes, found: &Found) -> Option<Row> {
@@ -182,7 +200,7 @@ mod tests {
             commit(&[("+n", 9)], &[], &[("lost", Some("x"))]),
             commit(&[("a", 0)], &[("b", "c")], &[("+n", Some("2"))]),
         ];
-        let batch = Batch { commits: &commits, shard: 3, revision: 99 };
+        let batch = Batch { commits: &commits, shard: 3, revision: 99, logs_changes: true };
         let reads = batch.reads();
         let row =
             |key: &str, revision, value: &str| (key.into(), Row { revision, value: value.into() });

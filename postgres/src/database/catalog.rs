@@ -15,12 +15,13 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{
     commit::{Committer, Outcome},
     connector::Reload,
     engine::Engine,
+    export::export,
     failure::{Failure, Retries, unavailable},
     pool::{NO_RESPONSE, Pool, with_timeout},
     protocol::Protocol,
@@ -33,6 +34,8 @@ pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
 
 /// The timeout for a call, including queueing and retries.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
+/// While a dump holds the table, each attempt blocks all gateways for a moment.
+const UPGRADE_RETRY_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 15 });
 /// The size limit of a commit's keys and values. It equals the masters' limit, so that every row can be migrated.
 const MAX_COMMIT_BYTES: usize = 128 << 10;
 /// The weight is the number of keys.
@@ -56,6 +59,12 @@ pub trait Database: Catalog {
     fn upgrade_schema<'a>(&'a self, _masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
+
+    /// Why the last upgrade of the schema failed, if it did.
+    #[doc(hidden)]
+    fn upgrade_error(&self) -> Option<Problem> {
+        None
+    }
 }
 
 /// The catalog in a table, with no check of which cluster owns it. Gateways use it through [`crate::SelectedCatalog`].
@@ -63,8 +72,8 @@ pub struct PostgresCatalog {
     pool: Pool,
     lookups: Batcher<Vec<String>, Result<Vec<Option<Row>>, Problem>>,
     commits: Batcher<Commit, Outcome>,
-    /// Held during an upgrade of the schema.
-    upgrading: Semaphore,
+    /// When the schema may be upgraded next. It is held during an upgrade.
+    next_upgrade: tokio::sync::Mutex<Instant>,
     /// The last upgrade error, so that a repeated one is logged only once.
     upgrade_error: Mutex<Option<Problem>>,
 }
@@ -107,33 +116,45 @@ impl PostgresCatalog {
             pool,
             lookups: Batcher::new(LOOKUP_LIMITS, &tasks, look_up),
             commits: Batcher::new(COMMIT_LIMITS, &tasks, apply),
-            upgrading: Semaphore::new(1),
+            next_upgrade: Instant::now().into(),
             upgrade_error: Mutex::default(),
         })
     }
 
-    async fn is_upgradable(&self) -> Result<bool, Failure> {
+    async fn kind(&self) -> Result<(Protocol, Engine), Failure> {
         let lease = self.pool.lease().await?;
         let kind = (lease.protocol, lease.engine);
-        lease.finish(Ok(kind == (Protocol::Serializable, Engine::Postgres)))
+        lease.finish(Ok(kind))
     }
 
     async fn upgrade(&self, masters: &dyn Catalog) -> Result<(), Problem> {
-        if !self.is_upgradable().await?
-            || masters.feature_level().await? < FeatureLevel::CONVERGENCE
-        {
+        let (from, engine) = self.kind().await?;
+        if from == Protocol::NEWEST || engine != Engine::Postgres {
+            return Ok(());
+        }
+        let to = Protocol::for_level(masters.feature_level().await?);
+        if to <= from {
             return Ok(());
         }
         let lease = self.pool.lease().await?;
-        let upgraded = with_timeout(schema::upgrade(&lease)).await;
+        let upgraded = with_timeout(schema::upgrade(&lease, from, to)).await;
         match lease.finish(upgraded) {
-            Ok(()) => tracing::info!("S3: the catalog's database now has schema version 2"),
+            Ok(()) => tracing::info!(
+                "S3: the catalog's database now has schema version {}",
+                to.schema_version()
+            ),
             // Another process upgraded it first.
             Err(Failure::SchemaChanged(_)) => {}
             Err(failure) => return Err(failure.into()),
         }
         self.pool.close_idle();
         Ok(())
+    }
+
+    /// Runs statements that need no tables.
+    pub(super) async fn execute(&self, sql: &str) -> Result<(), Failure> {
+        let connection = self.pool.connect().await?;
+        with_timeout(async { Ok(connection.execute(sql).await.map(drop)?) }).await
     }
 
     #[cfg(test)]
@@ -211,7 +232,15 @@ impl Catalog for PostgresCatalog {
     }
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
-        Box::pin(read::export(&self.pool))
+        self.export_changes(None)
+    }
+
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(within_limit(async { Ok(self.kind().await?.0.logs_changes()) }))
+    }
+
+    fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(export(&self.pool, since))
     }
 
     /// The minimum level for using a database. Only the masters know the actual one.
@@ -221,6 +250,10 @@ impl Catalog for PostgresCatalog {
 }
 
 impl Database for PostgresCatalog {
+    fn upgrade_error(&self) -> Option<Problem> {
+        self.upgrade_error.lock().clone()
+    }
+
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async {
             let (connection, mut retries) = (self.pool.connect().await?, Retries::default());
@@ -233,9 +266,15 @@ impl Database for PostgresCatalog {
 
     fn upgrade_schema<'a>(&'a self, masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
         Box::pin(async {
-            let Ok(_upgrading) = self.upgrading.try_acquire() else { return };
+            let is_due = |at: &Instant| *at <= Instant::now();
+            let Some(mut next) = self.next_upgrade.try_lock().ok().filter(|at| is_due(at)) else {
+                return;
+            };
             let error = self.upgrade(masters).await.err();
             let previous = std::mem::replace(&mut *self.upgrade_error.lock(), error.clone());
+            if error.is_some() && previous.is_some() {
+                *next = Instant::now() + UPGRADE_RETRY_INTERVAL;
+            }
             if let Some(error) = error.filter(|error| previous.as_ref() != Some(error)) {
                 tracing::warn!("S3: cannot upgrade the database's schema, and will retry: {error}");
             }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
 use super::{
-    batch::{Batch, Columns, Found, Reads},
+    batch::{Batch, Columns, Found, Reads, Writes},
     failure::{Failure, Retries, describe, unavailable},
     locked_write,
     pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, with_timeout},
@@ -34,8 +34,29 @@ pub(super) type Outcome = Result<CommitOutcome, Problem>;
 
 pub(super) struct Committer {
     pool: Pool,
-    /// The counter shard. It changes after each serialization failure, so that gateways settle on different ones.
+    /// The counter shard. It changes when another gateway uses it too, so that each settles on its own.
     shard: AtomicU8,
+}
+
+/// What the last attempt decided, before it wrote anything.
+#[derive(Default)]
+struct Decision {
+    /// Whether each commit's conditions held.
+    holds: Vec<bool>,
+    /// The shard, and [`Batch::shard_revision`].
+    shard: Option<(u8, u64)>,
+    /// Whether that shard had changed since the attempt before.
+    is_shard_shared: bool,
+}
+
+impl Decision {
+    fn make(&mut self, batch: Batch<'_>, reads: &Reads, found: &Found) -> Writes {
+        let ((holds, writes), revision) = (batch.decide(reads, found), batch.shard_revision(found));
+        self.holds = holds;
+        let earlier = self.shard.replace((batch.shard, revision));
+        self.is_shard_shared = earlier.is_some_and(|it| it.0 == batch.shard && it.1 != revision);
+        writes
+    }
 }
 
 impl Committer {
@@ -59,18 +80,13 @@ impl Committer {
     }
 
     async fn apply_together(&self, commits: &[Commit]) -> Vec<Outcome> {
-        let (mut retries, mut holds) = (Retries::default(), Vec::new());
+        let (mut retries, mut decision) = (Retries::default(), Decision::default());
         let problem = loop {
-            let shard = self.shard.load(Ordering::Relaxed);
-            let batch = Batch { commits, shard, revision: stored::new_revision() };
-            let Err(failure) = self.attempt(batch, &mut holds).await else {
+            let Err(failure) = self.attempt(commits, &mut decision).await else {
                 let outcome =
                     |holds| if holds { CommitOutcome::Committed } else { CommitOutcome::Conflict };
-                return holds.into_iter().map(outcome).map(Ok).collect();
+                return decision.holds.into_iter().map(outcome).map(Ok).collect();
             };
-            if matches!(failure, Failure::Serialization) {
-                self.shard.store(rand::random_range(0..SHARDS), Ordering::Relaxed);
-            }
             if let Err(problem) = retries.after(failure).await {
                 break problem;
             }
@@ -83,16 +99,26 @@ impl Committer {
             true => Ok(CommitOutcome::Unknown(problem.clone())),
             false => Err(unavailable("the connection was lost")),
         };
-        holds.into_iter().map(outcome).collect()
+        decision.holds.into_iter().map(outcome).collect()
     }
 
-    /// Sets `holds` to whether each commit's conditions held, before anything is written.
-    async fn attempt(&self, batch: Batch<'_>, holds: &mut Vec<bool>) -> Result<(), Failure> {
+    async fn attempt(&self, commits: &[Commit], decision: &mut Decision) -> Result<(), Failure> {
         let lease = self.pool.lease().await?;
-        let result = match lease.protocol {
-            Protocol::Serializable => attempt_serializable(&lease, batch, holds).await,
-            Protocol::Locking => attempt_locking(&lease, batch, holds).await,
+        let batch = Batch {
+            commits,
+            shard: self.shard.load(Ordering::Relaxed) % lease.protocol.shards(),
+            revision: stored::new_revision(),
+            logs_changes: lease.protocol.logs_changes(),
         };
+        let result = match lease.protocol {
+            Protocol::Serializable => attempt_serializable(&lease, batch, decision).await,
+            Protocol::Locking | Protocol::PrefixLocking => {
+                attempt_locking(&lease, batch, decision).await
+            }
+        };
+        if decision.is_shard_shared {
+            self.shard.store(rand::random_range(0..SHARDS), Ordering::Relaxed);
+        }
         lease.finish(result)
     }
 }
@@ -101,29 +127,27 @@ impl Committer {
 async fn attempt_locking(
     session: &Session,
     batch: Batch<'_>,
-    holds: &mut Vec<bool>,
+    decision: &mut Decision,
 ) -> Result<(), Failure> {
     let reads = batch.reads();
     let found = in_transaction(session, find(session, &reads)).await?;
-    let writes;
-    (*holds, writes) = batch.decide(&reads, &found);
+    let writes = decision.make(batch, &reads, &found);
     if writes.is_empty() {
         return Ok(());
     }
     let (begin, columns) = (begin(session), batch.columns(&writes));
-    let dependencies = (&batch.dependencies(holds), &found);
+    let dependencies = (&batch.dependencies(&decision.holds), &found);
     durably(session, locked_write::write(session, &begin, dependencies, &columns)).await
 }
 
 async fn attempt_serializable(
     session: &Session,
     batch: Batch<'_>,
-    holds: &mut Vec<bool>,
+    decision: &mut Decision,
 ) -> Result<(), Failure> {
     let reads = batch.reads();
     let found = with_timeout(begin_and_find(session, &reads)).await?;
-    let writes;
-    (*holds, writes) = batch.decide(&reads, &found);
+    let writes = decision.make(batch, &reads, &found);
     match durably(session, write_and_commit(session, &batch.columns(&writes))).await {
         Err(Failure::Unknown(cause)) if writes.is_empty() => Err(Failure::Connection(cause)),
         result => result,

@@ -7,21 +7,15 @@
 //!
 //! [`Protocol::Locking`]: super::protocol::Protocol::Locking
 
-use std::collections::BTreeMap;
-
-use dulse_catalog::checksum::row_checksum;
 use futures_util::{TryStreamExt, future::join3};
 use tokio_postgres::{Error, SimpleQueryMessage, error::Severity, types::Type};
 
 use super::{
     batch::{Columns, Found, Reads},
     failure::{Failure, describe},
+    locks::key_locks,
     session::{Parameter, Session, Unlogged, bounds_of},
 };
-
-/// By default the server has space for 64 locks per connection, and a gateway has several connections for its one
-/// writing transaction.
-const MAX_KEY_LOCKS: usize = 256;
 
 const STAGE: &str = "SELECT
     set_config('dulse.read_keys', $1::text, true) IS NULL,
@@ -64,14 +58,14 @@ const APPLY: &str = "WITH verified AS (
                 IS NOT NULL
         ) AS is_unchanged
     ), written AS (
-        INSERT INTO dulse_rows (key, revision, crc32c, value)
+        INSERT INTO dulse_rows (key, revision, {checksum}, value)
         SELECT k, (SELECT current_setting('dulse.revision')::int8), c, v FROM unnest(
             (SELECT current_setting('dulse.keys')::bytea[]),
             (SELECT current_setting('dulse.checksums')::int8[]),
             (SELECT current_setting('dulse.values')::bytea[])) AS w (k, c, v)
         WHERE (SELECT is_unchanged FROM verified)
         ON CONFLICT (key) DO UPDATE
-        SET revision = excluded.revision, crc32c = excluded.crc32c, value = excluded.value
+        SET revision = excluded.revision, {checksum} = excluded.{checksum}, value = excluded.value
     ), deleted AS (
         DELETE FROM dulse_rows
         WHERE key = ANY ((SELECT current_setting('dulse.deleted_keys'))::bytea[])
@@ -92,7 +86,7 @@ pub(super) async fn write(
         |key: &String| found.rows.get(key.as_str()).map_or(0, |row| row.revision.cast_signed());
     let read_revisions: Vec<i64> = reads.keys.iter().map(revision_of).collect();
     let ((lows, highs), values) = (bounds_of(&reads.ranges), Unlogged(&columns.values));
-    let locks = key_locks(reads, columns);
+    let locks = key_locks(session.protocol, reads, columns);
     let lock = if locks.is_some() { LOCK_KEYS } else { LOCK_ALL };
     let (lock_ids, are_exclusive): (Vec<i32>, Vec<bool>) = locks.into_iter().flatten().unzip();
     let parameters: [Parameter<'_>; 11] = [
@@ -126,28 +120,13 @@ pub(super) async fn write(
     }
 }
 
-/// Whether each advisory lock is exclusive, in an order that rules out deadlocks. `None` if the batch must exclude
-/// all others: no such lock covers a range, and the server's shared lock table is limited.
-fn key_locks(reads: &Reads, columns: &Columns<'_>) -> Option<BTreeMap<i32, bool>> {
-    let read = reads.keys.iter().map(|key| (key.as_bytes(), false));
-    let written = columns.keys.iter().chain(&columns.deleted_keys).map(|key| (*key, true));
-    let mut locks = BTreeMap::new();
-    locks.extend(read.chain(written).map(|(key, is_written)| (lock_id(key), is_written)));
-    (reads.ranges.is_empty() && locks.len() <= MAX_KEY_LOCKS).then_some(locks)
-}
-
-/// Part of the format: all gateways must agree on it. Keys that share an id merely wait for each other.
-fn lock_id(key: &[u8]) -> i32 {
-    row_checksum(key, 0, &[]).cast_signed()
-}
-
 /// Sets `is_unchanged` from the result of the statement before COMMIT.
 async fn apply(
     session: &Session,
     lock: &str,
     is_unchanged: &mut Option<bool>,
 ) -> Result<(), Error> {
-    let query = format!("{lock}; {APPLY}");
+    let query = format!("{lock}; {}", session.with_checksum_column(APPLY));
     let mut messages = std::pin::pin!(session.client.simple_query_raw(&query).await?);
     while let Some(message) = messages.try_next().await? {
         if let SimpleQueryMessage::Row(row) = message

@@ -1,38 +1,28 @@
-//! Lookups, scans and exports. A read sends its whole transaction at once, so it takes one round trip.
+//! Lookups and scans. A read sends its whole transaction at once, so it takes one round trip.
 
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
 };
 
-use dulse_catalog::{Export, Fold, Item, Page, Problem, Row, Scan, counter};
+use dulse_catalog::{Fold, Item, Page, Problem, Row, Scan, counter};
 use dulse_shared::wire::behind_all;
-use futures_util::{StreamExt, TryStreamExt, future::join3, stream};
+use futures_util::future::join3;
 
 use super::{
-    engine::Engine,
     failure::{Failure, Retries},
-    pool::{Lease, Pool, with_timeout},
-    protocol::Protocol,
+    pool::{Pool, with_timeout},
     session::{Rows, Session},
     stored::{self, SHARDS},
 };
 
-/// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
-const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
-/// An export may be idle in its transaction while it waits for its consumer.
-const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
-/// Sorts after every key that S3 writes.
-const END: &str = "\u{10ffff}\u{10ffff}";
-
 /// A full listing and one more row.
 const MAX_PAGE_ROWS: usize = 1_001;
-const EXPORT_ROWS: usize = 500;
 
 /// Consecutive rows of a range.
-struct Chunk {
-    rows: Rows,
-    is_last: bool,
+pub(super) struct Chunk {
+    pub(super) rows: Rows,
+    pub(super) is_last: bool,
 }
 
 /// The driver sends statements in the order in which they are first polled, so `read` must send all of its
@@ -125,7 +115,7 @@ fn fold_into(items: &mut Vec<Item>, chunk: Chunk, scan: &Scan) -> Option<String>
 }
 
 /// At most `wanted` rows, and at least one unless the range is empty. Rows that `fold` hides may be left out.
-async fn chunk(
+pub(super) async fn chunk(
     session: &Session,
     (from, to): (&str, &str),
     wanted: usize,
@@ -158,44 +148,4 @@ async fn chunk(
     let is_last = !is_cut && rows.len() <= wanted;
     rows.truncate(wanted);
     Ok(Chunk { rows, is_last })
-}
-
-pub(super) async fn export(pool: &Pool) -> Result<Export, Problem> {
-    let mut retries = Retries::default();
-    let (lease, first) = loop {
-        match begin_export(pool).await {
-            Ok(begun) => break begun,
-            Err(failure) => retries.after(failure).await?,
-        }
-    };
-    let chunks = stream::try_unfold(Some((lease, first)), |state| async move {
-        let Some((lease, Chunk { rows, is_last })) = state else { return Ok(None) };
-        let Some((last, _)) = rows.last().filter(|_| !is_last) else {
-            let ended =
-                with_timeout(async { Ok(lease.client.batch_execute("COMMIT").await?) }).await;
-            return lease.finish(ended).map(|()| Some((rows, None)));
-        };
-        let from = format!("{last}\0");
-        let next = with_timeout(chunk(&lease, (&from, END), EXPORT_ROWS, None, false)).await?;
-        Ok(Some((rows, Some((lease, next)))))
-    });
-    let chunks = chunks.map_err(Problem::from);
-    Ok(chunks.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten().boxed())
-}
-
-/// The first chunk fixes the snapshot.
-async fn begin_export(pool: &Pool) -> Result<(Lease, Chunk), Failure> {
-    let mut lease = pool.lease().await?;
-    lease.release_permit();
-    let mode = match (lease.protocol, lease.engine) {
-        // CockroachDB's reads never fail a writer, and need no such wait.
-        (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
-        (protocol, _) => protocol.read_mode(),
-    };
-    let first = with_timeout(async {
-        lease.client.batch_execute(&(lease.begin(mode) + ALLOW_PAUSES)).await?;
-        chunk(&lease, ("", END), EXPORT_ROWS, None, false).await
-    });
-    let first = first.await?;
-    Ok((lease, first))
 }

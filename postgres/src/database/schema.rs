@@ -1,4 +1,4 @@
-//! The tables, and their two versions. Each statement that creates them can be repeated, because several
+//! The tables, and their versions. Each statement that creates them can be repeated, because several
 //! gateways may run it, and because distributed engines change schemas outside of transactions.
 
 use dulse_catalog::Problem;
@@ -7,7 +7,6 @@ use tokio_postgres::{SimpleQueryMessage, error::SqlState};
 
 use super::{connection::Connection, engine::Engine, failure::Failure, protocol::Protocol};
 
-const NEWEST_VERSION: i64 = 2;
 const CREATE_VERSION_1: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS dulse_rows (
         key bytea NOT NULL,
@@ -19,12 +18,11 @@ const CREATE_VERSION_1: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS dulse_schema (version int8 PRIMARY KEY)",
     "INSERT INTO dulse_schema (version) VALUES (1) ON CONFLICT DO NOTHING",
 ];
-/// The rename waits for transactions that use the table and blocks new ones meanwhile, hence the short lock timeout.
-const UPGRADE_TO_VERSION_2: &str = "SET LOCAL lock_timeout = '250ms';
-    ALTER TABLE dulse_rows RENAME COLUMN checksum TO crc32c;
-    INSERT INTO dulse_schema (version) VALUES (2) ON CONFLICT DO NOTHING";
 const READ_VERSION: &str = "SELECT coalesce(max(version), 0) FROM dulse_schema";
 const READ_COLUMNS: &str = "SELECT * FROM dulse_rows LIMIT 0";
+const HAS_CITUS: &str = "SELECT count(to_regclass('pg_dist_partition'))";
+const COUNT_DISTRIBUTED: &str = "SELECT count(*) FROM pg_dist_partition
+    WHERE logicalrelid IN ('dulse_rows'::regclass, 'dulse_schema'::regclass)";
 /// YugabyteDB would otherwise hash the key, and could not scan a range. PostgreSQL has no such syntax.
 const RANGE_SHARDED: (&str, &str) = ("PRIMARY KEY (key)", "PRIMARY KEY (key ASC)");
 
@@ -52,18 +50,45 @@ pub(super) async fn create(connection: &Connection) -> Result<(), Failure> {
 pub(super) async fn protocol(connection: &Connection) -> Result<Protocol, Failure> {
     let messages = connection.execute(&format!("{READ_VERSION}; {READ_COLUMNS}")).await?;
     supported_version(&messages)?;
-    let is_renamed = messages.iter().any(|message| match message {
-        SimpleQueryMessage::RowDescription(columns) => {
-            columns.iter().any(|column| column.name() == Protocol::Locking.checksum_column())
-        }
-        _ => false,
-    });
-    Ok(if is_renamed { Protocol::Locking } else { Protocol::Serializable })
+    let has_column = |name: &str| {
+        messages.iter().any(|message| match message {
+            SimpleQueryMessage::RowDescription(columns) => {
+                columns.iter().any(|it| it.name() == name)
+            }
+            _ => false,
+        })
+    };
+    let found = Protocol::ALL.into_iter().find(|protocol| has_column(protocol.checksum_column()));
+    Ok(found.unwrap_or(Protocol::Serializable))
 }
 
-/// Changes from [`Protocol::Serializable`] to [`Protocol::Locking`], which older gateways cannot use.
-pub(super) async fn upgrade(connection: &Connection) -> Result<(), Failure> {
-    Ok(connection.execute(UPGRADE_TO_VERSION_2).await.map(drop)?)
+/// Changes to a newer protocol, which older gateways cannot use.
+///
+/// The rename waits for transactions that use the table and blocks new ones meanwhile, hence the short lock timeout.
+pub(super) async fn upgrade(
+    connection: &Connection,
+    from: Protocol,
+    to: Protocol,
+) -> Result<(), Failure> {
+    let (old, new, version) = (from.checksum_column(), to.checksum_column(), to.schema_version());
+    // Commits lock the tables in this order.
+    let statements = format!(
+        "SET LOCAL lock_timeout = '250ms';
+        INSERT INTO dulse_schema (version) SELECT generate_series(2, {version}) ON CONFLICT DO NOTHING;
+        ALTER TABLE dulse_rows RENAME COLUMN {old} TO {new}"
+    );
+    Ok(connection.execute(&statements).await.map(drop)?)
+}
+
+pub(super) async fn refuse_citus(connection: &Connection) -> Result<(), Failure> {
+    for query in [HAS_CITUS, COUNT_DISTRIBUTED] {
+        if first_number(&connection.execute(query).await?) == Some(0) {
+            return Ok(());
+        }
+    }
+    let message = "Citus distributes the catalog's tables, and has no snapshot across nodes, so requests could \
+                   miss or lose objects: call undistribute_table() on dulse_rows and dulse_schema";
+    Err(Failure::Final(Problem::new(Code::Conflict, message)))
 }
 
 /// The first value of the first row, unless it is NULL.
@@ -76,12 +101,13 @@ pub(super) fn first_number(messages: &[SimpleQueryMessage]) -> Option<i64> {
 }
 
 fn supported_version(messages: &[SimpleQueryMessage]) -> Result<i64, Failure> {
+    let newest = Protocol::NEWEST.schema_version();
     match first_number(messages).unwrap_or(0) {
-        version @ ..=NEWEST_VERSION => Ok(version),
+        version if version <= newest => Ok(version),
         version => Err(Failure::Final(Problem::new(
             Code::Conflict,
             format!(
-                "the database has schema version {version}, and this build supports {NEWEST_VERSION}: \
+                "the database has schema version {version}, and this build supports {newest}: \
                  upgrade dulse"
             ),
         ))),
@@ -89,7 +115,7 @@ fn supported_version(messages: &[SimpleQueryMessage]) -> Result<i64, Failure> {
 }
 
 pub(super) fn needs_postgres() -> Problem {
-    let message = "the database has schema version 2, which needs PostgreSQL itself: move the catalog to \
+    let message = "the database has schema version 2 or later, which needs PostgreSQL itself: move the catalog to \
                    another engine with `dulse s3 catalog migrate`, not with a dump";
     Problem::new(Code::Conflict, message)
 }

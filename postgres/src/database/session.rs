@@ -85,7 +85,9 @@ impl Session {
     pub(super) async fn start(mut connection: Connection) -> Result<Self, Failure> {
         let protocol = schema::protocol(&connection).await?;
         let engine = Engine::of(&connection.client).await?;
-        if protocol == Protocol::Locking && engine != Engine::Postgres {
+        if engine == Engine::Postgres {
+            schema::refuse_citus(&connection).await?;
+        } else if protocol != Protocol::Serializable {
             return Err(Failure::Final(schema::needs_postgres()));
         }
         let names = TUNING.map(|(name, _)| name);

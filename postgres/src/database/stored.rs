@@ -11,7 +11,7 @@ use dulse_shared::wire::Code;
 use super::failure::Failure;
 
 /// Part of the format: a read of a counter asks for all of them.
-pub(super) const SHARDS: u8 = 16;
+pub(super) const SHARDS: u8 = 64;
 
 pub(super) fn shard_key(key: &str, shard: u8) -> String {
     format!("{key}\0{shard:x}")

@@ -1,5 +1,7 @@
 //! The back end on the server that `DULSE_TEST_POSTGRES` names. Each test has a schema of its own there.
 
+mod concurrency;
+
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -24,9 +26,10 @@ use super::{
 };
 use crate::{Database, PostgresCatalog, SelectedCatalog};
 
-const FIXTURES: [&str; 2] = [
+const FIXTURES: [&str; 3] = [
     include_str!("../../../tests/fixtures/postgres-schema-1.sql"),
     include_str!("../../../tests/fixtures/postgres-schema-2.sql"),
+    include_str!("../../../tests/fixtures/postgres-schema-3.sql"),
 ];
 
 struct Schema {
@@ -40,7 +43,7 @@ struct Schema {
 impl Schema {
     /// Runs a test once for each version, in a schema without tables. A failure leaves the schema behind.
     async fn with(test: impl AsyncFn(&Self)) {
-        for version in [1, 2] {
+        for version in [1, 2, 3] {
             Self::with_version(version, &test).await;
         }
     }
@@ -76,8 +79,10 @@ impl Schema {
         for created in join_all(gateways.iter().map(Database::create_schema)).await {
             created.unwrap();
         }
-        if self.version == 2 {
-            gateways[0].upgrade_schema(&MemoryCatalog::default()).await;
+        let levels =
+            [FeatureLevel::PROTECTED_S3, FeatureLevel::CONVERGENCE, FeatureLevel::CHANGE_LOG];
+        for level in &levels[..self.version] {
+            gateways[0].upgrade_schema(&Masters(*level)).await;
         }
         gateways
     }
@@ -379,7 +384,7 @@ async fn the_schema_is_upgraded_at_its_feature_level_while_gateways_go_on() {
 #[tokio::test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 async fn a_gateway_that_stalls_anywhere_in_a_commit_holds_up_no_other() {
-    Schema::with_version(2, async |schema| {
+    Schema::with_version(3, async |schema| {
         let [other] = schema.gateways().await;
         let (link, stalling) = Link::to(&schema.url).await;
         let claim =
@@ -423,51 +428,6 @@ async fn a_listing_of_many_folders_is_one_transaction() {
         let folders: Vec<_> = (0..1_000).map(|n| (format!("o{n:04}/"), None)).collect();
         assert_eq!(listing(&gateway, scan).await, folders);
         assert_eq!(link.transactions.load(Ordering::Relaxed), 1);
-    })
-    .await;
-}
-
-/// The process that waits for the one with this id, once there is one.
-async fn blocked_by(schema: &Schema, pid: &str) -> String {
-    let query =
-        format!("SELECT pid FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))");
-    for _ in 0..500 {
-        if let Some(blocked) = schema.execute(&query).await {
-            return blocked;
-        }
-    }
-    panic!("nothing waits for process {pid}");
-}
-
-#[tokio::test]
-#[ignore = "needs DULSE_TEST_POSTGRES"]
-async fn a_commit_waits_for_those_that_conflict_with_it_and_for_no_other() {
-    Schema::with_version(2, async |schema| {
-        let [slow, other] = schema.gateways().await;
-        put(&other, "slow", "").await.unwrap();
-        let depending =
-            |key| Commit { expect: vec![("fence".to_owned(), 0)], ..writing(key, Some("")) };
-        let in_range =
-            Commit { expect_none: vec![("a".into(), "b".into())], ..writing("x", Some("")) };
-        for conflicting in [in_range, writing("fence", Some(""))] {
-            // A row lock holds the slow commit up after it has taken its own locks.
-            let blocker = schema.admin.connect().await;
-            let lock = blocker.begin("READ COMMITTED")
-                + "SELECT pg_backend_pid() FROM dulse_rows WHERE key = 'slow' FOR UPDATE";
-            let blocker_pid =
-                first_value(&blocker.client.simple_query(&lock).await.unwrap()).unwrap();
-            let meanwhile = async {
-                let slow_pid = blocked_by(schema, &blocker_pid).await;
-                assert_eq!(other.commit(&depending("quick")).await, Ok(CommitOutcome::Committed));
-                let release = async {
-                    blocked_by(schema, &slow_pid).await;
-                    blocker.client.batch_execute("COMMIT").await.unwrap();
-                };
-                join(other.commit(&conflicting), release).await.0
-            };
-            let outcomes = join(slow.commit(&depending("slow")), meanwhile).await;
-            assert_eq!(outcomes, (Ok(CommitOutcome::Committed), Ok(CommitOutcome::Committed)));
-        }
     })
     .await;
 }

@@ -1,0 +1,106 @@
+//! Streams all rows, or those that the change log names, from one snapshot.
+
+use dulse_catalog::{Export, Problem};
+use dulse_catalog_changes::{Step, Walk, log};
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{
+    engine::Engine,
+    failure::{Failure, Retries},
+    pool::{Lease, Pool, with_timeout},
+    protocol::Protocol,
+    read::{Chunk, chunk},
+    session::{Rows, Session},
+    stored,
+};
+
+/// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
+const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
+/// An export may be idle in its transaction while it waits for its consumer.
+const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
+/// Sorts after every key that S3 writes.
+const END: &str = "\u{10ffff}\u{10ffff}";
+const EXPORT_ROWS: usize = 500;
+
+/// What is left to read.
+enum Remainder {
+    RowsFrom(String),
+    Changes(Walk),
+    Nothing,
+}
+
+impl Remainder {
+    async fn read(&mut self, session: &Session) -> Result<Option<Rows>, Failure> {
+        match self {
+            Self::RowsFrom(from) => {
+                let Chunk { rows, is_last } =
+                    chunk(session, (from, END), EXPORT_ROWS, None, false).await?;
+                let last = rows.last().filter(|_| !is_last);
+                *self = last.map_or(Self::Nothing, |(key, _)| Self::RowsFrom(format!("{key}\0")));
+                Ok(Some(rows))
+            }
+            Self::Changes(walk) => read_changes(session, walk).await,
+            Self::Nothing => Ok(None),
+        }
+    }
+}
+
+async fn read_changes(session: &Session, walk: &mut Walk) -> Result<Option<Rows>, Failure> {
+    match walk.next_step() {
+        Some(Step::Records { from, limit }) => {
+            let records = session.range((&from, log::END), limit, None, false).await?;
+            walk.add_records(&records).map_err(Failure::Final)?;
+            Ok(Some(records))
+        }
+        Some(Step::Rows(keys)) => {
+            let stored: Vec<String> =
+                keys.iter().flat_map(|key| stored::stored_keys(key)).collect();
+            let found =
+                session.rows(&stored.iter().map(String::as_bytes).collect::<Vec<_>>()).await?;
+            let row = |key: &str| stored::assemble(key, |key| found.get(key).cloned());
+            Ok(Some(keys.iter().map(|key| Walk::exported(key, row(key))).collect()))
+        }
+        None => Ok(None),
+    }
+}
+
+pub(super) async fn export(pool: &Pool, since: Option<u64>) -> Result<Export, Problem> {
+    let mut retries = Retries::default();
+    let (lease, remainder, first) = loop {
+        match begin(pool, since).await {
+            Ok(begun) => break begun,
+            Err(failure) => retries.after(failure).await?,
+        }
+    };
+    let others = stream::try_unfold((lease, remainder), |(lease, mut remainder)| async move {
+        if let Some(rows) = with_timeout(remainder.read(&lease)).await? {
+            return Ok(Some((rows, (lease, remainder))));
+        }
+        let ended = with_timeout(async { Ok(lease.client.batch_execute("COMMIT").await?) }).await;
+        lease.finish(ended).map(|()| None)
+    });
+    let chunks = stream::iter(first.map(Ok)).chain(others).map_err(Problem::from);
+    Ok(chunks.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten().boxed())
+}
+
+/// The first read fixes the snapshot.
+async fn begin(
+    pool: &Pool,
+    since: Option<u64>,
+) -> Result<(Lease, Remainder, Option<Rows>), Failure> {
+    let mut lease = pool.lease().await?;
+    lease.release_permit();
+    let mode = match (lease.protocol, lease.engine) {
+        // CockroachDB's reads never fail a writer, and need no such wait.
+        (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
+        (protocol, _) => protocol.read_mode(),
+    };
+    let mut remainder =
+        since.map(Walk::since).map_or(Remainder::RowsFrom(String::new()), Remainder::Changes);
+    let first = with_timeout(async {
+        lease.client.batch_execute(&(lease.begin(mode) + ALLOW_PAUSES)).await?;
+        remainder.read(&lease).await
+    });
+    let first = first.await?;
+    Ok((lease, remainder, first))
+}

@@ -1,0 +1,74 @@
+//! Which advisory locks a batch takes. Part of the format: all gateways must agree on it. Pure.
+
+use std::collections::BTreeMap;
+
+use dulse_catalog::checksum::row_checksum;
+
+use super::{
+    batch::{Columns, Reads},
+    protocol::Protocol,
+};
+
+/// By default the server has space for 64 locks per connection, and a gateway has several connections for its one
+/// writing transaction.
+const MAX_KEY_LOCKS: usize = 256;
+
+/// Whether each advisory lock is exclusive, in an order that rules out deadlocks. `None` if the batch must exclude
+/// all others: no such lock covers one of its ranges, or they are too many.
+pub(super) fn key_locks(
+    protocol: Protocol,
+    reads: &Reads,
+    columns: &Columns<'_>,
+) -> Option<BTreeMap<i32, bool>> {
+    let mut locks = BTreeMap::new();
+    for (from, to) in &reads.ranges {
+        let prefix = common_prefix(protocol, from.as_bytes())?;
+        if to.as_bytes() > &[prefix, b"\x01"].concat()[..] {
+            return None;
+        }
+        locks.insert(lock_id(prefix), false);
+    }
+    let read = reads.keys.iter().map(|key| (key.as_bytes(), false));
+    let written = columns.keys.iter().chain(&columns.deleted_keys).map(|key| (*key, true));
+    for (key, is_written) in read.chain(written) {
+        locks.insert(lock_id(common_prefix(protocol, key).unwrap_or(key)), is_written);
+    }
+    (locks.len() <= MAX_KEY_LOCKS).then_some(locks)
+}
+
+/// What precedes a key's second NUL. All versions of an object have it in common, and share its lock.
+fn common_prefix(protocol: Protocol, key: &[u8]) -> Option<&[u8]> {
+    let (end, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
+    key.get(..end).filter(|_| protocol == Protocol::PrefixLocking)
+}
+
+/// Keys that share an id merely wait for each other.
+fn lock_id(key: &[u8]) -> i32 {
+    row_checksum(key, 0, &[]).cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gap(protocol: Protocol, from: &str, to: &str) -> Option<BTreeMap<i32, bool>> {
+        let reads = Reads { ranges: vec![(from.to_owned(), to.to_owned())], ..Reads::default() };
+        key_locks(protocol, &reads, &Columns::default())
+    }
+
+    #[test]
+    fn only_a_gap_among_the_versions_of_one_key_shares_the_lock_of_their_writers() {
+        let (protocol, id) = (Protocol::PrefixLocking, lock_id(b"vb\0k"));
+        let version = Columns { keys: vec![b"vb\0k\0ff"], ..Columns::default() };
+        assert_eq!(key_locks(protocol, &Reads::default(), &version), Some([(id, true)].into()));
+        for (from, to) in [("vb\0k\0", "vb\0k\u{1}"), ("vb\0k\0a\0", "vb\0k\0f")] {
+            assert_eq!(gap(protocol, from, to), Some([(id, false)].into()));
+            assert_eq!(gap(Protocol::Locking, from, to), None);
+        }
+        for (from, to) in
+            [("vb\0", "vb\0k\0f"), ("vb\0k\0", "vb\0k\u{1}\0"), ("vb\0k\0", "vb\u{1}")]
+        {
+            assert_eq!(gap(protocol, from, to), None);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Which commits wait for each other, what the two-client checks find, and the change log under concurrent commits.
+
+use std::{collections::BTreeMap, future::pending};
+
+use dulse_catalog_changes::Reader;
+use futures_util::FutureExt;
+
+use super::*;
+use crate::test_database;
+
+/// The process that waits for the one with this id, once there is one.
+async fn blocked_by(schema: &Schema, pid: &str) -> String {
+    let query =
+        format!("SELECT pid FROM pg_stat_activity WHERE {pid} = ANY (pg_blocking_pids(pid))");
+    for _ in 0..500 {
+        if let Some(blocked) = schema.execute(&query).await {
+            return blocked;
+        }
+    }
+    panic!("nothing waits for process {pid}");
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_commit_waits_for_those_that_conflict_with_it_and_for_no_other() {
+    Schema::with_version(3, async |schema| {
+        let [slow, other] = schema.gateways().await;
+        put(&other, "slow", "").await.unwrap();
+        let depending = |key| Commit {
+            expect: vec![("fence".to_owned(), 0)],
+            expect_none: vec![(format!("vb\0{key}\0"), format!("vb\0{key}\0z"))],
+            ..writing(key, Some(""))
+        };
+        let in_range =
+            Commit { expect_none: vec![("a".into(), "b".into())], ..writing("x", Some("")) };
+        for conflicting in [in_range, writing("vb\0slow\0z", Some("")), writing("fence", Some(""))]
+        {
+            // A row lock holds the slow commit up after it has taken its own locks.
+            let blocker = schema.admin.connect().await;
+            let lock = blocker.begin("READ COMMITTED")
+                + "SELECT pg_backend_pid() FROM dulse_rows WHERE key = 'slow' FOR UPDATE";
+            let blocker_pid =
+                first_value(&blocker.client.simple_query(&lock).await.unwrap()).unwrap();
+            let meanwhile = async {
+                let slow_pid = blocked_by(schema, &blocker_pid).await;
+                assert_eq!(other.commit(&depending("quick")).await, Ok(CommitOutcome::Committed));
+                let release = async {
+                    blocked_by(schema, &slow_pid).await;
+                    blocker.client.batch_execute("COMMIT").await.unwrap();
+                };
+                join(other.commit(&conflicting), release).await.0
+            };
+            let outcomes = join(slow.commit(&depending("slow")), meanwhile).await;
+            assert_eq!(outcomes, (Ok(CommitOutcome::Committed), Ok(CommitOutcome::Committed)));
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn the_two_client_checks_pass_only_with_locks() {
+    Schema::with_version(3, async |schema| {
+        let mut results = Vec::new();
+        let mut report = |_: &str, result| results.push(result);
+        test_database(schema.url.parse().unwrap(), &mut report, pending()).await.unwrap();
+        assert_eq!(results, vec![Ok(()); 5]);
+
+        schema.gateways::<1>().await;
+        // These hide PostgreSQL's own, which come later in the search path. The trigger makes commits overlap.
+        schema
+            .execute(
+                "CREATE FUNCTION pg_advisory_xact_lock(int4, int4) RETURNS int4 RETURN 0;
+            CREATE FUNCTION pg_advisory_xact_lock_shared(int4, int4) RETURNS int4 RETURN 0;
+            CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql
+                AS 'BEGIN PERFORM pg_sleep(0.02); RETURN NULL; END';
+            CREATE TRIGGER linger AFTER INSERT ON dulse_rows EXECUTE FUNCTION linger()",
+            )
+            .await;
+        let url = format!("{},pg_catalog", schema.url);
+        let [one, other] = [(); 2].map(|()| PostgresCatalog::new(url.parse().unwrap()).unwrap());
+        for (name, check) in conformance::two_client_checks([&one, &other]).drain(1..3) {
+            assert!(std::panic::AssertUnwindSafe(check).catch_unwind().await.is_err(), "{name}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_table_that_citus_distributes_is_refused() {
+    Schema::with_version(1, async |schema| {
+        schema.gateways::<1>().await;
+        schema.execute("CREATE TABLE pg_dist_partition (logicalrelid regclass)").await;
+        schema.connect().get(&[]).await.unwrap();
+        schema.execute("INSERT INTO pg_dist_partition VALUES ('dulse_rows')").await;
+        assert!(schema.connect().get(&[]).await.unwrap_err().message.contains("Citus distributes"));
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn each_increment_is_one_state_while_gateways_commit() {
+    Schema::with_version(3, async |schema| {
+        let [backup, writers @ ..] = schema.gateways::<4>().await;
+        let reader = Reader { catalog: &backup, owner: 1, random: &rand::random::<u64> };
+        let is_done = AtomicBool::new(false);
+        let write = async |(id, gateway): (usize, &PostgresCatalog)| {
+            for n in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                let mut commit = writing(&format!("o{id}/{}", n / 2), (n % 4 != 1).then_some(""));
+                commit
+                    .rows
+                    .push(("+objects".to_owned(), Some(["1", "-1", "1", "0"][n % 4].into())));
+                assert_eq!(gateway.commit(&commit).await, Ok(CommitOutcome::Committed));
+            }
+        };
+        put(&backup, "+objects", "0").await.unwrap();
+        let follow = async {
+            let (mut copy, mut position) = (BTreeMap::new(), None);
+            for run in 0..30 {
+                let cut = reader.cut(position, 0).await.unwrap();
+                assert_eq!(cut.is_incremental(), run > 0);
+                let mut snapshot = reader.read(cut).await.unwrap();
+                while let Some((key, value)) = snapshot.next_change().await.unwrap() {
+                    copy.insert(key, value);
+                }
+                position = reader.confirm(snapshot, 0).await.unwrap();
+                dulse_catalog_changes::trim(&backup).await.unwrap();
+                let objects = copy.values().flatten().count() - 1;
+                assert_eq!(copy["+objects"], Some(objects.to_string().into()), "run {run}");
+            }
+            is_done.store(true, Ordering::Relaxed);
+            assert!(copy.len() > 10);
+        };
+        join(join_all(writers.iter().enumerate().map(write)), follow).await;
+    })
+    .await;
+}
