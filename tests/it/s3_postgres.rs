@@ -92,7 +92,7 @@ fn an_unreachable_database_gives_503_and_a_finding_while_files_are_served() {
 
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-fn a_catalog_migrates_there_and_back_and_gateways_of_the_other_back_end_are_refused() {
+fn a_catalog_migrates_there_and_back_and_only_gateways_with_the_url_follow() {
     let (dir, url) = (tempfile::tempdir().unwrap(), new_schema());
     let mut running = server(NO_URL).dir(dir.path()).start();
     caller(&running, NO_URL).put("/bucket", Vec::new());
@@ -106,11 +106,16 @@ fn a_catalog_migrates_there_and_back_and_gateways_of_the_other_back_end_are_refu
         let before = caller(&running, from_url);
         before.put(&format!("/bucket/{to}"), to.into());
         stored.push(to);
-        assert!(s3(&running, to_url, "keys", 1).contains("--catalog-url"));
+        s3(&running, to_url, "keys", i32::from(to_url == NO_URL));
         let migrated = s3(&running, &url, &format!("catalog migrate --to {to}"), 0);
         assert!(migrated.contains("digest"), "{migrated}");
-        assert_eq!(before.get(&format!("/bucket/{to}")).status, 503);
-        await_finding(&running, "S3_CATALOG_REFUSED", true);
+        if from_url == NO_URL {
+            assert_eq!(before.get(&format!("/bucket/{to}")).status, 503);
+            await_finding(&running, "S3_CATALOG_REFUSED", true);
+        } else {
+            before.put("/bucket/followed", "followed".into());
+            stored.push("followed");
+        }
         assert!(running.terminate().success());
 
         running = server(to_url).dir(dir.path()).start();

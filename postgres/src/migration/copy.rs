@@ -1,23 +1,27 @@
-//! Makes a target's rows equal to those of a source that does not change, a key range at a time.
+//! Compares a target with its source, a key range at a time, and writes to it.
 //!
-//! Every write depends on the target's placement and can be repeated, so one that is late or whose outcome is
-//! unknown does no harm.
+//! Every write depends on the target's placement and cursor, and can be repeated. So one that is late or whose outcome
+//! is unknown does no harm, provided that the cursor is saved between two different writes of a key.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_catalog::{Catalog, CommitOutcome, Item, Problem, Scan, counter, placement::Placement};
-use dulse_shared::{backoff::Backoff, wire::Code};
-use futures_util::{Stream, TryStreamExt, stream};
+use dulse_catalog_changes::Change;
+use dulse_shared::{backoff::Backoff, clock::Clock, wire::Code};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 
-use crate::selection::{Recorded, is_local};
+use crate::selection::{CURSOR_KEY, Recorded, is_local};
 
-const PAGE_ROWS: usize = 1_000;
+pub(super) const PAGE_ROWS: usize = 1_000;
 /// Three quarters of the commit size limit.
 const COMMIT_BYTES: usize = 96 << 10;
 const CONCURRENT_PAGES: usize = 4;
 /// Enough attempts to outlast a leader election.
-const BACKOFF: Backoff = Backoff::constant(9, Duration::from_millis(500));
-const END: &str = "\u{10ffff}";
+pub(super) const BACKOFF: Backoff = Backoff::constant(9, Duration::from_millis(500));
+pub(super) const END: &str = "\u{10ffff}";
 
 type Write = (String, Option<Arc<str>>);
 
@@ -28,17 +32,22 @@ struct Range {
     rows: Rows,
 }
 
-/// A range that is equal on both sides.
-pub(super) struct Copied {
+/// A range that was compared.
+#[derive(Default)]
+pub(super) struct Compared {
     /// Where the next range begins.
     pub(super) next: String,
     pub(super) rows: u64,
+    pub(super) bytes: u64,
+    /// The rows that differed, and were left so.
+    pub(super) differing: Vec<Arc<str>>,
 }
 
-impl Copied {
-    pub(super) fn is_last(&self) -> bool {
-        self.next == END
-    }
+/// What to do about rows that differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    Copy,
+    Verify,
 }
 
 /// A back end that may be written while its placement row is unchanged.
@@ -46,68 +55,92 @@ impl Copied {
 pub(super) struct Target<'a> {
     pub(super) catalog: &'a dyn Catalog,
     pub(super) placement: Recorded,
+    pub(super) cursor_revision: Option<u64>,
 }
 
 impl<'a> Target<'a> {
+    pub(super) fn new(catalog: &'a dyn Catalog, placement: Recorded) -> Self {
+        Self { catalog, placement, cursor_revision: None }
+    }
+
+    pub(super) fn admitted(self) -> (&'a dyn Catalog, Recorded) {
+        (self.catalog, self.placement)
+    }
+
     /// Replaces the placement row and writes `rows`, unless that row has changed.
     pub(super) async fn change(self, to: Placement, rows: Vec<Write>) -> Result<Self, Problem> {
         Ok(Self { placement: self.placement.change(self.catalog, to, rows).await?, ..self })
     }
 
-    /// Copies the rows from a key on, and yields the ranges in order.
-    pub(super) fn copy_from(
+    /// Compares ranges from a key on, and yields them in order. It begins none but the first after `duration`.
+    pub(super) fn compare_from(
         self,
         source: &'a dyn Catalog,
-        from: String,
-    ) -> impl Stream<Item = Result<Copied, Problem>> + 'a {
+        (from, duration): (String, Duration),
+        pass: Pass,
+    ) -> BoxStream<'a, Result<Compared, Problem>> {
+        let begun = Clock::System.boot();
         let ranges = stream::try_unfold(Some(from), move |from| async move {
             let Some(from) = from else { return Ok(None) };
             let (rows, next) = page(source, &from, END).await?;
             let to = next.clone().unwrap_or_else(|| END.to_owned());
-            Ok(Some((Range { from, to, rows }, next)))
+            Ok(Some((
+                Range { from, to, rows },
+                next.filter(|_| Clock::System.since(begun) < duration),
+            )))
         });
-        ranges.map_ok(move |range| self.equalize(range)).try_buffered(CONCURRENT_PAGES)
+        ranges.map_ok(move |range| self.compare(range, pass)).try_buffered(CONCURRENT_PAGES).boxed()
     }
 
     /// Deletes up to one page of rows, starting at `from`. Returns their number and the key at which to continue.
     pub(super) async fn delete_page(self, from: &str) -> Result<(u64, Option<String>), Problem> {
         let (rows, next) = page(self.catalog, from, END).await?;
-        self.write_all(rows.keys().map(|key| vec![(key.to_string(), None)])).await?;
+        self.apply(&rows.keys().map(|key| (key.clone(), None)).collect::<Vec<_>>()).await?;
         Ok((rows.len() as u64, next))
     }
 
     /// The target may have rows from an earlier attempt, or from when it was last current.
-    async fn equalize(self, Range { from, to, mut rows }: Range) -> Result<Copied, Problem> {
-        let (count, mut next) = (rows.len() as u64, Some(from));
+    async fn compare(
+        self,
+        Range { from, to, mut rows }: Range,
+        pass: Pass,
+    ) -> Result<Compared, Problem> {
+        let bytes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
+        let mut compared =
+            Compared { next: to, rows: rows.len() as u64, bytes, differing: Vec::new() };
+        let mut next = Some(from);
         while let Some(from) = next {
-            let (existing, stale);
-            (existing, next) = page(self.catalog, &from, &to).await?;
-            stale = existing.keys().filter(|key| !rows.contains_key(*key));
-            self.write_all(stale.map(|key| vec![(key.to_string(), None)]).collect::<Vec<_>>())
-                .await?;
+            let existing;
+            (existing, next) = page(self.catalog, &from, &compared.next).await?;
+            let stale = existing.keys().filter(|key| !rows.contains_key(*key));
+            let mut changes: Vec<Change> = stale.map(|key| (key.clone(), None)).collect();
             rows.retain(|key, value| existing.get(key) != Some(value));
+            if next.is_none() {
+                changes.extend(
+                    std::mem::take(&mut rows).into_iter().map(|(key, value)| (key, Some(value))),
+                );
+            }
+            match pass {
+                Pass::Copy => self.apply(&changes).await?,
+                Pass::Verify => compared.differing.extend(changes.into_iter().map(|(key, _)| key)),
+            }
         }
-        let replace = |(key, value): (Arc<str>, Arc<str>)| {
-            // A write to a counter would be added to it.
-            let reset = counter::is_counter(&key).then(|| (key.to_string(), None));
-            reset.into_iter().chain([(key.to_string(), Some(value))]).collect()
-        };
-        self.write_all(rows.into_iter().map(replace).collect::<Vec<_>>()).await?;
-        Ok(Copied { next: to, rows: count })
+        Ok(compared)
     }
 
-    /// The writes of each change go into the same commit.
-    async fn write_all(self, changes: impl IntoIterator<Item = Vec<Write>>) -> Result<(), Problem> {
+    pub(super) async fn apply(self, changes: &[Change]) -> Result<(), Problem> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        for change in changes {
-            let size = |(key, value): &Write| key.len() + value.as_deref().map_or(0, str::len);
-            let size: usize = change.iter().map(size).sum();
+        for (key, value) in changes {
+            // A write to a counter would be added to it.
+            let reset = counter::is_counter(key).then(|| (key.to_string(), None));
+            let size = key.len() * (1 + usize::from(reset.is_some()))
+                + value.as_deref().map_or(0, str::len);
             if bytes + size > COMMIT_BYTES || batch.len() >= PAGE_ROWS {
                 self.write(std::mem::take(&mut batch)).await?;
                 bytes = 0;
             }
             bytes += size;
-            batch.extend(change);
+            batch.extend(reset.into_iter().chain([(key.to_string(), value.clone())]));
         }
         self.write(batch).await
     }
@@ -116,7 +149,10 @@ impl<'a> Target<'a> {
         if rows.is_empty() {
             return Ok(());
         }
-        let commit = self.placement.guarding(rows);
+        let mut commit = self.placement.guarding(rows);
+        commit
+            .expect
+            .extend(self.cursor_revision.map(|revision| (CURSOR_KEY.to_owned(), revision)));
         let attempt = || async {
             match self.catalog.commit(&commit).await? {
                 CommitOutcome::Unknown(problem) => Err(problem),
@@ -125,12 +161,21 @@ impl<'a> Target<'a> {
         };
         match with_retries(attempt).await? {
             CommitOutcome::Committed => Ok(()),
-            _ => Err(Problem::new(
-                Code::Conflict,
-                "another command changed the catalog's placement: see `dulse s3 catalog status`",
-            )),
+            _ => Err(superseded()),
         }
     }
+}
+
+pub(super) fn superseded() -> Problem {
+    Problem::new(
+        Code::Conflict,
+        "another command has changed the catalog's placement or taken over its migration: see `dulse s3 catalog \
+         status`",
+    )
+}
+
+pub(super) fn is_transient(problem: &Problem) -> bool {
+    problem.code.status() >= 500 && problem.code != Code::Corrupt
 }
 
 type Rows = BTreeMap<Arc<str>, Arc<str>>;
@@ -151,13 +196,13 @@ async fn page(
     Ok((rows.collect(), page.next))
 }
 
-async fn with_retries<T, F>(attempt: impl Fn() -> F) -> Result<T, Problem>
+pub(super) async fn with_retries<T, F>(attempt: impl Fn() -> F) -> Result<T, Problem>
 where
     F: Future<Output = Result<T, Problem>>,
 {
     for pause in BACKOFF {
         match attempt().await {
-            Err(problem) if problem.code.status() >= 500 && problem.code != Code::Corrupt => {
+            Err(problem) if is_transient(&problem) => {
                 tracing::warn!("{problem}; retrying");
                 tokio::time::sleep(pause).await;
             }

@@ -3,16 +3,21 @@
 use dulse_catalog::{
     Problem,
     lineage::{LINK_KEY, marker_row},
-    placement::{Placement, State},
+    placement::{MIGRATION_KEY, Placement, State},
 };
+use dulse_catalog_changes::{drop_all_slots, trim};
 use dulse_shared::{clock::Clock, wire::OUTDATED_KEY};
 use serde::Serialize;
 
 use super::{
     copy::Target,
-    steps::{Backend, Migration, PROGRESS_INTERVAL, Progress, refused, resumable},
+    progress::{PROGRESS_INTERVAL, Progress},
+    steps::{Backend, Migration, refused},
+    transfer::log_reader,
 };
-use crate::selection::{EPOCH_KEY, Recorded, is_marked, require_feature_level};
+use crate::selection::{
+    EPOCH_KEY, Recorded, is_marked, is_online, require_feature_level, resumable,
+};
 
 /// Where a cluster's catalog is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -23,6 +28,8 @@ pub struct CatalogStatus {
     pub current: Backend,
     /// The target of an unfinished migration.
     pub migrating_to: Option<Backend>,
+    /// Whether that migration pauses writes. None if only the database could tell, and none was given.
+    pub is_paused: Option<bool>,
     /// What the given database has. None if none was given.
     pub database: Option<DatabaseContent>,
     /// Whether that database saw a history that the masters lack: they are a clone, or were rolled back.
@@ -54,8 +61,13 @@ impl Migration {
             migrating_to: match masters.state() {
                 Some(State::Frozen) => Some(Backend::Postgres),
                 Some(State::Receiving) => Some(Backend::Embedded),
+                Some(State::Current) if is_online(&*self.masters).await? => Some(Backend::Postgres),
                 _ => None,
             },
+            is_paused: masters
+                .database_in_use()
+                .is_none()
+                .then(|| masters.state() == Some(State::Frozen)),
             database: None,
             has_diverged: false,
         };
@@ -76,6 +88,8 @@ impl Migration {
             } else if now.database_in_use() == Some(State::Frozen) {
                 status.migrating_to = Some(Backend::Embedded);
             }
+            let is_writable = now.database_in_use() == Some(State::Current);
+            status.is_paused.get_or_insert(status.migrating_to.is_some() && !is_writable);
         }
         Ok(status)
     }
@@ -85,12 +99,12 @@ impl Migration {
         let masters = Recorded::read(&*self.masters).await?;
         if masters.database_in_use().is_none() {
             // Avoid the database: its failure may be the reason for the abort.
-            let is_frozen = masters.state() == Some(State::Frozen);
-            if is_frozen {
-                set_state(Target { catalog: &*self.masters, placement: masters }, State::Current)
-                    .await?;
+            let is_source =
+                masters.state() == Some(State::Frozen) || is_online(&*self.masters).await?;
+            if is_source {
+                set_state(Target::new(&*self.masters, masters), State::Current).await?;
             }
-            return Ok(is_frozen);
+            return Ok(is_source);
         }
         let now = self.placements().await?;
         if !now.database_in_use().is_some_and(State::is_authoritative) {
@@ -129,7 +143,8 @@ impl Migration {
                 .filter(|it| !it.state.is_authoritative())
                 .ok_or_else(is_current)?;
             let current = Placement { state: State::Current, migration: 0, ..placement };
-            return recorded.change(masters, current, vec![marker_row(), no_epoch]).await.map(drop);
+            let rows = vec![marker_row(), no_epoch, (MIGRATION_KEY.to_owned(), None)];
+            return recorded.change(masters, current, rows).await.map(drop);
         }
         let (now, database) = (self.placements().await?, self.database()?);
         if now.database_in_use().is_some_and(State::is_authoritative)
@@ -163,6 +178,11 @@ impl Migration {
         self.backends(now)?.require_owner().await?;
         // This read makes the masters check for a rollback against the volume servers, or fail.
         self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
+        if resumable(now.masters, now.database) {
+            return Err(refused(
+                "a migration is unfinished: finish or --abort it before you prune",
+            ));
+        }
         let (masters, database) = self.targets(now)?;
         let (current, retired) = match (now.masters.state(), now.database.state()) {
             (Some(State::Retired), _) if now.database_in_use() == Some(State::Current) => {
@@ -192,6 +212,8 @@ impl Migration {
         if retired.placement.state() == Some(State::Receiving) {
             retired = set_state(retired, State::Retired).await?;
         }
+        // No migration may copy from it any more.
+        retired.write(vec![(MIGRATION_KEY.to_owned(), None)]).await?;
         let (mut deleted, mut next, mut reported_at) =
             (0, Some(String::new()), Clock::System.boot());
         while let Some(from) = next {
@@ -203,13 +225,14 @@ impl Migration {
                 reported_at = Clock::System.boot();
             }
         }
-        Ok(deleted)
+        drop_all_slots(retired.catalog).await?;
+        trim(retired.catalog).await.map(|()| deleted)
     }
 }
 
 /// Also ends the back end's part in a migration, whose later commits then conflict.
 async fn set_state(target: Target<'_>, state: State) -> Result<Target<'_>, Problem> {
-    let placement =
-        target.placement.placement.ok_or_else(|| refused("the catalog has no placement"))?;
-    target.change(Placement { state, migration: 0, ..placement }, Vec::new()).await
+    let placement = Placement { migration: 0, ..target.placement.in_state(state)? };
+    let target = target.change(placement, vec![(MIGRATION_KEY.to_owned(), None)]).await?;
+    log_reader(target.catalog).keep_only(None).await.map(|()| target)
 }

@@ -2,19 +2,22 @@
 //!
 //! ```text
 //! step        source    target
-//! begin       current   receiving
-//! freeze      frozen    receiving   copy, then compare digests; an abort makes the source current
+//! begin       current   receiving   copy and compare all rows, and follow the change log
+//! freeze      frozen    receiving   apply the last changes; a thaw makes the source current again
 //! retire      retired   receiving
 //! activate    retired   current
 //! ```
 //!
 //! Each step is a conditional commit to one placement row, so at most one back end ever serves, and the two
-//! rows say where an interrupted run continues.
+//! rows say where an interrupted run continues. A source without a change log is frozen from the beginning.
 
 mod copy;
 mod digest;
 mod maintenance;
+mod progress;
 mod steps;
+mod transfer;
 
 pub use maintenance::{CatalogStatus, DatabaseContent};
-pub use steps::{Backend, Migrated, Migration, Progress};
+pub use progress::{Migrated, Progress};
+pub use steps::{Backend, Migration};

@@ -1,35 +1,34 @@
 //! The steps of a migration, and where an interrupted one continues.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{fmt, sync::Arc};
 
 use dulse_catalog::{
     Catalog, Problem,
-    lineage::marker_row,
-    placement::{Placement, State},
+    placement::{MIGRATION_KEY, Placement, State},
 };
-use dulse_shared::{clock::Clock, id::ClusterId, wire::Code};
-use futures_util::{
-    TryStreamExt,
-    future::{BoxFuture, try_join},
-};
-use serde::{Deserialize, Serialize};
+use dulse_catalog_changes::{log, trim};
+use dulse_shared::{id::ClusterId, wire::Code};
+use futures_util::future::BoxFuture;
+use serde::Serialize;
 
-use super::{copy::Target, digest::digest};
+use super::{
+    copy::Target,
+    digest::digest,
+    progress::{Migrated, Progress},
+    transfer::Transfer,
+};
 use crate::{
     Database,
     selection::{
-        Backends, EPOCH_KEY, Recorded, is_empty, is_foreign, is_marked, require_feature_level,
+        Backends, CURSOR_KEY, EPOCH_KEY, Recorded, activate, complete_at, is_empty, is_foreign,
+        is_online, require_feature_level, resumable, thaw,
     },
 };
 
-/// The row in the target that records the progress of the copy.
-const CURSOR_KEY: &str = "#cursor";
-/// The interval for reporting progress and saving the cursor.
-pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Each may hold up writes for several seconds.
+const MAX_PAUSES: usize = 3;
+const OTHER_DIRECTION: &str =
+    "a migration in the other direction is unfinished: finish or --abort it";
 
 /// Where a catalog is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -47,61 +46,6 @@ impl fmt::Display for Backend {
             Self::Embedded => "the embedded catalog",
             Self::Postgres => "PostgreSQL",
         })
-    }
-}
-
-/// The number of rows that a command has processed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Progress {
-    /// Rows that an earlier run copied.
-    Resumed(u64),
-    /// Rows copied to the target so far.
-    Copied(u64),
-    /// Rows included in the target's digest so far.
-    Verified(u64),
-    /// Rows deleted from the retired back end so far.
-    Deleted(u64),
-}
-
-impl fmt::Display for Progress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Resumed(rows) => write!(f, "resuming after {rows} rows"),
-            Self::Copied(rows) => write!(f, "copied {rows} rows"),
-            Self::Verified(rows) => write!(f, "verified {rows} rows"),
-            Self::Deleted(rows) => write!(f, "deleted {rows} rows"),
-        }
-    }
-}
-
-/// The verified contents of both back ends at the time of the switch.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Migrated {
-    /// The number of rows.
-    pub rows: u64,
-    /// The SHA-256 of their keys and values, in hexadecimal.
-    pub digest: String,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-struct Cursor {
-    next: String,
-    rows: u64,
-    /// Set once the digests were equal.
-    verified: Option<Migrated>,
-}
-
-impl Cursor {
-    async fn read(target: Target<'_>) -> Result<Option<Self>, Problem> {
-        let row = target.catalog.get(&[CURSOR_KEY.to_owned()]).await?.pop().flatten();
-        Ok(row.and_then(|row| serde_json::from_str(&row.value).ok()))
-    }
-
-    async fn save(&self, target: Target<'_>) -> Result<(), Problem> {
-        let value = serde_json::to_string(self).ok().map(Arc::from);
-        target.write(vec![(CURSOR_KEY.to_owned(), value)]).await
     }
 }
 
@@ -162,8 +106,7 @@ impl Migration {
 
     /// The masters and the database.
     pub(super) fn targets(&self, now: Placements) -> Result<(Target<'_>, Target<'_>), Problem> {
-        let masters = Target { catalog: &*self.masters, placement: now.masters };
-        Ok((masters, Target { catalog: self.database()?, placement: now.database }))
+        Ok((Target::new(&*self.masters, now.masters), Target::new(self.database()?, now.database)))
     }
 
     /// Moves the catalog. Returns None if it is there already.
@@ -172,35 +115,77 @@ impl Migration {
         to: Backend,
         progress: &(dyn Fn(Progress) + Sync),
     ) -> Result<Option<Migrated>, Problem> {
+        self.run(to, progress).await
+    }
+
+    fn run<'a>(
+        &'a self,
+        to: Backend,
+        progress: &'a (dyn Fn(Progress) + Sync),
+    ) -> BoxFuture<'a, Result<Option<Migrated>, Problem>> {
+        Box::pin(async move {
+            let Some((source, target)) = self.begin(to).await? else { return Ok(None) };
+            let mut transfer = Transfer::open(source, target, progress).await?;
+            if source.placement.state() != Some(State::Retired) {
+                copy_and_retire(&mut transfer, to).await?;
+            } else if transfer.verified().is_none()
+                && complete_at(source.catalog, target.catalog).await?
+                    != Some(transfer.cursor_revision())
+            {
+                // The target was restored to an earlier time. No back end serves meanwhile. A source that was pruned
+                // no longer counts as online.
+                transfer.restore(is_online(source.catalog).await?).await?;
+            }
+            progress(Progress::Retired);
+            activate(
+                source.catalog,
+                target.admitted(),
+                transfer.cursor_revision(),
+                to == Backend::Postgres,
+            )
+            .await?;
+            progress(Progress::Switched);
+            match transfer.verified() {
+                Some(migrated) => Ok(Some(migrated)),
+                None => digest(source.catalog).await.map(Some).map_err(|problem| {
+                    refused(&format!(
+                        "the migration is complete, but its digest cannot be computed: {problem}"
+                    ))
+                }),
+            }
+        })
+    }
+
+    /// The source and the target of a new or an interrupted migration. None if the catalog is at `to` already.
+    async fn begin(&self, to: Backend) -> Result<Option<(Target<'_>, Target<'_>)>, Problem> {
         let now = self.placements().await?;
         let (masters, database) = self.targets(now)?;
-        let (source, target) = match to {
+        let (mut source, mut target) = match to {
             Backend::Postgres => (masters, database),
             Backend::Embedded => (database, masters),
         };
-        let (source, target) = match resumable(source.placement, target.placement) {
-            true => (source, target),
-            false => match self.new_target_placement(to, now).await? {
-                Some(placement) => begin(source, target, placement).await?,
-                None => return Ok(None),
-            },
-        };
+        if resumable(target.placement, source.placement) {
+            return Err(refused(OTHER_DIRECTION));
+        }
+        if !resumable(source.placement, target.placement) {
+            let Some(receiving) = self.new_target_placement(to, now).await? else {
+                return Ok(None);
+            };
+            let leftovers = [CURSOR_KEY, MIGRATION_KEY].map(|key| (key.to_owned(), None));
+            target = target.change(receiving, [&leftovers[..], &log::ending()].concat()).await?;
+            // Its next log numbers its segments from 1 again.
+            trim(target.catalog).await?;
+            self.database()?.upgrade_schema(&*self.masters).await;
+            let (state, marker) = match source.catalog.logs_changes().await? {
+                true => (State::Current, Some("".into())),
+                false => (State::Frozen, None),
+            };
+            let rows = vec![(MIGRATION_KEY.to_owned(), marker)];
+            source = source.change(Placement { state, ..receiving }, rows).await?;
+        }
         self.backends(self.placements().await?)?.exclude_clones().await?;
-        let cursor = Cursor::read(target).await?;
-        let migrated = match (source.placement.state(), cursor) {
-            (Some(State::Frozen), cursor) => {
-                let cursor = copy(source.catalog, target, cursor, progress).await?;
-                let migrated = verify(source, target, progress).await?;
-                Cursor { verified: Some(migrated.clone()), ..cursor }.save(target).await?;
-                migrated
-            }
-            // No back end serves until the switch is complete.
-            (_, Some(Cursor { verified: Some(migrated), .. })) => migrated,
-            // The target was restored to a time before the verification.
-            _ => verify(source, target, progress).await?,
-        };
-        switch(source, target, to).await?;
-        Ok(Some(migrated))
+        source.placement = thaw(source.admitted()).await?;
+        Ok(Some((source, target)))
     }
 
     /// None if the catalog is at `to` already. Refuses unless the source is current and the target may be
@@ -224,12 +209,16 @@ impl Migration {
                 return Ok(None);
             }
             (Backend::Postgres, Some(_), _) | (Backend::Embedded, None, _) => {
-                return Err(refused(
-                    "a migration in the other direction is unfinished: finish or --abort it",
-                ));
+                return Err(refused(OTHER_DIRECTION));
             }
             (Backend::Embedded, Some(id), _) => {
                 backends.verify().await?;
+                database.upgrade_schema(&*self.masters).await;
+                if let Some(error) = database.upgrade_error() {
+                    return Err(refused(&format!(
+                        "the database's schema must be upgraded first: {error}"
+                    )));
+                }
                 id
             }
             (Backend::Postgres, None, _) => {
@@ -255,103 +244,58 @@ impl Migration {
     }
 }
 
-/// Whether the two rows are those of one unfinished migration.
-pub(super) fn resumable(source: Recorded, target: Recorded) -> bool {
-    source.placement.zip(target.placement).is_some_and(|(source, target)| {
-        source.migration == target.migration
-            && matches!(source.state, State::Frozen | State::Retired)
-            && target.state == State::Receiving
-    })
-}
-
-async fn begin<'a>(
-    source: Target<'a>,
-    target: Target<'a>,
-    receiving: Placement,
-) -> Result<(Target<'a>, Target<'a>), Problem> {
-    let target = target.change(receiving, vec![(CURSOR_KEY.to_owned(), None)]).await?;
-    let frozen = Placement { state: State::Frozen, ..receiving };
-    Ok((source.change(frozen, Vec::new()).await?, target))
-}
-
-fn copy<'a>(
-    source: &'a dyn Catalog,
-    target: Target<'a>,
-    saved: Option<Cursor>,
-    progress: &'a (dyn Fn(Progress) + Sync),
-) -> BoxFuture<'a, Result<Cursor, Problem>> {
-    Box::pin(async move {
-        let mut cursor =
-            saved.inspect(|saved| progress(Progress::Resumed(saved.rows))).unwrap_or_default();
-        let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
-        let mut saved_at = Clock::System.boot();
-        while let Some(copied) = ranges.try_next().await? {
-            let is_last = copied.is_last();
-            cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows, verified: None };
-            if is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
-                cursor.save(target).await?;
-                progress(Progress::Copied(cursor.rows));
-                saved_at = Clock::System.boot();
-            }
+async fn copy_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<(), Problem> {
+    let catalog = transfer.source.catalog;
+    if !is_online(catalog).await? {
+        (transfer.progress)(Progress::Paused);
+        transfer.synchronize().await?;
+        transfer.save_result(digest(catalog).await?).await?;
+        return retire(transfer, to, None).await;
+    }
+    for _ in 0..MAX_PAUSES {
+        transfer.synchronize().await?;
+        let finished = pause_and_retire(transfer, to).await;
+        if finished == Ok(true) {
+            return Ok(());
         }
-        Ok(cursor)
-    })
+        transfer.refresh_source().await?;
+        if transfer.source.placement.state() == Some(State::Retired) {
+            return finished.map(drop);
+        }
+        // A gateway may have ended the pause already.
+        transfer.source.placement = thaw(transfer.source.admitted()).await?;
+        if let Err(error) = finished {
+            tracing::warn!("the last step of the migration failed, and writes go on: {error}");
+        }
+    }
+    let message = "the last changes could not be copied within the pause that gateways allow: try again \
+                   under less load";
+    Err(Problem::new(Code::Overloaded, message))
 }
 
-fn verify<'a>(
-    source: Target<'a>,
-    target: Target<'a>,
-    progress: &'a (dyn Fn(Progress) + Sync),
-) -> BoxFuture<'a, Result<Migrated, Problem>> {
-    Box::pin(async move {
-        let (source_rows, target_rows) = (AtomicU64::new(0), AtomicU64::new(0));
-        let mut digests = std::pin::pin!(try_join(
-            digest(source.catalog, &source_rows),
-            digest(target.catalog, &target_rows)
+/// Returns false if the copy needs more than the last changes.
+async fn pause_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<bool, Problem> {
+    let frozen = transfer.source.placement.in_state(State::Frozen)?;
+    transfer.source = transfer.source.change(frozen, Vec::new()).await?;
+    (transfer.progress)(Progress::Paused);
+    let Some(proof) = transfer.finish().await? else { return Ok(false) };
+    retire(transfer, to, Some(proof)).await.map(|()| true)
+}
+
+/// Fails unless the source has been frozen ever since the transfer read its placement.
+async fn retire(
+    transfer: &Transfer<'_>,
+    to: Backend,
+    proof: Option<Arc<str>>,
+) -> Result<(), Problem> {
+    let (source, mut rows) = (transfer.source, log::ending());
+    if source.placement.state() != Some(State::Frozen) {
+        return Err(refused(
+            "the source still accepts writes: --abort the migration, and run it again",
         ));
-        let (expected, found) = loop {
-            match tokio::time::timeout(PROGRESS_INTERVAL, &mut digests).await {
-                Ok(digests) => break digests?,
-                Err(_) => progress(Progress::Verified(
-                    target_rows.load(std::sync::atomic::Ordering::Relaxed),
-                )),
-            }
-        };
-        if expected == found {
-            return Ok(Migrated { rows: found.0, digest: found.1 });
-        }
-        target.write(vec![(CURSOR_KEY.to_owned(), None)]).await?;
-        let remedy = match source.placement.state() {
-            Some(State::Frozen) => "run the command again to repeat the copy",
-            _ => "see `dulse s3 catalog replace --help`",
-        };
-        Err(Problem::new(
-            Code::Corrupt,
-            format!(
-                "the copy differs from the source ({} rows with digest {}, instead of {} with {}), so it is not \
-             used: {remedy}",
-                found.0, found.1, expected.0, expected.1
-            ),
-        ))
-    })
-}
-
-/// An outdated source makes the target outdated.
-async fn switch(source: Target<'_>, target: Target<'_>, to: Backend) -> Result<(), Problem> {
-    let placement =
-        target.placement.placement.ok_or_else(|| refused("the target has no placement"))?;
-    if source.placement.state() == Some(State::Frozen) {
-        // The masters' epoch is that of an earlier database.
-        let epoch = (to == Backend::Postgres).then(|| (EPOCH_KEY.to_owned(), None));
-        let retired = Placement { state: State::Retired, ..placement };
-        source.change(retired, epoch.into_iter().collect()).await?;
     }
-    let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
-    match is_marked(source.catalog).await? {
-        true => rows.push(marker_row()),
-        // The masters' own marker still holds, but a database's is from when it was last current.
-        false => rows.extend((to == Backend::Postgres).then(|| (marker_row().0, None))),
-    }
-    let current = Placement { state: State::Current, ..placement };
-    target.change(current, rows).await.map(drop)
+    rows.push((MIGRATION_KEY.to_owned(), proof));
+    // The masters' epoch is that of an earlier database.
+    rows.extend((to == Backend::Postgres).then(|| (EPOCH_KEY.to_owned(), None)));
+    source.change(source.placement.in_state(State::Retired)?, rows).await.map(drop)
 }

@@ -26,22 +26,23 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// Reads the masters' current binding. If their catalog was never used, `database` is claimed for the cluster.
+    /// Reads the masters' current binding: None if their own catalog is current. If that was never used, `database` is
+    /// claimed for the cluster.
     pub(super) async fn read(
         masters: &dyn Catalog,
         database: &dyn Database,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Option<Self>, Problem> {
         let mut recorded = Recorded::read(masters).await?;
         if recorded.placement.is_none() && is_empty(masters).await? {
             claim(masters, database).await?;
             recorded = Recorded::read(masters).await?;
         }
-        match recorded.placement.zip(recorded.database_in_use()) {
-            Some((Placement { cluster, .. }, database)) => {
-                Ok(Self { cluster, database, masters: recorded })
-            }
-            None => Err(refusal::is_embedded()),
-        }
+        let named = recorded.placement.zip(recorded.database_in_use());
+        Ok(named.map(|(Placement { cluster, .. }, database)| Self {
+            cluster,
+            database,
+            masters: recorded,
+        }))
     }
 
     /// The state of a database whose row is `found`, if it is this one.
@@ -54,6 +55,24 @@ impl Binding {
             }
             Some(_) => Err(refusal::is_not_current()),
         }
+    }
+}
+
+/// Beside a current embedded catalog, a database may only be the target or the source of a migration.
+pub(super) async fn require_unused(
+    masters: &dyn Catalog,
+    database: &dyn Database,
+) -> Result<(), Problem> {
+    let advise = |Problem { code, message }| {
+        Problem::new(
+            code,
+            format!("{message}; the catalog is still embedded, so you can remove --catalog-url"),
+        )
+    };
+    match Recorded::read(database).await.map_err(advise)?.placement {
+        Some(found) if found.cluster != masters.cluster_id().await? => Err(refusal::is_foreign()),
+        Some(found) if found.state.is_authoritative() => Err(refusal::is_embedded()),
+        _ => Ok(()),
     }
 }
 

@@ -77,6 +77,17 @@ impl<'a> Backends<'a> {
         Ok(())
     }
 
+    /// Like [`Self::anchor`], for the database alone.
+    pub(super) async fn anchor_database(self) -> Result<(), Problem> {
+        if !self.link().is_established().await? {
+            return self.anchor().await;
+        }
+        if self.link().anchor_database().await? {
+            log_rollback();
+        }
+        Ok(())
+    }
+
     /// The epoch counters apply until the link has its first epoch. Returns whether to use the link.
     async fn compare_counters(self) -> Result<bool, Problem> {
         if self.link().is_established().await? {

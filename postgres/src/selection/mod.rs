@@ -7,13 +7,16 @@ mod binding;
 mod catalog;
 mod epoch_counter;
 mod lineage;
+mod pause;
 mod placement;
 mod refusal;
+mod selector;
 mod watch;
 
 pub(crate) use binding::require_feature_level;
 pub use catalog::SelectedCatalog;
 pub(crate) use epoch_counter::EPOCH_KEY;
 pub(crate) use lineage::{Backends, is_marked};
-pub(crate) use placement::{Recorded, is_empty, is_local};
+pub(crate) use pause::{CURSOR_KEY, activate, complete_at, is_online, thaw};
+pub(crate) use placement::{Recorded, is_empty, is_local, resumable};
 pub(crate) use refusal::is_foreign;

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Item, Problem, Row, Scan,
+    Catalog, Commit, CommitOutcome, Problem, Row, Scan,
     placement::{self, PLACEMENT_KEY, Placement, State},
 };
 use dulse_shared::wire::{Code, OUTDATED_KEY, S3Status};
-
-/// Exceeds the number of local rows in any back end.
-const MAX_LOCAL_ROWS: usize = 16;
 
 /// A placement row as it was read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,6 +40,12 @@ impl Recorded {
         self.placement.map(|placement| placement.state)
     }
 
+    /// The same placement in another state.
+    pub(crate) fn in_state(self, state: State) -> Result<Placement, Problem> {
+        let missing = || Problem::new(Code::Conflict, "the catalog has no placement");
+        Ok(Placement { state, ..self.placement.ok_or_else(missing)? })
+    }
+
     /// For the masters' row: the id of the database that holds the catalog; `None` if it is embedded.
     pub(crate) fn database_in_use(self) -> Option<u64> {
         self.placement.filter(|it| !it.state.is_authoritative()).map(|it| it.database)
@@ -63,10 +66,21 @@ impl Recorded {
         self,
         catalog: &dyn Catalog,
         placement: Placement,
-        mut rows: Vec<(String, Option<Arc<str>>)>,
+        rows: Vec<(String, Option<Arc<str>>)>,
     ) -> Result<Self, Problem> {
-        rows.push(placement_row(placement)?);
-        let outcome = catalog.commit(&self.guarding(rows)).await?;
+        self.change_with(catalog, placement, Commit { rows, ..Commit::default() }).await
+    }
+
+    /// Like [`Self::change`], with more conditions.
+    pub(super) async fn change_with(
+        self,
+        catalog: &dyn Catalog,
+        placement: Placement,
+        mut commit: Commit,
+    ) -> Result<Self, Problem> {
+        commit.expect.push(self.condition());
+        commit.rows.push(placement_row(placement)?);
+        let outcome = catalog.commit(&commit).await?;
         let now = Self::read(catalog).await?;
         match outcome {
             _ if now.placement == Some(placement) => Ok(now),
@@ -77,6 +91,15 @@ impl Recorded {
             )),
         }
     }
+}
+
+/// Whether the two rows are those of one unfinished migration.
+pub(crate) fn resumable(source: Recorded, target: Recorded) -> bool {
+    source.placement.zip(target.placement).is_some_and(|(source, target)| {
+        source.migration == target.migration
+            && source.state != State::Receiving
+            && target.state == State::Receiving
+    })
 }
 
 pub(super) fn placement_row(placement: Placement) -> Result<(String, Option<Arc<str>>), Problem> {
@@ -99,20 +122,18 @@ pub(super) fn data_ranges() -> Vec<(String, String)> {
 
 /// Whether a back end has only local rows.
 pub(crate) async fn is_empty(catalog: &dyn Catalog) -> Result<bool, Problem> {
-    let mut scan = Scan {
-        to: "\u{10ffff}".to_owned(),
-        limit: MAX_LOCAL_ROWS,
-        only_heads: true,
-        ..Scan::default()
-    };
-    loop {
-        let page = catalog.scan(&scan).await?;
-        if page.items.iter().any(|item| !matches!(item, Item::Row(key, _) if is_local(key))) {
-            return Ok(false);
+    for (from, to) in data_ranges() {
+        let mut next = Some(from);
+        while let Some(from) = next {
+            let scan = Scan { from, to: to.clone(), limit: 1, only_heads: true, ..Scan::default() };
+            let page = catalog.scan(&scan).await?;
+            if !page.items.is_empty() {
+                return Ok(false);
+            }
+            next = page.next;
         }
-        let Some(next) = page.next else { return Ok(true) };
-        scan.from = next;
     }
+    Ok(true)
 }
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ pub(super) fn needs_url() -> Problem {
 pub(super) fn is_embedded() -> Problem {
     Problem::new(
         REFUSED,
-        "the cluster uses the embedded S3 catalog: remove --catalog-url and DULSE_CATALOG_URL, or run \
-         `dulse s3 catalog migrate --to postgres`",
+        "the cluster uses the embedded S3 catalog, but the database has another, which may be newer: see \
+         `dulse s3 catalog replace --help`, or remove --catalog-url and DULSE_CATALOG_URL",
     )
 }
 
@@ -45,5 +45,13 @@ pub(super) fn is_migrating() -> Problem {
     Problem::new(
         Code::NotReady,
         "S3 writes are paused while the catalog is migrated: try again later",
+    )
+}
+
+pub(super) fn is_switching() -> Problem {
+    Problem::new(
+        REFUSED,
+        "a migration has retired the S3 catalog, and its target is not current yet: run `dulse s3 catalog \
+         migrate` again",
     )
 }

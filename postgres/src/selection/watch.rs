@@ -7,9 +7,14 @@ use dulse_catalog::{
     lineage::ReceiptSweeper,
     placement::{FAULT_KEY, Fault},
 };
+use dulse_catalog_changes::trim;
 use dulse_shared::{net::tasks::Tasks, wire::Code};
 
-use super::{catalog::SelectedCatalog, refusal::REFUSED};
+use super::{
+    catalog::SelectedCatalog,
+    refusal::{self, REFUSED},
+    selector::is_pause,
+};
 
 /// A rollback that loses only the unanchored commits of the last interval is not detected.
 const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +26,8 @@ const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 /// Far longer than a request keeps its receipt.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+/// The change log can exceed its limits by the writes of this interval. Gateways vary it, so that they take turns.
+const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
 struct Watcher {
     catalog: Arc<SelectedCatalog>,
@@ -29,15 +36,24 @@ struct Watcher {
     fault: Option<Problem>,
     /// Whether the masters may have a report under this gateway's name, even from an earlier run.
     may_be_reported: bool,
+    /// Whether the selected back end was the database when that was last logged.
+    uses_database: bool,
 }
 
 impl SelectedCatalog {
     /// Verifies the catalog of the gateway with this `host:port` until `tasks` stop.
     pub fn spawn_watcher(self: Arc<Self>, gateway: String, tasks: &Tasks) {
         self.clone().spawn_sweeper(tasks);
-        let has_database = self.database.is_some();
+        self.clone().spawn_trimmer(tasks);
+        let has_database = self.selector.database.is_some();
         let interval = if has_database { DATABASE_INTERVAL } else { EMBEDDED_INTERVAL };
-        let mut watcher = Watcher { catalog: self, gateway, fault: None, may_be_reported: true };
+        let mut watcher = Watcher {
+            catalog: self,
+            gateway,
+            fault: None,
+            may_be_reported: true,
+            uses_database: has_database,
+        };
         let inner = tasks.clone();
         tasks.spawn("catalog verification", async move {
             for check in (1_u64..).take_while(|_| !inner.is_stopping()) {
@@ -51,6 +67,27 @@ impl SelectedCatalog {
             }
             if has_database {
                 drop(tokio::time::timeout(STOP_LIMIT, watcher.catalog.verify()).await);
+            }
+        });
+    }
+
+    fn spawn_trimmer(self: Arc<Self>, tasks: &Tasks) {
+        let inner = tasks.clone();
+        tasks.spawn("catalog change log", async move {
+            let mut last_error = None;
+            while inner.pause(rand::random_range(TRIM_INTERVAL / 2..TRIM_INTERVAL)).await {
+                // The watcher reports a back end that cannot be used.
+                let Ok(backend) = self.backend().await else { continue };
+                let error = tokio::select! {
+                    () = inner.stopped() => break,
+                    trimmed = trim(backend) => trimmed.err(),
+                };
+                if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+                    tracing::warn!(
+                        "S3: cannot trim the catalog's change log, and will retry: {error}"
+                    );
+                }
+                last_error = error;
             }
         });
     }
@@ -75,26 +112,41 @@ impl Watcher {
     async fn check(&mut self) {
         let reported = match self.catalog.verify().await {
             Ok(()) => self.clear().await,
+            Err(problem) if is_pause(&problem) => self.report(refusal::is_switching()).await,
             Err(problem) => self.report(problem).await,
         };
         if let Err(error) = reported {
             tracing::debug!("S3: cannot report the catalog's state to the masters: {error}");
         }
+        self.log_selection();
+    }
+
+    fn log_selection(&mut self) {
+        let Some(selection) = self.catalog.selector.known() else { return };
+        let used_database = std::mem::replace(&mut self.uses_database, selection.binding.is_some());
+        match (used_database, self.uses_database) {
+            (true, false) => tracing::warn!(
+                "S3: the cluster uses the embedded catalog, not the database: run `dulse s3 catalog migrate \
+                 --to postgres`, or remove --catalog-url and DULSE_CATALOG_URL"
+            ),
+            (false, true) => tracing::info!("S3: the catalog is now in the database"),
+            _ => {}
+        }
     }
 
     async fn report(&mut self, problem: Problem) -> Result<(), Problem> {
         let is_refusal = problem.code == REFUSED;
-        if !is_refusal && self.catalog.database.is_none() {
+        if !is_refusal && self.catalog.selector.database.is_none() {
             return Ok(());
         }
         if !is_refusal && self.fault.is_none() {
             // An election fails a verification too, and the masters report their own faults.
-            self.catalog.masters.scan(&Scan::default()).await?;
+            self.catalog.selector.masters.scan(&Scan::default()).await?;
             if self.catalog.verify().await.is_ok() {
                 return Ok(());
             }
         }
-        let at_ms = self.catalog.masters.scan(&Scan::default()).await?.now_ms;
+        let at_ms = self.catalog.selector.masters.scan(&Scan::default()).await?.now_ms;
         if self.fault.as_ref() != Some(&problem) {
             tracing::error!("S3 requests fail: {problem}");
         }
@@ -103,7 +155,7 @@ impl Watcher {
         let fault = serde_json::to_string(&Fault { gateway: self.gateway.clone(), refusal, at_ms })
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         let rows = vec![(FAULT_KEY.to_owned(), Some(fault.into()))];
-        self.catalog.masters.commit(&Commit { rows, ..Commit::default() }).await.map(drop)
+        self.catalog.selector.masters.commit(&Commit { rows, ..Commit::default() }).await.map(drop)
     }
 
     async fn clear(&mut self) -> Result<(), Problem> {
@@ -113,7 +165,7 @@ impl Watcher {
         if !self.may_be_reported {
             return Ok(());
         }
-        let masters = &self.catalog.masters;
+        let masters = &self.catalog.selector.masters;
         let row = masters.get(&[FAULT_KEY.to_owned()]).await?.pop().flatten();
         let is_own = |value: &str| {
             serde_json::from_str(value).is_ok_and(|it: Fault| it.gateway == self.gateway)

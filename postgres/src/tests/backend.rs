@@ -6,11 +6,13 @@ use std::{
         Arc,
         atomic::{AtomicI64, AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
 use dulse_catalog::{
-    Catalog, Commit, CommitOutcome, Export, FeatureLevel, MemoryCatalog, Page, Problem, Row, Scan,
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan,
 };
+use dulse_catalog_changes::LoggedCatalog;
 use dulse_shared::{
     id::ClusterId,
     wire::{Code, OUTDATED_KEY},
@@ -22,7 +24,7 @@ use crate::{Database, Migration, SelectedCatalog, selection::is_local};
 pub(super) type Rows = BTreeMap<String, String>;
 
 pub(super) struct Backend {
-    pub(super) rows: MemoryCatalog,
+    pub(super) rows: LoggedCatalog,
     cluster: ClusterId,
     level: AtomicU32,
     /// The number of calls that succeed before all fail. The first failing commit is still applied.
@@ -39,7 +41,7 @@ impl Backend {
     }
 
     pub(super) fn all(&self) -> Rows {
-        let rows = self.rows.snapshot().into_iter();
+        let rows = self.rows.rows.snapshot().into_iter();
         rows.map(|(key, row)| (key.to_string(), row.value.to_string())).collect()
     }
 
@@ -52,7 +54,7 @@ impl Backend {
         let old = self.all().into_keys().map(|key| (key, None));
         let new = rows.iter().map(|(key, value)| (key.clone(), Some(value.as_str().into())));
         let commit = Commit { rows: old.chain(new).collect(), ..Commit::default() };
-        assert_eq!(self.rows.commit(&commit).await, Ok(CommitOutcome::Committed));
+        assert_eq!(self.rows.rows.commit(&commit).await, Ok(CommitOutcome::Committed));
     }
 }
 
@@ -87,9 +89,17 @@ impl Catalog for Backend {
     }
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
-        Box::pin(async {
+        self.export_changes(None)
+    }
+
+    fn logs_changes(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+        Box::pin(async { Ok(self.feature_level().await? >= FeatureLevel::CHANGE_LOG) })
+    }
+
+    fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async move {
             self.count_call()?;
-            self.rows.export().await
+            self.rows.export_changes(since).await
         })
     }
 
@@ -122,7 +132,7 @@ impl Cluster {
         let calls_left = Arc::new(AtomicI64::new(i64::MAX));
         let backend = || {
             Arc::new(Backend {
-                rows: MemoryCatalog::default(),
+                rows: LoggedCatalog::default(),
                 cluster,
                 level: AtomicU32::new(FeatureLevel::HIGHEST.0),
                 calls_left: calls_left.clone(),
@@ -140,6 +150,7 @@ impl Cluster {
 
     pub(super) fn set_level(&self, level: FeatureLevel) {
         self.masters.level.store(level.0, Ordering::Relaxed);
+        self.database.level.store(level.0, Ordering::Relaxed);
     }
 
     pub(super) fn fail_after(&self, calls: i64) {
@@ -147,16 +158,30 @@ impl Cluster {
     }
 
     pub(super) fn without_url(&self) -> SelectedCatalog {
-        SelectedCatalog::new(self.masters.clone(), None)
+        impatient(SelectedCatalog::new(self.masters.clone(), None))
     }
 
     pub(super) fn with_url(&self) -> SelectedCatalog {
-        SelectedCatalog::new(self.masters.clone(), Some(self.database.clone()))
+        impatient(self.taking_over_after(Duration::MAX))
+    }
+
+    /// A gateway with the URL that waits for the end of a pause.
+    pub(super) fn taking_over_after(&self, takeover: Duration) -> SelectedCatalog {
+        let mut gateway = SelectedCatalog::new(self.masters.clone(), Some(self.database.clone()));
+        gateway.selector.pause.takeover = takeover;
+        gateway
     }
 
     pub(super) fn migration(&self) -> Migration {
         Migration::new(self.masters.clone(), Some(self.database.clone()))
     }
+}
+
+/// Its writes fail during a pause, instead of waiting.
+fn impatient(mut gateway: SelectedCatalog) -> SelectedCatalog {
+    (gateway.selector.pause.takeover, gateway.selector.pause.limit) =
+        (Duration::MAX, Duration::ZERO);
+    gateway
 }
 
 pub(super) fn writing(key: &str, value: Option<&str>) -> Commit {

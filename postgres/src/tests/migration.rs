@@ -1,8 +1,11 @@
 //! A migration can be interrupted at any call. At most one back end serves meanwhile, and no write is lost.
 
-use dulse_catalog::{Catalog, CommitOutcome, Problem};
+use std::{cell::Cell, time::Duration};
+
+use dulse_catalog::{Catalog, FeatureLevel, Problem};
+use dulse_catalog_changes::drop_all_slots;
 use dulse_shared::wire::OUTDATED_KEY;
-use futures_util::future::join;
+use futures_util::{FutureExt, future::join};
 use parking_lot::Mutex;
 
 use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
@@ -47,15 +50,18 @@ async fn before_migration(to: Backend, count: usize) -> (Cluster, Rows) {
 }
 
 #[tokio::test]
-async fn a_migration_makes_the_target_equal_and_refuses_gateways_of_the_source() {
+async fn a_migration_makes_the_target_equal_and_gateways_with_the_url_follow() {
     for to in DIRECTIONS {
         let (cluster, rows) = before_migration(to, 2_500).await;
         let (source, target) = gateways(&cluster, to);
         assert!(may_delete(&source).await);
         assert_eq!(migrate(&cluster, to).await.unwrap().unwrap().rows, 2_503);
         assert_eq!(rows_of(&cluster, to), rows);
-        assert!(source.verify().await.is_err());
-        assert_refused(&source, "--catalog-url").await;
+        match to {
+            Backend::Postgres => assert_refused(&source, "--catalog-url").await,
+            Backend::Embedded => put(&source, "followed", "").await.unwrap(),
+        }
+        assert_eq!(rows_of(&cluster, to).contains_key("followed"), to == Backend::Embedded);
         put(&target, "later", "").await.unwrap();
         assert!(may_delete(&target).await);
         assert_eq!(migrate(&cluster, to).await, Ok(None));
@@ -64,28 +70,35 @@ async fn a_migration_makes_the_target_equal_and_refuses_gateways_of_the_source()
 
 #[tokio::test]
 async fn a_migration_that_is_interrupted_at_any_call_is_resumed_or_aborted() {
-    for (to, aborts) in DIRECTIONS.into_iter().flat_map(|to| [(to, false), (to, true)]) {
+    let levels = [FeatureLevel::VERIFIED_COPIES, FeatureLevel::CHANGE_LOG];
+    let cases = DIRECTIONS.into_iter().flat_map(|to| [(to, false), (to, true)]);
+    for ((to, aborts), level) in cases.flat_map(|case| levels.map(|level| (case, level))) {
         let mut frozen = 0;
         for calls in 0.. {
             let (cluster, mut rows) = before_migration(to, 3).await;
             let (source, target) = gateways(&cluster, to);
             put(&source, "same", "old").await.unwrap();
+            cluster.set_level(level);
             cluster.fail_after(calls);
             if migrate(&cluster, to).await.is_ok() {
                 break;
             }
             cluster.fail_after(i64::MAX);
-            let serves =
-                [value(&source, "same").await.is_ok(), value(&target, "same").await.is_ok()];
-            assert_ne!(serves, [true, true], "after {calls} calls");
+            let serving = [&cluster.masters, &cluster.database].map(|backend| {
+                ["current", "frozen"]
+                    .iter()
+                    .any(|state| backend.all()["#placement"].contains(state))
+            });
+            assert_ne!(serving, [true, true], "after {calls} calls");
+            let serves = value(&source, "same").await.is_ok();
             let is_written = put(&source, "meanwhile", "").await.is_ok();
-            if serves[0] && !is_written {
+            if serves && !is_written {
                 assert!(!may_delete(&source).await && source.check_writable().is_err());
                 assert_eq!(cluster.migration().status().await.unwrap().migrating_to, Some(to));
                 frozen += 1;
             }
             rows.extend(is_written.then(|| ("meanwhile".to_owned(), String::new())));
-            if aborts && serves[0] {
+            if aborts && serves {
                 cluster.migration().abort().await.unwrap();
                 assert_eq!(cluster.migration().status().await.unwrap().migrating_to, None);
                 put(&source, "changed", "after the abort").await.unwrap();
@@ -101,27 +114,115 @@ async fn a_migration_that_is_interrupted_at_any_call_is_resumed_or_aborted() {
 }
 
 #[tokio::test]
-async fn every_write_that_is_acknowledged_while_a_migration_begins_arrives() {
+async fn no_write_fails_or_is_lost_wherever_the_command_dies() {
     for to in DIRECTIONS {
-        let (cluster, _) = before_migration(to, 3).await;
-        let (source, _) = gateways(&cluster, to);
-        let writer = async {
-            let mut acknowledged = Vec::new();
-            for key in (0..200).map(|n| format!("w{n}")) {
-                match source.commit(&writing(&key, Some(""))).await {
-                    Ok(CommitOutcome::Committed) => acknowledged.push(key),
-                    outcome => assert!(outcome.is_err(), "{outcome:?}"),
+        for polls in 0.. {
+            let (cluster, mut rows) = before_migration(to, 3).await;
+            let (idle, busy) = (cluster.taking_over_after(Duration::ZERO), cluster.with_url());
+            put(&idle, "same", "old").await.unwrap();
+            let mut command = Box::pin(migrate(&cluster, to));
+            let mut result = None;
+            for poll in 0..polls {
+                result = result.or_else(|| command.as_mut().now_or_never());
+                if poll % 5 == 0 && put(&busy, "changed", &poll.to_string()).await.is_ok() {
+                    rows.insert("changed".to_owned(), poll.to_string());
                 }
             }
-            acknowledged
-        };
-        put(&source, "first", "").await.unwrap();
-        let (acknowledged, migrated) = join(writer, migrate(&cluster, to)).await;
-        migrated.unwrap();
-        let rows = rows_of(&cluster, to);
-        assert!((1..200).contains(&acknowledged.len()));
-        assert!(acknowledged.iter().all(|key| rows.contains_key(key)));
+            drop(command);
+            put(&idle, "meanwhile", "").await.unwrap();
+            rows.insert("meanwhile".to_owned(), String::new());
+            migrate(&cluster, to).await.unwrap();
+            assert_eq!(rows_of(&cluster, to), rows, "after {polls} polls");
+            if result.transpose().unwrap().is_some() {
+                break;
+            }
+        }
     }
+}
+
+#[tokio::test]
+async fn writes_go_on_throughout_a_migration() {
+    for to in DIRECTIONS {
+        let (cluster, mut rows) = before_migration(to, 1_500).await;
+        let (gateway, is_done) = (cluster.taking_over_after(Duration::MAX), Cell::new(false));
+        put(&gateway, "same", "old").await.unwrap();
+        let writer = async {
+            for n in (1..).take_while(|_| !is_done.get()) {
+                let (written, deleted) = (format!("o\0{}", n * 7), format!("o\0{}", n * 11));
+                let mut commit = writing(&written, Some("newer"));
+                commit.rows.extend([(deleted.clone(), None), ("+n".to_owned(), Some("1".into()))]);
+                drop(gateway.commit(&commit).await.unwrap());
+                rows.extend([(written, "newer".to_owned()), ("+n".to_owned(), n.to_string())]);
+                rows.remove(&deleted);
+            }
+        };
+        join(writer, migrate(&cluster, to).inspect(|_| is_done.set(true))).await.1.unwrap();
+        assert!(rows["+n"].parse::<u32>().unwrap() > 20);
+        assert_eq!(rows_of(&cluster, to), rows);
+    }
+}
+
+/// Migrates to the database, and calls `disturb` once, at the first such event. Returns all events.
+async fn migrate_disturbed(
+    cluster: &Cluster,
+    at: Progress,
+    disturb: impl Fn() + Sync,
+) -> Vec<Progress> {
+    let events = Mutex::new(Vec::new());
+    let note = |event| {
+        if event == at && !events.lock().contains(&at) {
+            disturb();
+        }
+        events.lock().push(event);
+    };
+    cluster.migration().migrate(Backend::Postgres, &note).await.unwrap();
+    assert_eq!(cluster.database.data(), cluster.masters.data());
+    events.into_inner()
+}
+
+#[tokio::test]
+async fn a_copy_begins_again_after_its_log_is_dropped() {
+    for at in [Progress::Verified(6), Progress::Paused] {
+        let (cluster, _) = before_migration(Backend::Postgres, 3).await;
+        let overflow = || {
+            drop_all_slots(&cluster.masters.rows).now_or_never().unwrap().unwrap();
+            put(&cluster.masters.rows, "changed", "unlogged").now_or_never().unwrap().unwrap();
+        };
+        assert!(migrate_disturbed(&cluster, at, overflow).await.contains(&Progress::Restarted));
+    }
+}
+
+#[tokio::test]
+async fn a_pause_that_a_gateway_has_ended_is_repeated() {
+    let (cluster, _) = before_migration(Backend::Postgres, 3).await;
+    let thaw = || {
+        let current = cluster.masters.all()["#placement"].replace("frozen", "current");
+        put(&cluster.masters.rows, "#placement", &current).now_or_never().unwrap().unwrap();
+    };
+    let events = migrate_disturbed(&cluster, Progress::Paused, thaw).await;
+    assert_eq!(events.iter().filter(|event| **event == Progress::Paused).count(), 2);
+}
+
+#[tokio::test]
+async fn a_target_that_fails_over_around_the_switch_is_copied_again_unless_the_source_is_pruned() {
+    let (cluster, _) = before_migration(Backend::Postgres, 3).await;
+    let standby = Mutex::new(Rows::new());
+    let fail_over = || cluster.database.restore(&standby.lock()).now_or_never().unwrap();
+    let disturb = |event| match event {
+        Progress::Verified(_) => {
+            *standby.lock() = cluster.database.all();
+            put(&cluster.masters.rows, "changed", "last").now_or_never().unwrap().unwrap();
+        }
+        Progress::Retired => fail_over(),
+        _ => {}
+    };
+    cluster.migration().migrate(Backend::Postgres, &disturb).await.unwrap_err();
+    migrate(&cluster, Backend::Postgres).await.unwrap();
+    assert_eq!(cluster.database.data()["changed"], "last");
+    cluster.migration().prune(&drop).await.unwrap();
+    fail_over();
+    assert!(migrate(&cluster, Backend::Postgres).await.unwrap_err().message.contains("replace"));
+    assert_eq!(cluster.database.data().len(), 6);
 }
 
 #[tokio::test]
@@ -131,7 +232,12 @@ async fn a_copy_that_differs_is_not_used_and_is_repeated() {
         cluster.fail_after(calls);
         migrate(&cluster, Backend::Postgres).await.unwrap_err();
         cluster.fail_after(i64::MAX);
-        if !cluster.database.all().contains_key("#cursor") {
+        if !cluster
+            .database
+            .all()
+            .get("#cursor")
+            .is_some_and(|cursor| cursor.contains(r#""rows":6"#))
+        {
             continue;
         }
         put(&*cluster.database, "changed", "damaged").await.unwrap();
@@ -142,7 +248,7 @@ async fn a_copy_that_differs_is_not_used_and_is_repeated() {
             .await;
         assert!(failed.unwrap_err().message.contains("differs"));
         assert_eq!(events.lock()[0], Progress::Resumed(6));
-        assert_refused(&cluster.with_url(), "uses the embedded").await;
+        assert_eq!(value(&cluster.with_url(), "changed").await.unwrap().as_deref(), Some("new"));
         migrate(&cluster, Backend::Postgres).await.unwrap();
         assert_eq!(cluster.database.data(), rows);
         return;
@@ -164,6 +270,7 @@ async fn a_database_with_a_current_or_foreign_catalog_is_not_overwritten() {
         cluster.database.restore(&rows).await;
         assert!(migrate(&cluster, Backend::Postgres).await.unwrap_err().message.contains(reason));
         assert!(cluster.migration().prune(&drop).await.is_err());
+        assert_refused(&cluster.with_url(), "another").await;
         assert_eq!(cluster.database.all(), rows);
     }
 }
@@ -188,8 +295,6 @@ async fn only_the_retired_copy_is_pruned() {
         let retired = cluster.migration().retired().await.unwrap();
         assert_eq!(cluster.migration().prune(&drop).await, Ok(1_503));
         assert_eq!((rows_of(&cluster, retired), rows_of(&cluster, to)), (Rows::new(), rows));
-        let (source, target) = gateways(&cluster, to);
-        assert_refused(&source, "--catalog-url").await;
-        assert!(may_delete(&target).await);
+        assert!(may_delete(&gateways(&cluster, to).1).await);
     }
 }

@@ -40,11 +40,11 @@ async fn a_claim_that_is_interrupted_anywhere_is_finished_by_the_next_call() {
 }
 
 #[tokio::test]
-async fn a_cluster_with_an_embedded_catalog_refuses_a_database_and_leaves_it_blank() {
+async fn a_cluster_with_an_embedded_catalog_keeps_it_and_leaves_a_database_blank() {
     let cluster = Cluster::new();
     put(&cluster.without_url(), "a", "").await.unwrap();
-    assert_refused(&cluster.with_url(), "uses the embedded S3 catalog").await;
-    assert_eq!(cluster.database.all(), Rows::new());
+    put(&cluster.with_url(), "b", "").await.unwrap();
+    assert_eq!((cluster.masters.data().len(), cluster.database.all()), (2, Rows::new()));
 }
 
 #[tokio::test]

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
+use dulse_catalog::placement::{
+    DATA_LOSS_KEY, FAULT_KEY, Fault, MIGRATION_KEY, PLACEMENT_KEY, Placement, State,
+};
 use dulse_master_raft::finding::Finding;
 use dulse_shared::{
     net::pages::in_words,
@@ -80,10 +82,18 @@ fn data_loss(cluster: &Cluster) -> Option<Finding> {
 fn migration(cluster: &Cluster) -> Option<Finding> {
     let row = cluster.log.catalog_row(PLACEMENT_KEY)?;
     let back_end: Placement = serde_json::from_str(&row.value).ok()?;
-    let message = "S3 writes are paused while the catalog is migrated: if `dulse s3 catalog migrate` is not \
-                   running, run it again, or cancel it with --abort";
-    matches!(back_end.state, State::Frozen | State::Receiving)
-        .then(|| Finding::new(FindingCode::S3CatalogMigrating, message))
+    let state = match back_end.state {
+        State::Frozen => "S3 writes are paused while the catalog is migrated",
+        State::Receiving => "a migration of the S3 catalog to the masters is unfinished",
+        State::Current if cluster.log.catalog_row(MIGRATION_KEY).is_some() => {
+            "a migration of the S3 catalog to PostgreSQL is unfinished"
+        }
+        State::Current | State::Retired => return None,
+    };
+    let message = format!(
+        "{state}: if `dulse s3 catalog migrate` is not running, run it again, or cancel it with --abort"
+    );
+    Some(Finding::new(FindingCode::S3CatalogMigrating, message))
 }
 
 fn fault(cluster: &Cluster) -> Option<Finding> {

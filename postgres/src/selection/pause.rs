@@ -1,0 +1,129 @@
+//! The last step of a migration, in which writes wait. If its command dies there, a gateway ends it.
+
+use std::time::Duration;
+
+use dulse_catalog::{
+    Catalog, Commit, Problem, Row,
+    lineage::marker_row,
+    placement::{MIGRATION_KEY, Placement, State},
+};
+use dulse_shared::clock::{BootTime, Clock};
+use parking_lot::Mutex;
+
+use super::{
+    lineage::{Admitted, is_marked},
+    placement::{Recorded, resumable},
+};
+
+/// The row in the target that records the progress of the copy. The source retires with a copy of it in
+/// [`MIGRATION_KEY`], which proves that a target with the same value is complete.
+pub(crate) const CURSOR_KEY: &str = "#cursor";
+
+/// For how long this process has seen writes paused.
+pub(crate) struct Pause {
+    since: Mutex<Option<BootTime>>,
+    /// After this time the command counts as dead.
+    pub(crate) takeover: Duration,
+    /// After this time calls fail instead of waiting.
+    pub(crate) limit: Duration,
+}
+
+impl Pause {
+    pub(super) fn new() -> Self {
+        Self {
+            since: Mutex::default(),
+            takeover: Duration::from_secs(5),
+            limit: Duration::from_secs(8),
+        }
+    }
+
+    /// Notes that writes are paused, and returns whether to take over.
+    pub(super) fn observe(&self) -> bool {
+        let since = *self.since.lock().get_or_insert_with(|| Clock::System.boot());
+        Clock::System.since(since) >= self.takeover
+    }
+
+    pub(super) fn end(&self) {
+        *self.since.lock() = None;
+    }
+
+    pub(super) fn is_too_long(&self) -> bool {
+        self.since.lock().is_some_and(|since| Clock::System.since(since) >= self.limit)
+    }
+}
+
+/// Lets a frozen source accept writes again, unless its migration needs the pause. Returns its new placement.
+pub(crate) async fn thaw((source, recorded): Admitted<'_>) -> Result<Recorded, Problem> {
+    match recorded.placement.filter(|it| it.state == State::Frozen) {
+        Some(frozen) if is_online(source).await? => {
+            recorded.change(source, Placement { state: State::Current, ..frozen }, Vec::new()).await
+        }
+        _ => Ok(recorded),
+    }
+}
+
+/// Whether a back end is the source of a migration that lets writes go on.
+pub(crate) async fn is_online(source: &dyn Catalog) -> Result<bool, Problem> {
+    Ok(row_of(source, MIGRATION_KEY).await?.is_some())
+}
+
+/// The revision of the target's cursor, if the target is as it was when its source retired.
+pub(crate) async fn complete_at(
+    source: &dyn Catalog,
+    target: &dyn Catalog,
+) -> Result<Option<u64>, Problem> {
+    let rows = row_of(source, MIGRATION_KEY).await?.zip(row_of(target, CURSOR_KEY).await?);
+    Ok(rows
+        .filter(|(proof, cursor)| proof.value == cursor.value)
+        .map(|(_, cursor)| cursor.revision))
+}
+
+/// Makes the target of a retired source current, unless it was rolled back since its cursor was read.
+/// An outdated source makes it outdated.
+pub(crate) async fn activate(
+    source: &dyn Catalog,
+    (target, recorded): Admitted<'_>,
+    cursor_revision: u64,
+    is_database: bool,
+) -> Result<(), Problem> {
+    let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
+    match is_marked(source).await? {
+        true => rows.push(marker_row()),
+        // The masters' own marker still holds, but a database's is from when it was last current.
+        false => rows.extend(is_database.then(|| (marker_row().0, None))),
+    }
+    let commit = Commit {
+        expect: vec![(CURSOR_KEY.to_owned(), cursor_revision)],
+        rows,
+        ..Commit::default()
+    };
+    recorded.change_with(target, recorded.in_state(State::Current)?, commit).await.map(drop)
+}
+
+/// Ends a pause in place of its command, and returns whether it could. If the command still runs, that is safe.
+pub(super) async fn take_over(
+    masters: &dyn Catalog,
+    database: Option<&dyn Catalog>,
+) -> Result<bool, Problem> {
+    let masters = (masters, Recorded::read(masters).await?);
+    // The database's failure may be the reason for the pause.
+    let Some(database) = database.filter(|_| masters.1.database_in_use().is_some()) else {
+        return Ok(thaw(masters).await? != masters.1);
+    };
+    let database = (database, Recorded::read(database).await?);
+    let to_database = resumable(masters.1, database.1);
+    let (source, target) = if to_database { (masters, database) } else { (database, masters) };
+    if !resumable(source.1, target.1) {
+        return Ok(false);
+    }
+    if source.1.state() == Some(State::Retired)
+        && let Some(cursor_revision) = complete_at(source.0, target.0).await?
+    {
+        return activate(source.0, target, cursor_revision, to_database).await.map(|()| true);
+    }
+    Ok(thaw(source).await? != source.1)
+}
+
+async fn row_of(catalog: &dyn Catalog, key: &str) -> Result<Option<Row>, Problem> {
+    Ok(catalog.get(&[key.to_owned()]).await?.pop().flatten())
+}

@@ -1,0 +1,260 @@
+//! Finds the cluster's current back end, and follows it through a migration.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_catalog::{
+    Catalog, Problem, Row,
+    lineage::SharedRounds,
+    placement::{PLACEMENT_KEY, State},
+};
+use dulse_shared::wire::Code;
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+
+use super::{
+    binding::{Binding, require_unused},
+    lineage::Backends,
+    pause::{Pause, take_over},
+    placement::{Recorded, resumable},
+    refusal,
+};
+use crate::Database;
+
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A migration changes a placement at most so often during one call.
+const MAX_PAUSES: usize = 4;
+
+/// A back end that was current when it was last read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Selection {
+    /// None for the embedded catalog.
+    pub(super) binding: Option<Binding>,
+    pub(super) placement: Recorded,
+}
+
+impl Selection {
+    pub(super) fn require_writable(self) -> Result<(), Problem> {
+        match self.placement.state() {
+            Some(State::Frozen) => Err(refusal::is_migrating()),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(crate) struct Selector {
+    pub(super) masters: Arc<dyn Catalog>,
+    pub(super) database: Option<Arc<dyn Database>>,
+    /// None until a back end was verified, and after it was refused.
+    known: RwLock<Option<Selection>>,
+    /// Whether the database was anchored since it was selected.
+    has_anchored: AtomicBool,
+    pub(crate) pause: Pause,
+    pauses: SharedRounds,
+}
+
+pub(super) fn is_pause(problem: &Problem) -> bool {
+    *problem == refusal::is_migrating()
+}
+
+impl Selector {
+    pub(super) fn new(masters: Arc<dyn Catalog>, database: Option<Arc<dyn Database>>) -> Self {
+        Self {
+            masters,
+            database,
+            known: RwLock::default(),
+            has_anchored: AtomicBool::new(false),
+            pause: Pause::new(),
+            pauses: SharedRounds::default(),
+        }
+    }
+
+    pub(super) fn known(&self) -> Option<Selection> {
+        *self.known.read()
+    }
+
+    pub(super) fn has_anchored(&self) -> bool {
+        self.has_anchored.load(Ordering::Relaxed)
+    }
+
+    /// A back end is verified before its first use.
+    pub(super) async fn selected(&self) -> Result<Selection, Problem> {
+        match self.known() {
+            Some(known) => Ok(known),
+            None => self.verify(false).await,
+        }
+    }
+
+    pub(super) fn backend(&self, selection: Selection) -> &dyn Catalog {
+        match selection.binding.and(self.database.as_deref()) {
+            Some(database) => database,
+            None => &*self.masters,
+        }
+    }
+
+    /// None for the embedded catalog.
+    pub(super) fn backends(&self, selection: Selection) -> Option<Backends<'_>> {
+        let masters = (&*self.masters, selection.binding?.masters);
+        Some(Backends { masters, database: (self.backend(selection), selection.placement) })
+    }
+
+    /// Asks the masters which back end is current, and looks for a rollback.
+    pub(super) fn verify(&self, anchors: bool) -> BoxFuture<'_, Result<Selection, Problem>> {
+        Box::pin(async move {
+            let selected = self.select(anchors).await;
+            if let Ok(selection) = selected {
+                *self.known.write() = Some(selection);
+            }
+            match selected.clone().and_then(Selection::require_writable) {
+                Ok(()) => self.pause.end(),
+                Err(problem) if is_pause(&problem) && self.pause.observe() => {
+                    self.end_pause().await
+                }
+                Err(problem) if problem.code == refusal::REFUSED => self.forget(),
+                // If the masters are merely unavailable, the last selection remains valid.
+                Err(_) => {}
+            }
+            selected
+        })
+    }
+
+    fn forget(&self) {
+        *self.known.write() = None;
+        self.has_anchored.store(false, Ordering::Relaxed);
+    }
+
+    async fn select(&self, anchors: bool) -> Result<Selection, Problem> {
+        let embedded = async { Ok(self.read(Selection::default(), &[]).await?.1) };
+        let Some(database) = self.database.as_deref() else { return embedded.await };
+        let binding = Binding::read(&*self.masters, database).await?;
+        let id = |binding: Option<Binding>| binding.map(|it| it.database);
+        let is_new = self.known().is_none_or(|known| id(known.binding) != id(binding));
+        if is_new {
+            // Otherwise calls would go on with a back end that the masters no longer name.
+            self.forget();
+        }
+        match binding {
+            Some(binding) => self.verify_database(database, binding, anchors).await,
+            None if is_new => {
+                let is_unused = require_unused(&*self.masters, database).await;
+                // This comes second, because a migration may just have ended.
+                let selection = embedded.await?;
+                is_unused.map(|()| selection)
+            }
+            None => embedded.await,
+        }
+    }
+
+    async fn verify_database(
+        &self,
+        database: &dyn Database,
+        binding: Binding,
+        anchors: bool,
+    ) -> Result<Selection, Problem> {
+        let placement = Recorded::read(database).await?;
+        let is_switching =
+            resumable(binding.masters, placement) || resumable(placement, binding.masters);
+        let state = binding.admit(placement).map_err(|refused| match is_switching {
+            true => refusal::is_migrating(),
+            false => refused,
+        })?;
+        let backends = Backends {
+            masters: (&*self.masters, binding.masters),
+            database: (database, placement),
+        };
+        if anchors && state == State::Current {
+            backends.anchor().await?;
+            self.has_anchored.store(true, Ordering::Relaxed);
+        } else {
+            backends.verify().await?;
+        }
+        // Only now is the database known to be this cluster's.
+        database.upgrade_schema(&*self.masters).await;
+        Ok(Selection { binding: Some(binding), placement })
+    }
+
+    /// Reads rows together with the placement, and admits it.
+    pub(super) async fn read(
+        &self,
+        from: Selection,
+        keys: &[String],
+    ) -> Result<(Vec<Option<Row>>, Selection), Problem> {
+        let keys: Vec<String> = keys.iter().cloned().chain([PLACEMENT_KEY.to_owned()]).collect();
+        let mut rows =
+            self.backend(from).get(&keys).await.map_err(|problem| explain(from, problem))?;
+        let row = rows.pop().flatten();
+        if row.as_ref().map_or(0, |row| row.revision) == from.placement.revision {
+            return Ok((rows, from));
+        }
+        let found = Selection { placement: Recorded::of(row.as_ref())?, ..from };
+        self.admit(found)?;
+        if let Some(known) = self.known.write().as_mut().filter(|known| **known == from) {
+            *known = found;
+        }
+        Ok((rows, found))
+    }
+
+    fn admit(&self, Selection { binding, placement }: Selection) -> Result<(), Problem> {
+        let has_moved = placement.state().is_some_and(|state| !state.is_authoritative());
+        match (has_moved, &self.database) {
+            (true, None) => Err(refusal::needs_url()),
+            (true, Some(_)) => Err(refusal::is_migrating()),
+            (false, _) => binding.map_or(Ok(()), |binding| binding.admit(placement).map(drop)),
+        }
+    }
+
+    /// Repeats a call that a migration has refused, once a back end accepts writes again.
+    pub(super) async fn following<T, F>(&self, call: impl Fn() -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        for _ in 0..MAX_PAUSES {
+            match call().await {
+                Err(problem) if is_pause(&problem) => {}
+                result => return result,
+            }
+            self.await_end_of_pause().await?;
+        }
+        Err(refusal::is_migrating())
+    }
+
+    fn await_end_of_pause(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(self.pauses.run(async {
+            loop {
+                match self.verify(false).await.and_then(Selection::require_writable) {
+                    Err(problem) if is_pause(&problem) && !self.pause.is_too_long() => {}
+                    result => return result,
+                }
+                tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
+            }
+        }))
+    }
+
+    async fn end_pause(&self) {
+        let database = self.database.as_deref().map(|database| database as &dyn Catalog);
+        match take_over(&*self.masters, database).await {
+            Ok(true) => {
+                self.pause.end();
+                tracing::warn!(
+                    "S3: writes go on, because `dulse s3 catalog migrate` did not end its pause in time: see \
+                     `dulse s3 catalog status`"
+                );
+            }
+            Ok(false) => {}
+            Err(error) => tracing::debug!("S3: cannot end the pause of a migration: {error}"),
+        }
+    }
+}
+
+/// The error of a call to a back end, in an operator's terms.
+pub(super) fn explain(selection: Selection, problem: Problem) -> Problem {
+    match problem.code {
+        Code::NotFound if selection.binding.is_some() => refusal::is_empty(),
+        _ => problem,
+    }
+}
