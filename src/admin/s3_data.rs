@@ -2,6 +2,9 @@
 
 use std::cell::Cell;
 
+use std::sync::Arc;
+
+use dulse_catalog::Catalog;
 use dulse_client::{Client, S3Catalog};
 use dulse_process::{Exit, failed, request_failed};
 use dulse_routing::remote;
@@ -15,6 +18,8 @@ use crate::flags::DataArgs;
 pub(crate) struct S3Data {
     pub(crate) client: Client,
     pub(crate) catalog: S3Catalog,
+    /// That one, or the database.
+    pub(crate) current_catalog: Arc<dyn Catalog>,
     pub(crate) gateway: Gateway,
     pub(crate) admin: Admin,
 }
@@ -44,12 +49,14 @@ impl S3Data {
         let mut config =
             remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), tasks)
                 .await?;
-        config.catalog = admin.catalog()?;
+        let current_catalog = admin.catalog()?;
+        config.catalog = current_catalog.clone();
         config.tokens = tokens.keys()?;
         config.key_file = key_file;
         let gateway = Gateway::open(config);
         Ok(Self {
             catalog: client.clone().into(),
+            current_catalog,
             client,
             admin: Admin::new(gateway.clone()),
             gateway,

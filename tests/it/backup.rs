@@ -1,6 +1,7 @@
 //! A running cluster is copied, everything is lost, and the copy is served.
 
 mod acceptance;
+mod catalog_increments;
 pub mod commands;
 mod crashes;
 mod formats;

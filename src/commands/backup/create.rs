@@ -17,7 +17,7 @@ use crate::flags::S3AdminArgs;
 
 /// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
 ///
-/// Run it again with the same directory, and only the volumes' new records are copied. A run that fails or is
+/// Run it again with the same directory, and only what has changed is copied. A run that fails or is
 /// interrupted leaves the previous backup restorable.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \

@@ -273,7 +273,7 @@ fn print_round(Published { manifest, summary, .. }: &Published, took: Duration) 
         ByteSize(summary.bytes),
         summary.copied,
         counted(summary.total, "volume"),
-        ByteSize(manifest.catalog.map_or(0, |catalog| catalog.file.bytes)),
+        counted(manifest.catalog.map_or(0, |catalog| catalog.rows as usize), "row"),
     );
     if summary.retained > 0 {
         let retained = counted(summary.retained, "volume");

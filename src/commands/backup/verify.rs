@@ -62,7 +62,7 @@ impl VerifyArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let (dir, manifest) = open_backup(&self.dir)?;
         let accepted = dir.decisions().map_err(failed)?.accepted_missing;
-        let report = spawn_blocking(move || Report::of(&manifest, dir.path(), accepted)).await;
+        let report = spawn_blocking(move || Report::of(&manifest, &dir, accepted)).await;
         let report = report.map_err(failed)?.map_err(failed)?;
         if self.output.json {
             println!("{}", serde_json::to_string(&report).map_err(failed)?);
@@ -74,7 +74,8 @@ impl VerifyArgs {
 }
 
 impl Report {
-    fn of(manifest: &Manifest, dir: &Path, accepted: NeedleSet) -> io::Result<Self> {
+    fn of(manifest: &Manifest, backup: &BackupDir, accepted: NeedleSet) -> io::Result<Self> {
+        let dir = backup.path();
         let not_copied =
             |id| format!("volume {id} could not be copied: it is absent, older or corrupt");
         let mut report = Self {
@@ -85,6 +86,7 @@ impl Report {
             findings: manifest.failed_volumes.iter().map(not_copied).collect(),
             ..Self::default()
         };
+        report.record(backup.verify_reference_index());
         let rows =
             manifest.catalog.and_then(|catalog| report.record(CatalogRows::open(dir, &catalog)));
         let mut check =
@@ -131,7 +133,7 @@ impl Report {
         });
         let verdict = match findings.is_empty() {
             true => "intact",
-            false => "damaged or incomplete; move damaged volume files away and back up again",
+            false => "damaged or incomplete; move damaged files away and back up again",
         };
         println!("{}: {volumes} volumes, {needles} needles, {catalog}: {verdict}", dir.display());
     }

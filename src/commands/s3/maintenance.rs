@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, slice};
 
 use clap::Args;
 use dulse_catalog::placement::DATA_LOSS_KEY;
+use dulse_catalog_changes::drop_all_slots;
 use dulse_client::backup::inventory;
 use dulse_process::{Exit, failed, request_failed};
 use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
@@ -99,6 +100,8 @@ impl S3Data {
         if let Some(salvage) = self.catalog.salvage().await.map_err(failed)? {
             print_line(&salvage.to_string());
         }
+        // The operator may have deleted corrupt rows by hand.
+        drop_all_slots(&*self.current_catalog).await.map_err(request_failed)?;
         let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
         let mut run = self.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
         let VolumeFaults { unavailable, unknown } = self.volume_faults().await?;

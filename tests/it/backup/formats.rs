@@ -2,7 +2,7 @@
 //!
 //! Each fixture holds the object `/photos/cat`, uploaded as `meow` with a public ACL and then made private.
 //! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run. Format 4 has
-//! a collection that was deleted.
+//! a collection that was deleted. Format 5 has that change of the ACL in an increment.
 
 use std::{fs, path::Path};
 
@@ -72,6 +72,11 @@ fn a_backup_of_format_4_restores_once() {
 }
 
 #[test]
+fn a_backup_of_format_5_restores_once() {
+    restores_once(5);
+}
+
+#[test]
 fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
@@ -117,7 +122,7 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
-    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(5));
-    assert_failure(verify(dir.path()), "format 5 is unknown");
-    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 5 is unknown");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(6));
+    assert_failure(verify(dir.path()), "format 6 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 6 is unknown");
 }

@@ -41,7 +41,7 @@ fn an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     let old = copy_master(&mut server);
     store_cat(&server, b"meow");
     let dir = back_up(&server);
-    let catalog = || fs::read(dir.path().join("catalog.jsonl")).unwrap();
+    let catalog = || fs::read(dir.path().join("backup.json")).unwrap();
     let before = catalog();
     roll_back(&mut server, &old);
     fails(&server, "cluster backup --allow-missing", dir.path(), "into a new directory");

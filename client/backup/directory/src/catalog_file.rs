@@ -2,12 +2,7 @@
 //!
 //! It contains secret keys, so only its owner can read it.
 
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, Read},
-    path::Path,
-    sync::Arc,
-};
+use std::{io, path::Path, sync::Arc};
 
 use dulse_catalog::Export;
 use dulse_shared::wire::FileDigest;
@@ -17,15 +12,16 @@ use tokio::io::{AsyncWriteExt, BufWriter};
 use super::{
     CatalogEntry,
     digest::{self, BUFFER_BYTES},
+    directory::{read_manifest, remove},
+    layers::{Merge, OWNER_ONLY, Rows, read_verified},
 };
 
 pub(crate) const CATALOG: &str = "catalog.jsonl";
-const OWNER_ONLY: u32 = 0o600;
-/// Far more than the largest commit with every character escaped.
-const MAX_LINE_BYTES: u64 = 16 << 20;
+const FIRST_INCREMENT: &str = "catalog.1.jsonl";
 
 pub(crate) fn write(dir: &Path, mut export: Export) -> BoxFuture<'_, io::Result<CatalogEntry>> {
     Box::pin(async move {
+        remove(&dir.join(CATALOG))?;
         let mut options = tokio::fs::File::options();
         let file =
             options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
@@ -45,16 +41,25 @@ pub(crate) fn write(dir: &Path, mut export: Export) -> BoxFuture<'_, io::Result<
     })
 }
 
-/// The keys and values of an export.
+/// The keys and values of an export, with its increments applied.
 #[derive(Debug)]
-pub struct CatalogRows(BufReader<File>);
+pub struct CatalogRows(pub(crate) Merge);
 
 impl CatalogRows {
-    /// Opens the export in a directory, after verifying its checksum.
+    /// Opens the export in a directory, after verifying its checksums.
     pub fn open(dir: &Path, entry: &CatalogEntry) -> io::Result<Self> {
-        let path = dir.join(CATALOG);
-        entry.file.verify(&path)?;
-        Ok(Self(BufReader::with_capacity(BUFFER_BYTES, File::open(path)?)))
+        let increments = match read_manifest(dir) {
+            // A staged export has no manifest yet.
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound
+                    && !dir.join(FIRST_INCREMENT).exists() =>
+            {
+                None
+            }
+            found => found?.1.increments,
+        };
+        read_verified(Rows::Catalog, dir, &increments.unwrap_or_default().catalog_files(entry))
+            .map(Self)
     }
 }
 
@@ -62,11 +67,6 @@ impl Iterator for CatalogRows {
     type Item = io::Result<(String, Arc<str>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut line = Vec::new();
-        match (&mut self.0).take(MAX_LINE_BYTES).read_until(b'\n', &mut line) {
-            Ok(0) => None,
-            Ok(_) => Some(serde_json::from_slice(&line).map_err(Into::into)),
-            Err(error) => Some(Err(error)),
-        }
+        self.0.find_map(|line| line.map(|(key, value)| Some((key, value?))).transpose())
     }
 }

@@ -21,6 +21,7 @@ use dulse_shared::disk::{self, replace_file};
 use super::{
     Decisions, Manifest, VolumeEntry,
     catalog_file::CATALOG,
+    layers::{Rows, read_verified},
     manifest::{Annex, at},
 };
 
@@ -124,19 +125,14 @@ impl BackupDir {
     }
 
     pub(crate) fn manifest_with_annex(&self) -> io::Result<(Manifest, Annex)> {
-        let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
-        if !path.try_exists()? {
-            let mut message =
-                format!("{} holds no finished backup: {MANIFEST} is missing", self.path.display());
-            if self.path.join(CATALOG).exists() {
-                message += " (copy it from the original; without it, a server can start on a copy of the volume \
-                            files alone, and `dulse s3 rebuild` recovers the objects)";
-            }
-            return Err(io::Error::new(io::ErrorKind::NotFound, message));
-        }
-        let read =
-            File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
-        read.and_then(|_| Manifest::decode(&text, &self.path)).map_err(at(&path))
+        read_manifest(&self.path)
+    }
+
+    /// Verifies the checksums of the index that the next run would use.
+    #[doc(hidden)]
+    pub fn verify_reference_index(&self) -> io::Result<()> {
+        let increments = self.manifest_with_annex()?.1.increments.unwrap_or_default();
+        read_verified(Rows::References, &self.path, &increments.references).map(drop)
     }
 
     /// Makes the staged files the backup. Nothing else may be staged.
@@ -234,6 +230,22 @@ impl BackupDir {
         fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
         disk::fsync_dir(path)
     }
+}
+
+pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
+    let (path, mut text) = (dir.join(MANIFEST), Vec::new());
+    if !path.try_exists()? {
+        let mut message =
+            format!("{} holds no finished backup: {MANIFEST} is missing", dir.display());
+        if dir.join(CATALOG).exists() {
+            message += " (copy it from the original; without it, a server can start on a copy of the volume \
+                            files alone, and `dulse s3 rebuild` recovers the objects)";
+        }
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
+    }
+    let read =
+        File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
+    read.and_then(|_| Manifest::decode(&text, dir)).map_err(at(&path))
 }
 
 /// Removes a file or a directory, if it exists.

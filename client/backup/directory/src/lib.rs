@@ -6,11 +6,13 @@
 
 mod append;
 mod catalog_file;
+mod catalog_state;
 mod cluster_calls;
 mod copier;
 mod digest;
 mod directory;
 mod download;
+mod layers;
 mod legacy;
 mod manifest;
 mod reference_spool;
@@ -19,12 +21,14 @@ mod writer;
 
 pub use append::IndexTail;
 pub use catalog_file::CatalogRows;
+pub use catalog_state::CatalogState;
 pub use cluster_calls::{
     assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
     upload_volume,
 };
 pub use copier::CopyOptions;
 pub use directory::BackupDir;
+pub use layers::{Layers, Line};
 pub use manifest::{CatalogEntry, Decisions, FileEntry, Manifest, NeedleSet, Series, VolumeEntry};
 pub use reference_spool::ReferenceSpool;
 pub use writer::{BackupWriter, CopySummary, Verify};

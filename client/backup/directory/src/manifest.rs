@@ -1,6 +1,6 @@
 //! The manifest, `backup.json`: every file of a backup, and the cluster settings that go with them.
 //!
-//! The file is `{"format": 4, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
+//! The file is `{"format": 5, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,9 +16,11 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{digest, legacy};
+use super::{catalog_state::Increments, digest, legacy};
 
-const FORMAT: u32 = 4;
+const FORMAT: u32 = 5;
+/// The release before feature level 5 reads it.
+const FORMAT_WITHOUT_INCREMENTS: u32 = 4;
 /// The release before feature level 4 reads it.
 const FORMAT_WITHOUT_DECISIONS: u32 = 3;
 /// Its files are never longer than it says, and the release before feature level 3 reads it.
@@ -59,7 +61,7 @@ pub struct Series {
 /// The catalog export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogEntry {
-    /// Its file.
+    /// Its file, without the increments.
     pub file: FileEntry,
     /// How many rows it has.
     pub rows: u64,
@@ -138,6 +140,8 @@ pub(crate) struct Annex {
     pub(crate) cursors: Cursors,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) decisions: Option<Decisions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) increments: Option<Increments>,
 }
 
 #[derive(Serialize)]
@@ -153,7 +157,8 @@ impl Manifest {
         let backup = serde_json::to_string_pretty(&Written { manifest: self, annex })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
         let format = match annex.decisions {
-            Some(_) => FORMAT,
+            _ if annex.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => FORMAT,
+            Some(_) => FORMAT_WITHOUT_INCREMENTS,
             None if annex.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
             None => FORMAT_WITHOUT_DECISIONS,
         };
@@ -230,7 +235,7 @@ impl From<FileDigest> for FileEntry {
 }
 
 impl FileEntry {
-    fn check_length(self, path: &Path) -> io::Result<()> {
+    pub(crate) fn check_length(self, path: &Path) -> io::Result<()> {
         let found = fs::metadata(path).map_err(at(path))?.len();
         if found != self.bytes {
             let message = format!("length mismatch: expected {} bytes, found {found}", self.bytes);

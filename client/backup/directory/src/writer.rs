@@ -21,9 +21,11 @@ use dulse_shared::{
 use super::{
     BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry,
     catalog_file::{self, CATALOG},
+    catalog_state::{CatalogState, Increments},
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
     directory::{REMOVAL, STAGING, VERSION_GUARD, remove},
+    layers::is_layer,
     manifest::{Annex, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
 };
@@ -50,6 +52,9 @@ pub struct BackupWriter {
     master_keys: Vec<MasterKeyEntry>,
     /// None before feature level 4.
     decisions: Option<Decisions>,
+    previous_increments: Option<Increments>,
+    /// None if the catalog is one staged export.
+    catalog_state: Option<CatalogState>,
 }
 
 /// The volume counts of a backup run.
@@ -76,7 +81,7 @@ impl BackupWriter {
         let cluster = client.health().await?.cluster.ok_or_else(unnamed)?;
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
         let (dir, (previous, annex)) = (Arc::new(dir), previous.unzip());
-        let Annex { cursors, decisions, .. } = annex.unwrap_or_default();
+        let Annex { cursors, decisions, increments, .. } = annex.unwrap_or_default();
         let set = VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors);
         let set = set.await.map_err(sink(path))?;
         let started_ms = Clock::System.wall_ns() / 1_000_000;
@@ -92,6 +97,8 @@ impl BackupWriter {
             errors: BTreeMap::new(),
             master_keys: Vec::new(),
             decisions,
+            previous_increments: increments,
+            catalog_state: None,
         })
     }
 
@@ -177,6 +184,26 @@ impl BackupWriter {
     /// Stages a catalog export. Its references are for the caller to count.
     pub async fn write_catalog(&self, export: Export) -> Result<CatalogEntry, ClientError> {
         catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
+    }
+
+    /// None unless the previous run left one.
+    #[doc(hidden)]
+    pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
+        let (base, increments) =
+            (self.previous.as_ref()?.catalog?, self.previous_increments.clone()?);
+        Some(CatalogState::open(&self.dir, self.dir.path(), &base, increments))
+    }
+
+    /// That of an export which [`Self::write_catalog`] has staged.
+    #[doc(hidden)]
+    pub fn new_catalog_state(&self, base: &CatalogEntry) -> io::Result<CatalogState> {
+        CatalogState::open(&self.dir, &self.staging(), base, Increments::default())
+    }
+
+    /// Sets the files that are published as the catalog.
+    #[doc(hidden)]
+    pub fn set_catalog_state(&mut self, state: CatalogState) {
+        self.catalog_state = Some(state);
     }
 
     /// Lists the cluster's volumes and copies what changed. Failures of single volumes go to stderr. It can
@@ -338,6 +365,7 @@ impl BackupWriter {
             master_keys: self.master_keys.clone(),
             cursors: self.set.cursors.clone(),
             decisions: self.decisions.take(),
+            increments: self.catalog_state.as_ref().map(CatalogState::increments),
         };
         let published =
             self.complete_staging().and_then(|()| self.dir.publish(&self.next.encode(&annex)?));
@@ -350,10 +378,20 @@ impl BackupWriter {
         let staging = self.staging();
         let mut needed: BTreeSet<PathBuf> =
             self.volumes().flat_map(|(entry, dir)| entry.paths(dir)).collect();
-        needed.extend(self.next.catalog.map(|_| staging.join(CATALOG)));
+        match &self.catalog_state {
+            Some(state) => needed.extend(state.paths()),
+            None => needed.extend(self.next.catalog.map(|_| staging.join(CATALOG))),
+        }
         for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
             if !needed.contains(&file.path()) {
                 remove(&file.path())?;
+            }
+        }
+        for name in layers_in(self.dir.path())? {
+            if !needed.contains(&self.dir.path().join(&name))
+                && !needed.contains(&staging.join(&name))
+            {
+                fs::File::create(staging.join(name).with_added_extension(REMOVAL))?;
             }
         }
         for old in self.previous.iter().flat_map(|previous| &previous.volumes) {
@@ -396,10 +434,20 @@ fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifes
         Err(_) => None,
     };
     disk::create_dir(&dir.staging())?;
-    for interrupted in [path.join(PART), dir.staging().join(PART), dir.staging().join(CATALOG)] {
+    let layers = layers_in(&dir.staging())?.into_iter().map(|name| dir.staging().join(name));
+    for interrupted in layers.chain([path.join(PART), dir.staging().join(PART)]) {
         remove(&interrupted)?;
     }
     Ok((dir, previous))
+}
+
+fn layers_in(dir: &Path) -> io::Result<Vec<String>> {
+    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(files
+        .iter()
+        .filter_map(|file| file.file_name().into_string().ok())
+        .filter(|name| is_layer(name))
+        .collect())
 }
 
 fn has_other_files(dir: &Path) -> io::Result<bool> {

@@ -4,13 +4,17 @@
 //!
 //! Internal: it has no stable API.
 
+mod catalog_copy;
+mod catalog_export;
 mod catalog_import;
 mod contents;
 mod hold;
 mod needles;
+mod reference_index;
 mod references;
 mod restore;
 mod round;
+mod suspects;
 mod tail;
 
 pub use catalog_import::{ImportState, descends_from};

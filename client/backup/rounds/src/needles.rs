@@ -1,6 +1,6 @@
 //! Which needles the files of a backed-up volume hold.
 
-use std::{io, path::Path, sync::Arc};
+use std::{collections::HashMap, io, path::Path, sync::Arc};
 
 use dulse_client::backup::VolumeEntry;
 use dulse_process::one_line;
@@ -38,6 +38,22 @@ fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
 pub fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
     let scanned = ScannedNeedles::read(volume, dir).map_err(|error| one_line(&error))?;
     scanned.damage.first().map_or(Ok(()), |damage| Err(damage.to_string()))
+}
+
+/// The needles of the records that a volume has gained since `before`, and whether each is live.
+pub(crate) fn appended_needles(
+    volume: &VolumeEntry,
+    dir: &Path,
+    before: &VolumeEntry,
+) -> io::Result<HashMap<NeedleKey, bool>> {
+    let (rows, mut is_live) = (before.files[1].bytes..volume.files[1].bytes, HashMap::new());
+    if !rows.is_empty() {
+        let files = open_files(volume, dir)?;
+        load_rows(&*files.idx, files.width, rows, |row| {
+            is_live.insert(row.key, row.size != RowSize::Tombstone);
+        })?;
+    }
+    Ok(is_live)
 }
 
 /// The needles that a volume's index names. The index of a snapshot may lack its last records.

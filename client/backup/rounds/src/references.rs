@@ -46,13 +46,13 @@ impl ReferenceCheck {
         let report =
             ReferenceReport { master_keys: references.master_keys(), ..ReferenceReport::default() };
         spool.add(references.finish())?;
-        Ok(Self {
-            unchecked: spool.volumes().collect(),
-            spool,
-            accepted,
-            accepts_more: false,
-            report,
-        })
+        Ok(Self { report, ..Self::of(spool, accepted) })
+    }
+
+    /// Checks only these references.
+    pub(crate) fn of(spool: ReferenceSpool, accepted: NeedleSet) -> Self {
+        let (unchecked, report) = (spool.volumes().collect(), ReferenceReport::default());
+        Self { spool, unchecked, accepted, accepts_more: false, report }
     }
 
     pub(crate) fn accept_all_missing(&mut self) {

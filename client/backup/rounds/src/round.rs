@@ -2,15 +2,15 @@
 //!
 //! The hold precedes the export, so every needle that the export references outlives the copying.
 
-use std::{io::ErrorKind, str::FromStr, sync::Arc, time::Duration};
+use std::{str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_catalog::Catalog;
+use dulse_catalog_changes::Reader;
 use dulse_client::{
     Client,
     backup::{
-        BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
-        record_backup,
+        BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Series, record_backup,
     },
 };
 use dulse_process::{Exit, failed};
@@ -19,13 +19,17 @@ use dulse_s3::{
     backup::{continue_series, is_catalog_outdated},
 };
 use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
+use futures_util::future::LocalBoxFuture;
 use tokio::task::spawn_blocking;
 
 use super::{
+    catalog_copy::CatalogCopy,
+    catalog_export::{self, is_out_of_space},
     catalog_import::refuse_unfinished_restore,
     hold::{release_abandoned, while_held},
     needles::verify_volume,
-    references::{ReferenceCheck, ReferenceReport},
+    references::ReferenceReport,
+    suspects::CopiedVolumes,
     tail::index_tail,
 };
 
@@ -93,6 +97,8 @@ pub struct Rounds {
     accepted_series: Option<Series>,
     /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
     new_series: Series,
+    /// The id of the series that this round continues.
+    series_id: u64,
     /// How long the last round paused garbage collection.
     pub held: Duration,
 }
@@ -114,6 +120,7 @@ impl Rounds {
             may_accept_catalog: losses.accept.contains(&Accepted::Catalog),
             accepted_series: None,
             new_series: Series { id: rand::random(), run: 0 },
+            series_id: 0,
             held: Duration::ZERO,
         }
     }
@@ -127,20 +134,35 @@ impl Rounds {
     }
 
     /// Copies the volumes without a hold, so that little is left to copy with one.
-    pub async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
-        writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
-        // That may have taken days, and a rollback to any of them must be noticed.
-        self.continue_series(writer).await
+    pub fn prefetch<'a>(
+        &'a mut self,
+        writer: &'a mut BackupWriter,
+    ) -> LocalBoxFuture<'a, Result<(), Exit>> {
+        Box::pin(async move {
+            writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+            // That may have taken days, and a rollback to any of them must be noticed.
+            self.continue_series(writer).await
+        })
     }
 
-    pub async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
+    pub fn finish(&mut self, writer: BackupWriter) -> LocalBoxFuture<'_, Result<Published, Exit>> {
+        Box::pin(self.copy_and_publish(writer))
+    }
+
+    async fn copy_and_publish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
         let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
-        let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await;
+        let reader = Reader { catalog, owner: self.series_id, random: &rand::random::<u64> };
+        let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, reader)).await;
         self.held = Clock::System.since(begun);
-        let (export, summary) = staged?;
+        let (copy, summary) = staged?;
         let is_outdated = check_current(&writer, catalog).await?;
-        let mut report =
-            check_references(&writer, export, self.allow_missing && self.is_attended).await?;
+        let (mut report, copy) =
+            check_references(&writer, copy, self.allow_missing && self.is_attended).await?;
+        let (position, has_increments) = (copy.summary.position, copy.is_incremental);
+        let (export, state) = copy.finish().map_err(failed)?;
+        if has_increments || position.is_some() {
+            writer.set_catalog_state(state);
+        }
         writer.accept_missing(std::mem::take(&mut report.accepted));
         if report.newly_missing > 0 {
             if writer.previous().is_some() {
@@ -154,6 +176,11 @@ impl Rounds {
             writer.require_master_key(&version.name, &version.fingerprint);
         }
         let manifest = writer.publish(Some(export)).map_err(failed)?;
+        if position.is_some()
+            && let Err(error) = reader.keep_only(position).await
+        {
+            eprintln!("note: the catalog keeps more of its change log until the next run: {error}");
+        }
         Ok(Published { manifest, summary, is_outdated, report })
     }
 
@@ -163,9 +190,7 @@ impl Rounds {
         writer: &BackupWriter,
         report: &ReferenceReport,
     ) -> Result<(), Exit> {
-        let no_space = writer.errors().find(|(_, error)| {
-            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-        });
+        let no_space = writer.errors().find(|(_, error)| is_out_of_space(error));
         let message = match no_space {
             Some((id, error)) => format!(
                 "volume {id} does not fit, so the previous backup is kept: enlarge its disk, pass --prune \
@@ -189,7 +214,9 @@ impl Rounds {
             next = self.run_after(self.new_series).await?;
             self.accepted_series = next;
         }
-        writer.set_series(next.ok_or_else(lost_state)?);
+        let next = next.ok_or_else(lost_state)?;
+        self.series_id = next.id;
+        writer.set_series(next);
         check_current(writer, &*self.catalog).await.map(drop)
     }
 
@@ -249,30 +276,20 @@ fn lost_state() -> Exit {
 
 async fn stage(
     writer: &mut BackupWriter,
-    catalog: &dyn Catalog,
-) -> Result<(CatalogEntry, CopySummary), Exit> {
-    let export = catalog.export().await.map_err(failed)?;
-    let export = writer.write_catalog(export).await.map_err(failed)?;
-    Ok((export, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
+    reader: Reader<'_>,
+) -> Result<(CatalogCopy, CopySummary), Exit> {
+    let copy = catalog_export::stage(writer, reader).await?;
+    Ok((copy, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
 }
 
 async fn check_references(
     writer: &BackupWriter,
-    export: CatalogEntry,
+    mut copy: CatalogCopy,
     accepts_missing: bool,
-) -> Result<ReferenceReport, Exit> {
-    let accepted = writer.accepted_missing();
-    let (staging, volumes) = (writer.staging(), writer.volumes().cloned().collect::<Vec<_>>());
+) -> Result<(ReferenceReport, CatalogCopy), Exit> {
+    let volumes = CopiedVolumes::of(writer);
     let checked = spawn_blocking(move || {
-        let mut check =
-            ReferenceCheck::new(CatalogRows::open(&staging, &export)?, &staging, accepted)?;
-        if accepts_missing {
-            check.accept_all_missing();
-        }
-        for (volume, dir) in &volumes {
-            check.check_copied(volume, dir)?;
-        }
-        check.finish()
+        volumes.check(&mut copy, accepts_missing).map(|report| (report, copy))
     });
     checked.await.map_err(failed)?.map_err(failed)
 }

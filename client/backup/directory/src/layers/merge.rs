@@ -1,0 +1,54 @@
+//! The lines of several files as one sequence.
+
+use std::{io, path::PathBuf};
+
+use super::file::{Line, Lines};
+use crate::manifest::at;
+
+/// The newest line of each key, in key order.
+#[derive(Debug)]
+pub(crate) struct Merge {
+    /// Oldest first, each with its next line.
+    files: Vec<(Lines, Option<Line>)>,
+}
+
+impl Merge {
+    /// Begins at a key. The paths are oldest first.
+    pub(super) fn open<'a>(
+        paths: impl Iterator<Item = &'a PathBuf>,
+        from: &str,
+    ) -> io::Result<Self> {
+        let open = |path: &PathBuf| {
+            let mut lines = Lines::near(path, from)?;
+            loop {
+                let line = lines.next_line()?;
+                if line.as_ref().is_none_or(|(key, _)| **key >= *from) {
+                    return Ok((lines, line));
+                }
+            }
+        };
+        Ok(Self {
+            files: paths.map(|path| open(path).map_err(at(path))).collect::<io::Result<_>>()?,
+        })
+    }
+
+    fn next_line(&mut self) -> io::Result<Option<Line>> {
+        let keys = self.files.iter().filter_map(|(_, line)| Some(&line.as_ref()?.0));
+        let Some(first) = keys.min().cloned() else { return Ok(None) };
+        let mut newest = None;
+        for (lines, next) in &mut self.files {
+            if next.as_ref().is_some_and(|(key, _)| *key == first) {
+                newest = std::mem::replace(next, lines.next_line()?);
+            }
+        }
+        Ok(newest)
+    }
+}
+
+impl Iterator for Merge {
+    type Item = io::Result<Line>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_line().transpose()
+    }
+}

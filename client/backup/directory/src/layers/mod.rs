@@ -1,0 +1,15 @@
+//! Rows in a base file and increments. Each file has one `["key", "value"]` per line, in key order, and never changes.
+//!
+//! The newest file that has a key decides, and `null` means that the row was deleted.
+
+mod file;
+mod merge;
+mod stack;
+#[cfg(test)]
+mod tests;
+
+pub use file::Line;
+pub(crate) use file::OWNER_ONLY;
+pub(crate) use merge::Merge;
+pub use stack::{Layers, Rows};
+pub(crate) use stack::{is_layer, read_verified};

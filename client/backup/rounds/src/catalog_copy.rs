@@ -1,0 +1,158 @@
+//! The backup's copy of the catalog, with an index and totals that follow its changes. All methods block.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, BufReader},
+    path::Path,
+    sync::Arc,
+};
+
+use dulse_backup_directory::{CatalogEntry, CatalogState, Line, ReferenceSpool};
+use dulse_catalog_changes::Position;
+use dulse_s3::{KeyVersion, backup::References};
+use dulse_shared::{clock::Clock, id::Fid};
+use serde::{Deserialize, Serialize};
+
+use super::reference_index;
+
+/// Changes are sorted in memory, about so many bytes at a time.
+const CHUNK_BYTES: usize = 16 << 20;
+/// What a change is assumed to take beside its text: mostly the row that it replaces.
+const ROW_OVERHEAD_BYTES: usize = 400;
+/// A run verifies the previous copy's checksums after this time, and always if the copy is small.
+const VERIFY_INTERVAL_SECS: u64 = 7 * 86_400;
+const SMALL_COPY_BYTES: u64 = 512 << 10;
+
+/// The new value of each row.
+type Changes = BTreeMap<String, Option<Arc<str>>>;
+
+/// What the manifest keeps for the next run.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    pub(crate) position: Option<Position>,
+    /// When all files were last read, in seconds since 1970.
+    verified_secs: u64,
+    rows: u64,
+    pub(crate) references: u64,
+    /// Sorted, each with the number of rows that need it.
+    master_keys: Vec<(KeyVersion, u64)>,
+    /// Whether a needle is missing whose loss was not accepted before.
+    pub(crate) lacks_needles: bool,
+}
+
+impl Summary {
+    pub(crate) fn master_keys(&self) -> Vec<KeyVersion> {
+        self.master_keys.iter().map(|(version, _)| version.clone()).collect()
+    }
+
+    /// Adds a row if `sign` is 1, and subtracts it if that is -1. Returns its needles.
+    fn count(&mut self, key: &str, value: &str, sign: i64) -> io::Result<Vec<Fid>> {
+        let invalid =
+            |problem| io::Error::other(format!("cannot read catalog row {key:?}: {problem}"));
+        let mut references = References::default();
+        let mut fids = references.add(key, value).map_err(invalid)?;
+        for version in references.master_keys() {
+            match self.master_keys.binary_search_by(|(known, _)| known.cmp(&version)) {
+                Ok(index) => {
+                    self.master_keys[index].1 =
+                        self.master_keys[index].1.saturating_add_signed(sign)
+                }
+                Err(index) => self.master_keys.insert(index, (version, u64::from(sign > 0))),
+            }
+            self.master_keys.retain(|(_, rows)| *rows > 0);
+        }
+        fids.extend(references.finish());
+        self.rows = self.rows.saturating_add_signed(sign);
+        self.references = self.references.saturating_add_signed(sign * fids.len() as i64);
+        Ok(fids)
+    }
+}
+
+pub(crate) struct CatalogCopy {
+    pub(crate) state: CatalogState,
+    pub(crate) summary: Summary,
+    /// The references of the rows that this run has written.
+    pub(crate) added: ReferenceSpool,
+    /// Whether it continues the previous backup's copy.
+    pub(crate) is_incremental: bool,
+}
+
+impl CatalogCopy {
+    /// Indexes a new export. A temporary file goes into `scratch`.
+    pub(crate) fn of_export(mut state: CatalogState, scratch: &Path) -> io::Result<Self> {
+        let (mut summary, mut added) = (Summary::default(), ReferenceSpool::new_in(scratch)?);
+        for row in state.catalog.verified_rows()? {
+            let (key, value) = row?;
+            added.add(summary.count(&key, &value, 1)?)?;
+        }
+        summary.verified_secs = Clock::System.wall_secs();
+        reference_index::build(&mut state.references, &added)?;
+        Ok(Self { state, summary, added, is_incremental: false })
+    }
+
+    pub(crate) fn resume(state: CatalogState, scratch: &Path) -> io::Result<Self> {
+        let (mut summary, added) =
+            (Summary::deserialize(&state.summary)?, ReferenceSpool::new_in(scratch)?);
+        let now_secs = Clock::System.wall_secs();
+        if state.catalog.bytes() <= SMALL_COPY_BYTES
+            || now_secs.abs_diff(summary.verified_secs) >= VERIFY_INTERVAL_SECS
+        {
+            state.catalog.verified_rows().and(state.references.verified_rows())?;
+            summary.verified_secs = now_secs;
+        }
+        Ok(Self { state, summary, added, is_incremental: true })
+    }
+
+    /// Applies a file of JSON pairs, in any order.
+    pub(crate) fn apply_all(&mut self, file: File) -> io::Result<()> {
+        let (mut changes, mut bytes, mut has_resealed) = (Changes::new(), 0, false);
+        let keys_before = self.summary.master_keys();
+        for line in serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter::<Line>()
+        {
+            let (key, value) = line?;
+            bytes += ROW_OVERHEAD_BYTES + key.len() + value.as_deref().map_or(0, str::len);
+            changes.insert(key, value);
+            if bytes >= CHUNK_BYTES {
+                has_resealed |= self.apply(std::mem::take(&mut changes))?;
+                bytes = 0;
+            }
+        }
+        has_resealed |= self.apply(changes)?;
+        if has_resealed || self.summary.master_keys() != keys_before {
+            // The replaced rows have secrets in plaintext, or under a key that is being retired.
+            self.state.catalog.compact()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a row other than an object's has changed its master key.
+    fn apply(&mut self, mut changes: Changes) -> io::Result<bool> {
+        let old = self.state.catalog.get(changes.keys().map(String::as_str).collect())?;
+        changes.retain(|key, value| old.get(key) != value.as_ref());
+        let (mut removed, mut added, mut has_resealed) = (Vec::new(), Vec::new(), false);
+        for (key, value) in &changes {
+            let keys_before = self.summary.master_keys.clone();
+            if let Some(old) = old.get(key) {
+                removed.extend(self.summary.count(key, old, -1)?);
+            }
+            if let Some(value) = value {
+                let fids = self.summary.count(key, value, 1)?;
+                has_resealed |= fids.is_empty()
+                    && old.contains_key(key)
+                    && self.summary.master_keys != keys_before;
+                added.extend(fids);
+            }
+        }
+        self.state.catalog.push(&mut changes.into_iter().map(Ok))?;
+        reference_index::update(&mut self.state.references, &removed, &added)?;
+        self.added.add(added).map(|()| has_resealed)
+    }
+
+    /// What is published. The entry's references are for the caller to count.
+    pub(crate) fn finish(mut self) -> io::Result<(CatalogEntry, CatalogState)> {
+        self.state.summary = serde_json::to_value(&self.summary)?;
+        let file = self.state.catalog.entries().first().copied().unwrap_or_default();
+        Ok((CatalogEntry { file, rows: self.summary.rows, references: 0, missing: 0 }, self.state))
+    }
+}

@@ -1,0 +1,119 @@
+//! Checks a run's references at the cost of its changes.
+//!
+//! If the previous backup had all its needles, only these can be missing now: those of changed rows, those that were
+//! deleted since, and those of volumes that were replaced or dropped. If one is, every row is checked.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+};
+
+use dulse_backup_directory::{BackupWriter, Manifest, NeedleSet, ReferenceSpool, VolumeEntry};
+use dulse_shared::id::VolumeId;
+
+use super::{
+    catalog_copy::CatalogCopy,
+    needles::appended_needles,
+    reference_index,
+    references::{ReferenceCheck, ReferenceReport},
+};
+
+/// A run's volumes, and what they were before. Its methods block.
+pub(crate) struct CopiedVolumes {
+    staging: PathBuf,
+    previous: Manifest,
+    /// Each with the directory that has its files.
+    volumes: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
+    accepted: NeedleSet,
+}
+
+impl CopiedVolumes {
+    pub(crate) fn of(writer: &BackupWriter) -> Self {
+        Self {
+            staging: writer.staging(),
+            previous: writer.previous().cloned().unwrap_or_default(),
+            volumes: writer.volumes().map(|volume| (volume.0.id, volume.clone())).collect(),
+            accepted: writer.accepted_missing(),
+        }
+    }
+
+    pub(crate) fn check(
+        &self,
+        copy: &mut CatalogCopy,
+        accepts_missing: bool,
+    ) -> io::Result<ReferenceReport> {
+        match self.check_suspects(copy) {
+            Ok(report) if report.newly_missing == 0 && !copy.summary.lacks_needles => {
+                return Ok(report);
+            }
+            Ok(_) => {}
+            Err(error) => {
+                eprintln!("the next run copies the whole S3 catalog again: {error}");
+                copy.summary.position = None;
+            }
+        }
+        let rows = copy.state.catalog.verified_rows().map_err(|error| {
+            io::Error::new(error.kind(), format!("{error}: move that file away, and back up again"))
+        })?;
+        let mut check = ReferenceCheck::new(rows, &self.staging, self.accepted.clone())?;
+        if accepts_missing {
+            check.accept_all_missing();
+        }
+        self.run(check).inspect(|report| copy.summary.lacks_needles = report.newly_missing > 0)
+    }
+
+    fn run(&self, mut check: ReferenceCheck) -> io::Result<ReferenceReport> {
+        for (volume, dir) in self.volumes.values() {
+            check.check_copied(volume, dir)?;
+        }
+        check.finish()
+    }
+
+    fn check_suspects(&self, copy: &mut CatalogCopy) -> io::Result<ReferenceReport> {
+        let mut suspects = ReferenceSpool::new_in(&self.staging)?;
+        if copy.is_incremental {
+            let earlier =
+                self.previous.volumes.iter().filter(|it| it.collection.is_s3()).map(|it| it.id);
+            let incomplete =
+                self.previous.failed_volumes.iter().chain(self.accepted.keys()).copied();
+            for id in earlier.chain(incomplete).chain(copy.added.volumes()).collect::<BTreeSet<_>>()
+            {
+                self.add_suspects(copy, id, &mut suspects)?;
+            }
+        } else {
+            std::mem::swap(&mut suspects, &mut copy.added);
+        }
+        let mut report = self.run(ReferenceCheck::of(suspects, self.accepted.clone()))?;
+        (report.references, report.master_keys) =
+            (copy.summary.references, copy.summary.master_keys());
+        Ok(report)
+    }
+
+    fn add_suspects(
+        &self,
+        copy: &CatalogCopy,
+        id: VolumeId,
+        suspects: &mut ReferenceSpool,
+    ) -> io::Result<()> {
+        let in_place = self
+            .volumes
+            .get(&id)
+            .filter(|(now, dir)| now.snapshot.is_some() && *dir != self.staging);
+        let Some(((now, dir), before)) = in_place.zip(self.previous.volume(id)) else {
+            return reference_index::find_all(&copy.state.references, id, suspects);
+        };
+        let is_live = appended_needles(now, dir, before)?;
+        let mut keys = self.accepted.get(&id).cloned().unwrap_or_default();
+        keys.extend(is_live.iter().filter(|(_, is_live)| !**is_live).map(|(key, _)| key.as_u64()));
+        for fids in copy.added.batches(id) {
+            keys.extend(
+                fids?
+                    .iter()
+                    .filter(|fid| !is_live.contains_key(&fid.key))
+                    .map(|fid| fid.key.as_u64()),
+            );
+        }
+        reference_index::find(&copy.state.references, id, &keys, suspects)
+    }
+}

@@ -1,0 +1,101 @@
+//! A repeated backup copies only the catalog's changes, and still notices every needle that it lacks.
+
+use std::{fs, path::Path, time::Duration};
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::{
+    backup::commands::{
+        administer, assert_failure, assert_intact, at, back_up, call_master, command, copy_of,
+        fails, flip, store_cat, succeeds, verify, volume_with,
+    },
+    harness::{Server, eventually},
+    process::run,
+    s3_client::Caller,
+};
+
+const FULL_COPY: &str = "the whole S3 catalog is copied again";
+
+/// With a catalog that is large enough to keep its increments apart.
+fn backed_up() -> (Server, Caller, TempDir) {
+    let server = Server::builder().flag("--s3-gc-grace=1s").start();
+    let root = store_cat(&server, b"first cat");
+    for number in 0..20 {
+        root.put(&format!("/photos/{}{number}", "long".repeat(200)), "other".into());
+    }
+    root.put("/photos/dog", "woof".into());
+    let dir = back_up(&server);
+    (server, root, dir)
+}
+
+fn copies_everything(server: &Server, dir: &Path) -> bool {
+    let output = run(command(server, "cluster backup").arg(dir));
+    assert!(output.status.success(), "{output:?}");
+    assert_intact(dir);
+    String::from_utf8_lossy(&output.stderr).contains(FULL_COPY)
+}
+
+#[test]
+fn increments_restore_and_leave_the_base_alone() {
+    let (server, root, dir) = backed_up();
+    let read = |name| fs::read(dir.path().join(name)).unwrap();
+    let base = read("catalog.jsonl");
+    root.put("/photos/cat", "second cat".into());
+    assert!(!copies_everything(&server, dir.path()));
+    assert_eq!(root.send(Method::DELETE, "/photos/dog", &[], Vec::new()).status, 204);
+    assert!(!copies_everything(&server, dir.path()));
+    let manifest: Value = serde_json::from_slice(&read("backup.json")).unwrap();
+    assert!(read("catalog.jsonl") == base && manifest["format"] == 5);
+    assert_eq!(manifest["backup"]["catalog"]["references"], 21);
+
+    let restored = Server::builder().start();
+    succeeds(&restored, "cluster restore", dir.path());
+    assert_eq!(at(&restored, &root).get("/photos/cat").text(), "second cat");
+    assert_eq!(at(&restored, &root).get("/photos/dog").status, 404);
+}
+
+#[test]
+fn the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backup() {
+    let (server, _, dir) = backed_up();
+    let index = fs::read_to_string(dir.path().join("references.jsonl")).unwrap();
+    let (needle, cookies): (String, String) =
+        serde_json::from_str(index.lines().next().unwrap()).unwrap();
+    let ([cookie], (volume, key)) =
+        (serde_json::from_str::<[u32; 1]>(&cookies).unwrap(), needle.split_once(',').unwrap());
+    let fid = format!("{},{key}{cookie:08x}", u32::from_str_radix(volume, 16).unwrap());
+    // As if a wrong catalog had released it.
+    let (entry, garbage) = (format!("x{:015}\0wrong", 1), json!({"needles": [fid]}).to_string());
+    call_master(
+        &server,
+        "/leader/catalog/commit",
+        &json!({"expect": [], "rows": [[entry, garbage]]}),
+    );
+    eventually("its deletion", Duration::from_secs(60), || {
+        call_master(&server, "/leader/catalog/rows", &json!([entry]))[0].is_null().then_some(())
+    });
+    for words in [
+        "cluster backup".to_owned(),
+        format!("cluster backup --accept {}", volume_with(dir.path(), b"first cat")),
+    ] {
+        fails(&server, &words, dir.path(), "1 of 22 needles");
+        assert_intact(dir.path());
+    }
+}
+
+#[test]
+fn a_copy_that_cannot_be_continued_is_replaced() {
+    let (server, root, dir) = backed_up();
+    let older = copy_of(dir.path());
+    root.put("/photos/hedgehog", "snuffle".into());
+    assert!(!copies_everything(&server, dir.path()));
+    flip(&(dir.path().join("catalog.1.jsonl"), 3));
+    assert_failure(verify(dir.path()), "catalog.1.jsonl: checksum mismatch");
+    assert!(copies_everything(&server, dir.path()));
+    assert!(!copies_everything(&server, dir.path()));
+    administer(&server, "s3 rebuild");
+    assert!(copies_everything(&server, dir.path()));
+    assert!(!dir.path().join("catalog.1.jsonl").exists());
+    assert!(copies_everything(&server, older.path()));
+}
