@@ -35,7 +35,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
         },
         Command::S3(args) => match args.command {
             None => roles::run_gateway(args.gateway),
-            Some(command) => run_interruptible(command.run()),
+            Some(command) => command.run_to_end(),
         },
         Command::Minio(args) => args.run(cli.config, cli.log_format == "json"),
         Command::Put(args) => run_with_signals(async |signals| args.run(signals).await),

@@ -32,9 +32,20 @@ impl fmt::Debug for CatalogArgs {
     }
 }
 
+struct GivenUrl<'a> {
+    url: DatabaseUrl,
+    /// The flag, for errors.
+    source: String,
+    file: Option<&'a PathBuf>,
+}
+
 impl CatalogArgs {
-    /// None for the embedded catalog. It does not connect yet.
-    pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
+    /// None for the embedded catalog.
+    pub(crate) fn url(&self) -> Result<Option<DatabaseUrl>, Exit> {
+        Ok(self.read()?.map(|given| given.url))
+    }
+
+    fn read(&self) -> Result<Option<GivenUrl<'_>>, Exit> {
         // Compose files leave an unset variable empty.
         let given = self.catalog_url.as_deref().filter(|url| !url.trim().is_empty());
         let mut file = self.catalog_url_file.as_ref();
@@ -57,8 +68,13 @@ impl CatalogArgs {
                 return Err(Exit::Usage(message.to_owned()));
             }
         };
-        let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
-        let url = parse(&text).map_err(invalid)?;
+        let url = parse(&text).map_err(|cause| invalid(&source, &cause))?;
+        Ok(Some(GivenUrl { url, source, file }))
+    }
+
+    /// None for the embedded catalog. It does not connect yet.
+    pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
+        let Some(GivenUrl { url, source, file }) = self.read()? else { return Ok(None) };
         // A pipe can be read only once.
         let database = match file.filter(|file| file.is_file()).cloned() {
             Some(file) => PostgresCatalog::with_reload(url, move || {
@@ -67,7 +83,7 @@ impl CatalogArgs {
             }),
             None => PostgresCatalog::new(url),
         };
-        Ok(Some(Arc::new(database.map_err(invalid)?)))
+        Ok(Some(Arc::new(database.map_err(|cause| invalid(&source, &cause))?)))
     }
 
     /// The catalog of the cluster that `admin` reaches.
@@ -75,6 +91,10 @@ impl CatalogArgs {
         let masters = Arc::new(S3Catalog::from(admin.connect()?));
         Ok(Arc::new(SelectedCatalog::new(masters, self.database()?)))
     }
+}
+
+fn invalid(source: &str, cause: &str) -> Exit {
+    Exit::Usage(format!("invalid {source}: {cause}"))
 }
 
 fn parse(text: &str) -> Result<DatabaseUrl, String> {

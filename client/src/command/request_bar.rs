@@ -22,6 +22,13 @@ impl RequestBar {
         self.0.inc(1);
     }
 
+    /// Sets the count and the total.
+    #[doc(hidden)]
+    pub fn set(&self, count: u64, total: u64) {
+        self.0.set_length(total);
+        self.0.set_position(count);
+    }
+
     /// Removes the bar from the terminal.
     pub fn clear(&self) {
         self.0.finish_and_clear();

@@ -7,7 +7,7 @@ use dulse_client::S3Catalog;
 use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
 use dulse_process::{Exit, request_failed};
 
-use super::output::print_line;
+use super::{catalog_test::TestArgs, migration_progress::MigrationProgress, output::print_line};
 use crate::flags::{OutputArgs, S3AdminArgs};
 
 /// Show where the catalog is, or move it between the masters and PostgreSQL.
@@ -23,8 +23,8 @@ pub(crate) enum CatalogCommand {
     },
     /// Copy the catalog to the other back end, verify the copy, and make it current.
     ///
-    /// Writes get 503 meanwhile, and reads go on. If it is interrupted, run it again. Afterwards, restart
-    /// every gateway with --catalog-url, or without it.
+    /// Reads and writes go on. First restart every gateway with --catalog-url, so that it can follow the catalog.
+    /// If the command is interrupted, run it again.
     #[command(before_help = "Examples:\n  \
         dulse s3 catalog migrate --to postgres --catalog-url postgres://dulse@db.example.com/dulse\n  \
         dulse s3 catalog migrate --to embedded --catalog-url-file /etc/dulse/catalog-url\n  \
@@ -33,12 +33,13 @@ pub(crate) enum CatalogCommand {
         /// The back end to move it to.
         #[arg(long, value_name = "BACKEND", required_unless_present = "abort")]
         to: Option<BackendName>,
-        /// Cancel an unfinished migration, so that writes resume.
+        /// Cancel an unfinished migration.
         #[arg(long, conflicts_with = "to")]
         abort: bool,
         #[command(flatten)]
         admin: S3AdminArgs,
     },
+    Test(TestArgs),
     /// Delete the stale copy that a migration left in its source.
     #[command(before_help = "Example:\n  dulse s3 catalog prune --yes")]
     Prune {
@@ -100,10 +101,11 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
         }
         CatalogCommand::Migrate { to: None, admin, .. } => {
             match connect(&admin)?.abort().await.map_err(request_failed)? {
-                true => print_line("the migration was aborted, and writes resume"),
+                true => print_line("the migration was aborted, and writes go on"),
                 false => print_line("no migration is unfinished"),
             }
         }
+        CatalogCommand::Test(args) => args.run(std::future::pending()).await?,
         CatalogCommand::Prune { yes, admin } => {
             let migration = connect(&admin)?;
             let retired = migration.retired().await.map_err(request_failed)?;
@@ -133,7 +135,8 @@ fn connect(admin: &S3AdminArgs) -> Result<Migration, Exit> {
 }
 
 async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
-    match migration.migrate(to, &print_progress).await {
+    let progress = MigrationProgress::default();
+    match migration.migrate(to, &|event| progress.show(event)).await {
         Ok(Some(migrated)) => {
             print_line(&format!(
                 "migrated {} rows to {to}, digest {}",
@@ -151,8 +154,8 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
         }
         Err(problem) if problem.code.status() < 500 => Err(request_failed(problem)),
         Err(problem) => Err(Exit::Failed(format!(
-            "{problem}; if `dulse s3 catalog status` shows an unfinished migration, writes are paused until \
-             you run the command again, or with --abort"
+            "{problem}; if `dulse s3 catalog status` shows an unfinished migration, run the \
+             command again, or with --abort"
         ))),
     }
 }
@@ -162,7 +165,9 @@ fn restart_advice(current: Backend) -> &'static str {
         Backend::Postgres => {
             "restart every gateway with --catalog-url, unless it has this one already"
         }
-        Backend::Embedded => "restart every gateway without --catalog-url",
+        Backend::Embedded => {
+            "restart every gateway without --catalog-url before you remove the database"
+        }
     }
 }
 
@@ -177,7 +182,12 @@ fn print_progress(progress: Progress) {
 fn print_status(status: &CatalogStatus) {
     print_line(&format!("the cluster uses {}", status.current));
     if let Some(target) = status.migrating_to {
-        print_line(&format!("a migration to {target} is unfinished, so writes are paused"));
+        let writes = match status.is_paused {
+            Some(true) => ", so writes are paused",
+            Some(false) => ", and writes go on",
+            None => "",
+        };
+        print_line(&format!("a migration to {target} is unfinished{writes}"));
     }
     let content = match status.database {
         None => return,

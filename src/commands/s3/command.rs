@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     admin::S3Data,
+    commands::{run_interruptible, run_with_signals},
     flags::{AdminArgs, DataArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
 };
 
@@ -144,7 +145,16 @@ pub(crate) enum S3Command {
 }
 
 impl S3Command {
-    pub(crate) async fn run(self) -> Result<(), Exit> {
+    pub(crate) fn run_to_end(self) -> Result<(), Exit> {
+        match self {
+            Self::Catalog(CatalogCommand::Test(args)) => {
+                run_with_signals(async |mut signals| args.run(signals.next()).await)
+            }
+            command => run_interruptible(command.run()),
+        }
+    }
+
+    async fn run(self) -> Result<(), Exit> {
         match self {
             S3Command::Env { endpoint, key_file, admin } => {
                 print_env(endpoint, &key_file, &admin).await?

@@ -2,12 +2,14 @@
 
 mod apply;
 mod catalog;
+mod catalog_test;
 mod command;
 mod identities;
 mod import;
 mod keys;
 mod maintenance;
 mod master_keys;
+mod migration_progress;
 mod output;
 mod replication;
 mod targets;

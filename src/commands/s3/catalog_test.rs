@@ -1,0 +1,48 @@
+//! `dulse s3 catalog test`: whether a database can hold the catalog.
+
+use clap::Args;
+use dulse_postgres::test_database;
+use dulse_process::{Exit, request_failed};
+
+use super::output::print_line;
+use crate::flags::CatalogArgs;
+
+/// Test whether a database gives the catalog the guarantees that it needs.
+///
+/// It works in a temporary schema, needs no cluster, and leaves an existing catalog alone.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  \
+    dulse s3 catalog test --catalog-url postgres://dulse@db.example.com/dulse")]
+pub(crate) struct TestArgs {
+    #[command(flatten)]
+    url: CatalogArgs,
+}
+
+impl TestArgs {
+    /// Removes its schema also if `signal` arrives.
+    pub(super) async fn run(&self, signal: impl Future<Output = i32>) -> Result<(), Exit> {
+        let missing = || {
+            Exit::Usage("pass the database as --catalog-url, or set DULSE_CATALOG_URL".to_owned())
+        };
+        let url = self.url.url()?.ok_or_else(missing)?;
+        // The checks panic at a violation, which is printed below.
+        std::panic::set_hook(Box::new(|_| {}));
+        let (mut has_failed, mut interruption) = (false, None);
+        let mut report = |name: &str, result: Result<(), String>| {
+            has_failed |= result.is_err();
+            print_line(&result.map_or_else(
+                |cause| format!("FAILED  {name}: {cause}"),
+                |()| format!("passed  {name}"),
+            ));
+        };
+        let stop = async { interruption = Some(signal.await) };
+        test_database(url, &mut report, stop).await.map_err(request_failed)?;
+        match interruption {
+            Some(code) => Err(Exit::Interrupted(code)),
+            None if has_failed => Err(Exit::Failed(
+                "the database did not pass: do not keep a catalog in it".to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
+}
