@@ -35,7 +35,7 @@ COMMANDS = {
     "test": ["cargo", "test", "--timings", "--workspace", "--no-fail-fast"],
 }
 MASTER_PORT = 9333
-TIME_LIMIT_S = 3600
+TIME_LIMIT_S = 7200
 POLL_INTERVAL_S = 0.2
 
 
