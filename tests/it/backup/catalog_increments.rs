@@ -11,8 +11,7 @@ use crate::{
         administer, assert_failure, assert_intact, at, back_up, call_master, command, copy_of,
         fails, flip, store_cat, succeeds, verify, volume_with,
     },
-    harness::{Server, eventually},
-    process::run,
+    harness::{Server, eventually, run},
     s3_client::Caller,
 };
 
