@@ -207,7 +207,15 @@ async fn a_pause_that_a_gateway_has_ended_is_repeated() {
 async fn a_target_that_fails_over_around_the_switch_is_copied_again_unless_the_source_is_pruned() {
     let (cluster, _) = before_migration(Backend::Postgres, 3).await;
     let standby = Mutex::new(Rows::new());
-    let fail_over = || cluster.database.restore(&standby.lock()).now_or_never().unwrap();
+    // Unchanged rows keep their revisions.
+    let fail_over = || {
+        let current = cluster.database.all();
+        for (key, value) in
+            standby.lock().iter().filter(|(key, value)| current.get(*key) != Some(value))
+        {
+            put(&cluster.database.rows, key, value).now_or_never().unwrap().unwrap();
+        }
+    };
     let disturb = |event| match event {
         Progress::Verified(_) => {
             *standby.lock() = cluster.database.all();
