@@ -11,40 +11,46 @@ const WORTH_A_BAR: u64 = 8 << 20;
 
 /// A progress bar that draws nothing for a small transfer, or if stderr is not a terminal.
 #[derive(Clone)]
-pub struct Bar(ProgressBar);
+pub struct Bar(Option<ProgressBar>);
 
 impl Bar {
     /// A bar with the label `name`, for `total` bytes if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
         let is_long = total.is_none_or(|total| total >= WORTH_A_BAR);
         if !is_long || !std::io::stderr().is_terminal() {
-            return Self(ProgressBar::hidden());
+            return Self(None);
         }
         let template = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
-        Self(styled(name, total, template))
+        Self(Some(styled(name, total, template)))
     }
 
     /// Sets the number of bytes transferred so far.
     pub fn advance(&self, done: u64) {
-        self.0.set_position(done);
+        if let Some(bar) = &self.0 {
+            bar.set_position(done);
+        }
     }
 
     /// Adds to the number of bytes transferred so far.
     #[doc(hidden)]
     pub fn add(&self, bytes: u64) {
-        self.0.inc(bytes);
+        if let Some(bar) = &self.0 {
+            bar.inc(bytes);
+        }
     }
 
     /// The bar as an upload's progress callback.
     #[doc(hidden)]
     pub fn as_progress(&self) -> Option<Progress> {
-        let bar = Some(self.0.clone()).filter(|bar| !bar.is_hidden())?;
+        let bar = self.0.clone().filter(|bar| !bar.is_hidden())?;
         Some(Arc::new(move |done| bar.set_position(done)))
     }
 
     /// Removes the bar from the terminal.
     pub fn clear(&self) {
-        self.0.finish_and_clear();
+        if let Some(bar) = &self.0 {
+            bar.finish_and_clear();
+        }
     }
 }
 
