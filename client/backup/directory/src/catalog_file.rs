@@ -12,11 +12,10 @@ use tokio::io::{AsyncWriteExt, BufWriter};
 use super::{
     CatalogEntry,
     digest::{self, BUFFER_BYTES},
-    directory::{read_manifest, remove},
+    directory::{CATALOG, read_manifest, remove},
     layers::{Merge, OWNER_ONLY, Rows, read_verified},
 };
 
-pub(crate) const CATALOG: &str = "catalog.jsonl";
 const FIRST_INCREMENT: &str = "catalog.1.jsonl";
 
 pub(crate) fn write(dir: &Path, mut export: Export) -> BoxFuture<'_, io::Result<CatalogEntry>> {

@@ -20,12 +20,12 @@ use dulse_shared::disk::{self, replace_file};
 
 use super::{
     Decisions, Manifest, VolumeEntry,
-    catalog_file::CATALOG,
     layers::{Rows, read_verified},
     manifest::{Annex, at},
 };
 
 pub(crate) const MANIFEST: &str = "backup.json";
+pub(crate) const CATALOG: &str = "catalog.jsonl";
 pub(crate) const STAGING: &str = "backup.next";
 const PRUNING: &str = "backup.pruned";
 /// Where a server that starts on the directory leaves the volumes that the cluster had deleted.

@@ -19,12 +19,11 @@ use dulse_shared::{
 };
 
 use super::{
-    BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry,
-    catalog_file::{self, CATALOG},
+    BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry, catalog_file,
     catalog_state::{CatalogState, Increments},
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
-    directory::{REMOVAL, STAGING, VERSION_GUARD, remove},
+    directory::{CATALOG, REMOVAL, STAGING, VERSION_GUARD, remove},
     layers::is_layer,
     manifest::{Annex, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
