@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use super::cluster::{Cluster, LIMIT, files_in, flip};
-use crate::harness::eventually;
+use crate::harness::{dulse, eventually, run};
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -43,7 +43,14 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     assert!(cluster.run(&["cluster", "forget", &last], 1).contains("irreplaceable shard"));
     cluster.run(&["cluster", "forget", &last, "--yes"], 0);
     spare.iter().for_each(|n| cluster.servers[*n].restart());
-    cluster.run(&["volume", "restore", "1", "--from", text(&backup)], 0);
+    // It is refused while a server that has just returned still reports its stub.
+    eventually("the restore", LIMIT, || {
+        let words = ["volume", "restore", "1", "--from", text(&backup)];
+        let output = run(dulse().args(words).env("DULSE_MASTER", cluster.master.master_address()));
+        let is_early = String::from_utf8_lossy(&output.stderr).contains("has a replica");
+        assert!(output.status.success() || is_early, "{output:?}");
+        output.status.success().then_some(())
+    });
     eventually("the stub is kept", LIMIT, || {
         cluster.findings().contains("REPLICA_SET_ASIDE").then_some(())
     });
