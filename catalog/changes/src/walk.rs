@@ -7,7 +7,7 @@ use dulse_catalog::{Problem, Row};
 use crate::log::{self, SLOTS_KEY};
 
 const ROWS_PER_STEP: usize = 500;
-/// Bounds the memory. A key that changes again after so many others is exported twice.
+/// Bounds the memory. A key that changes again after this many others is exported twice.
 const MAX_RECENT_KEYS: usize = 50_000;
 
 /// The next read. All that it finds is exported.

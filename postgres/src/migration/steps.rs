@@ -171,8 +171,8 @@ impl Migration {
             let Some(receiving) = self.new_target_placement(to, now).await? else {
                 return Ok(None);
             };
-            let leftovers = [CURSOR_KEY, MIGRATION_KEY].map(|key| (key.to_owned(), None));
-            target = target.change(receiving, [&leftovers[..], &log::ending()].concat()).await?;
+            let stale = [CURSOR_KEY, MIGRATION_KEY].map(|key| (key.to_owned(), None));
+            target = target.change(receiving, [&stale[..], &log::ending()].concat()).await?;
             // Its next log numbers its segments from 1 again.
             trim(target.catalog).await?;
             self.database()?.upgrade_schema(&*self.masters).await;

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::selection::{CURSOR_KEY, Recorded, is_local, resumable};
 
-/// Writes are paused once a round has so few changes, or after so many rounds.
+/// Writes are paused once a round has at most this many changes, or after the maximum number of rounds.
 const FEW_CHANGES: u64 = 200;
 const MAX_ROUNDS: usize = 10;
 /// A log that overflows so often grows faster than it is read.

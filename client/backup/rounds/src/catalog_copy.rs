@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reference_index;
 
-/// Changes are sorted in memory, about so many bytes at a time.
+/// Changes are sorted in memory, in chunks of about this size.
 const CHUNK_BYTES: usize = 16 << 20;
 /// What a change is assumed to take beside its text: mostly the row that it replaces.
 const ROW_OVERHEAD_BYTES: usize = 400;

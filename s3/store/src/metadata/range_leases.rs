@@ -17,7 +17,7 @@ use super::{
 };
 use crate::error::Result;
 
-/// While so many small ranges are free, no large one is taken and divided. This bounds the number of rows.
+/// While this many small ranges are free, no large one is taken and divided. This bounds the number of rows.
 const ENOUGH_FREE_RANGES: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -22,7 +22,7 @@ pub(crate) const OWNER_ONLY: u32 = 0o600;
 const MAX_LINE_BYTES: u64 = 16 << 20;
 /// About one row.
 const PROBE_BYTES: usize = 256;
-/// A range with at most so many bytes for each wanted key is read whole.
+/// A range with at most this many bytes for each wanted key is read whole.
 const SCAN_BYTES_PER_KEY: u64 = 1 << 10;
 
 /// A key and its value. None if the row was deleted.

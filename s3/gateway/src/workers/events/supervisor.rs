@@ -25,7 +25,7 @@ use crate::workers::replication::replicator::Replicator;
 
 /// How soon a new or resumed target gets its events.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A gateway without any lease looks for one only at every so many polls.
+/// The interval, in polls, at which a gateway without a lease looks for one.
 const IDLE_POLLS: u32 = 5;
 /// A gateway that has failed so often, and has never delivered to the target, may have no route to it.
 const MAX_FIRST_FAILURES: u64 = 5;
