@@ -8,10 +8,11 @@ use dulse_catalog::{
 };
 use dulse_shared::{net::tasks::Tasks, wire::OUTDATED_KEY};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
-use crate::{Backend, SelectedCatalog};
+use crate::{Backend, Progress, SelectedCatalog};
 
 const DIVERGED: &str = "has diverged";
 
@@ -196,6 +197,25 @@ async fn the_stored_rows_of_each_level_keep_their_meaning() {
     let migrated = cluster.migration().migrate(Backend::Postgres, &drop).await.unwrap().unwrap();
     assert_eq!(migrated.rows, 42);
     assert!(may_delete(&cluster.with_url()).await);
+}
+
+#[tokio::test]
+async fn a_stored_copy_is_resumed_with_the_changes_since_its_position() {
+    let (cluster, events) = (stored("level 5, copying").await, Mutex::new(Vec::new()));
+    let note = |event| events.lock().push(event);
+    cluster.migration().migrate(Backend::Postgres, &note).await.unwrap();
+    let events = events.into_inner();
+    assert_eq!(events.first(), Some(&Progress::Resumed(1)));
+    assert!(!events.contains(&Progress::Restarted), "{events:?}");
+    assert_eq!(cluster.database.data(), cluster.masters.data());
+}
+
+#[tokio::test]
+async fn a_gateway_finishes_a_stored_switch() {
+    let cluster = stored("level 5, switching").await;
+    let gateway = cluster.taking_over_after(Duration::ZERO);
+    assert_eq!(value(&gateway, "left").await, Ok(Some("new".to_owned())));
+    assert_eq!(cluster.migration().status().await.unwrap().current, Backend::Postgres);
 }
 
 #[tokio::test]
