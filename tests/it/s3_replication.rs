@@ -2,17 +2,18 @@
 
 mod reconciliation;
 
-use std::{io::Write, time::Duration};
+use std::{collections::BTreeSet, io::Write, time::Duration};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use crate::{
-    backup::commands::{administer, at, back_up},
+    backup::commands::{administer, at, back_up, call_master},
     harness::{Server, eventually},
     http::get,
     rewriting_proxy,
     s3_client::{PART_BYTES, elements, s3},
+    s3_locality::standalone_gateway,
     s3_protocol::store::Store,
 };
 
@@ -187,6 +188,32 @@ fn a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
     assert!(add_target(&source, &destination, "--bucket bucket --replace").0);
     await_copies(&source.server);
     assert_eq!(elements(&destination.text("/bucket"), "Key"), ["/key"]);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_key_that_fails_does_not_move_the_target_to_another_gateway() {
+    let (source, destination) = (versioned(), versioned());
+    let _second = standalone_gateway(&source.server);
+    let refuse = |head: &str| {
+        head.contains("/bucket/failing").then(|| rewriting_proxy::bare("500 Internal Server Error"))
+    };
+    let url = rewriting_proxy::start_refusing(&destination.caller.host, refuse, |_, text| text);
+    assert!(add_target_at(&url, &source, &destination, "--bucket bucket").0);
+    source.ok("PUT /bucket?replication", &[], RULES);
+    for number in 0..6 {
+        source.ok(&format!("PUT /bucket/failing{number}"), &[], "");
+    }
+    eventually("the failure", LIMIT, || target(&source.server)["last_error"].as_str().map(drop));
+    let mut leases = BTreeSet::new();
+    eventually("three renewals of the lease", LIMIT, || {
+        let rows =
+            call_master(&source.server, "/leader/catalog/rows", &json!(["dtarget\0offsite"]));
+        let lease = rows[0].to_string();
+        assert!(lease.contains(r#"is_offered\":false"#), "{lease}");
+        leases.insert(lease);
+        (leases.len() > 3).then_some(())
+    });
 }
 
 #[test]

@@ -18,6 +18,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
 use tokio::{
     sync::{
         OnceCell,
@@ -60,6 +61,8 @@ pub(super) struct Delivery {
     pub(super) target: Target,
     pub(super) cluster: String,
     pub(super) counters: DeliveryCounters,
+    /// The failures that may mean that this gateway has no route to the target.
+    pub(super) failures_to_reach: Counter,
     /// Opened by the first event, so that a missing master key fails like any delivery.
     pub(super) transport: OnceCell<Transport>,
     /// Takes its place for an S3 target.
@@ -170,6 +173,9 @@ impl Delivery {
             window.lock().begin(chain.hash, chain.lane, sent_at);
             let error = self.send(entry).await.err();
             let fault = error.as_ref().map(|error| error.fault);
+            if fault.is_some_and(Fault::may_be_the_target) && !self.has_reached_target() {
+                self.failures_to_reach.inc();
+            }
             let fault = window.lock().record(sent_at, fault, clock.boot());
             if let Some((fault, error)) = fault.zip(error) {
                 self.counters.failures.inc();
@@ -180,6 +186,13 @@ impl Delivery {
         }
         window.lock().release(chain.hash);
         Outcome { chain, failure }
+    }
+
+    fn has_reached_target(&self) -> bool {
+        match &self.replicator {
+            Some(replicator) => replicator.is_verified(),
+            None => self.transport.get().is_some_and(Transport::has_responded),
+        }
     }
 
     async fn notify(&self, entry: &Queued) -> Result<(), Failure> {

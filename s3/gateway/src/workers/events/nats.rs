@@ -3,7 +3,13 @@
 //! Left alone, the client would reconnect for ever, even after it was dropped, and tell nobody why it fails. So its
 //! attempts are bounded, and a client that is disconnected or silent is replaced by one whose error is reported.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use async_nats::{
     ConnectOptions, HeaderMap, ServerAddr,
@@ -40,6 +46,7 @@ pub struct Nats {
     tls: Option<ClientConfig>,
     /// Held while connecting, so that concurrent events share one attempt's connection.
     connection: Mutex<Option<Arc<Connection>>>,
+    has_responded: AtomicBool,
 }
 
 struct Connection {
@@ -76,7 +83,12 @@ impl Nats {
             token: token.map(str::to_owned),
             tls: is_tls.then(|| tls_config(certificates, true)).transpose()?,
             connection: Mutex::default(),
+            has_responded: AtomicBool::new(false),
         })
+    }
+
+    pub(super) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
     }
 
     pub(super) async fn publish(&self, id: &str, message: Vec<u8>) -> Result<(), Failure> {
@@ -121,6 +133,7 @@ impl Nats {
         }
         let client = options.connect(self.servers.clone()).await;
         let client = client.map_err(|error| Fault::Unavailable.because(describe(&error)))?;
+        self.has_responded.store(true, Ordering::Relaxed);
         let mut stream = jetstream::new(client.clone());
         stream.set_timeout(RESPONSE_LIMIT);
         Ok(Connection { client, stream })

@@ -83,6 +83,8 @@ pub(crate) struct Sender {
     unacknowledged: Vec<Queued>,
     unrecorded_failures: i64,
     last_error: Option<String>,
+    /// Whether that error is an earlier sender's. It stands until a delivery ends, or the queue is found empty.
+    is_error_inherited: bool,
     recorded_error: Option<String>,
 }
 
@@ -104,7 +106,8 @@ impl Sender {
             is_verified: false,
             unacknowledged: Vec::new(),
             unrecorded_failures: 0,
-            last_error: None,
+            last_error: target.last_error.clone(),
+            is_error_inherited: true,
             recorded_error: target.last_error.clone(),
         }
     }
@@ -150,6 +153,7 @@ impl Sender {
 
     pub(crate) fn finish(&mut self, Outcome { chain, failure }: Outcome, now: BootTime) {
         let Chain { hash, lane, mut entries } = chain;
+        self.is_error_inherited = false;
         if lane == Lane::First {
             self.entries_in_flight -= entries.len();
         }
@@ -171,7 +175,8 @@ impl Sender {
     async fn record(&mut self, store: &Store) -> Result<()> {
         queue::acknowledge(store, &self.name, &self.unacknowledged).await?;
         self.unacknowledged.clear();
-        let error = self.last_error.as_deref().filter(|_| self.backoff.has_failures());
+        let is_failing = self.is_error_inherited || self.backoff.has_failures();
+        let error = self.last_error.as_deref().filter(|_| is_failing);
         let failures = std::mem::take(&mut self.unrecorded_failures);
         if failures > 0 || error != self.recorded_error.as_deref() {
             targets::record_failures(store, &self.name, failures, error).await?;
@@ -214,6 +219,7 @@ impl Sender {
                 .forget_untried(self.sweep_start, |hash| self.in_flight.contains_key(&hash));
         }
         self.is_behind = next.is_some();
+        self.is_error_inherited &= self.is_behind || self.is_sending();
         self.cursor = next.or_else(|| Some(keys::event(&self.name, recent, 0)));
         Ok(chains)
     }

@@ -18,6 +18,7 @@ use dulse_s3_store::{
     },
 };
 use dulse_shared::{clock::BootTime, net::tasks::Tasks};
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{OnceCell, oneshot};
 
 use super::{delivery::Delivery, metrics::EventMetrics};
@@ -27,7 +28,7 @@ use crate::workers::replication::replicator::Replicator;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval, in polls, at which a gateway without a lease looks for one.
 const IDLE_POLLS: u32 = 5;
-/// A gateway that has failed so often, and has never delivered to the target, may have no route to it.
+/// A gateway that has failed to reach a target so often, and has never delivered to it, may have no route to it.
 const MAX_FIRST_FAILURES: u64 = 5;
 /// It then leaves the target to the others for this long, because the target itself may have been down.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -35,12 +36,16 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The attempts at a target to which this gateway has never delivered.
 #[derive(Default)]
 struct FirstAttempts {
+    /// Only those before the target has responded. A move would not help with the others, and would restart the sweep
+    /// and the copies that are under way.
+    failures: Counter,
     ignored_failures: u64,
     last_held_at: Option<BootTime>,
 }
 
 impl FirstAttempts {
-    fn have_failed(&mut self, failures: u64, is_holder: bool, now: BootTime) -> bool {
+    fn have_failed(&mut self, is_holder: bool, now: BootTime) -> bool {
+        let failures = self.failures.get();
         if is_holder {
             self.last_held_at = Some(now);
         } else if self.last_held_at.is_none_or(|at| now.since(at) >= RETRY_AFTER) {
@@ -138,7 +143,7 @@ impl Supervisor {
             self.storage.store.clock.boot(),
         );
         let has_only_failed = counters.deliveries.get() == 0
-            && attempts.have_failed(counters.failures.get(), self.leases.holds(name, now), now);
+            && attempts.have_failed(self.leases.holds(name, now), now);
         if lacks_key || has_only_failed { Ability::Unable } else { Ability::Able }
     }
 
@@ -168,6 +173,12 @@ impl Supervisor {
                 name: name.to_owned(),
                 cluster: store.cluster_name().await,
                 counters: metrics.counters_of(name, target.value.link.is_some()),
+                failures_to_reach: self
+                    .first_attempts
+                    .entry(name.to_owned())
+                    .or_default()
+                    .failures
+                    .clone(),
                 replicator: Replicator::new(storage, name, &target.value),
                 target: target.value,
                 transport: OnceCell::new(),
@@ -199,9 +210,12 @@ mod tests {
     fn a_gateway_tries_a_target_again_after_it_has_left_it_to_others() {
         let (mut attempts, start) = (FirstAttempts::default(), Clock::System.boot());
         let at = |secs| start.plus(Duration::from_secs(secs));
-        assert!(!attempts.have_failed(4, true, at(0)));
-        assert!(attempts.have_failed(5, true, at(100)) && attempts.have_failed(5, false, at(159)));
-        assert!(!attempts.have_failed(5, false, at(160)));
-        assert!(attempts.have_failed(10, true, at(170)));
+        attempts.failures.inc_by(4);
+        assert!(!attempts.have_failed(true, at(0)));
+        attempts.failures.inc();
+        assert!(attempts.have_failed(true, at(100)) && attempts.have_failed(false, at(159)));
+        assert!(!attempts.have_failed(false, at(160)));
+        attempts.failures.inc_by(5);
+        assert!(attempts.have_failed(true, at(170)));
     }
 }

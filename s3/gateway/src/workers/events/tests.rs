@@ -155,3 +155,20 @@ async fn once_retries_succeed_all_rejected_events_are_sent_at_full_speed() {
     }
     assert_eq!(delivered, Vec::from_iter(0..200));
 }
+
+#[tokio::test]
+async fn the_error_of_an_earlier_sender_stands_until_a_delivery_succeeds_or_the_queue_is_empty() {
+    for queued in [1, 0] {
+        let mut scene = Scene::new(10, 0..queued).await;
+        let target =
+            async |store: &Store| targets::find(&mut store.begin(), "hook").await.unwrap().value;
+        targets::record_failures(&scene.store, "hook", 1, Some("no response")).await.unwrap();
+        scene.sender = Sender::new(&scene.store, "hook", &target(&scene.store).await, 10);
+        let chains = scene.take().await;
+        scene.take().await;
+        assert_eq!(target(&scene.store).await.last_error.is_some(), queued > 0);
+        scene.finish(chains, Ok(()));
+        scene.take().await;
+        assert_eq!(target(&scene.store).await.last_error, None);
+    }
+}

@@ -37,6 +37,14 @@ impl Transport {
         Self::new(&target.settings, token.map_err(|error| error.to_string())?.as_deref())
     }
 
+    /// Whether the target has ever responded, even with an error.
+    pub(super) fn has_responded(&self) -> bool {
+        match self {
+            Self::Webhook(webhook) => webhook.has_responded(),
+            Self::Nats(nats) => nats.has_responded(),
+        }
+    }
+
     /// Succeeds once the target has acknowledged the message. A repetition must have the same `id`.
     pub async fn send(&self, id: &str, message: Vec<u8>) -> Result<(), Failure> {
         match self {

@@ -1,6 +1,9 @@
 //! Posts messages to a webhook over kept-alive connections. It follows no redirect and uses no proxy.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use dulse_s3_store::protocol::connection::{HttpClient, describe, http_client, parse_url};
@@ -22,6 +25,7 @@ pub struct Webhook {
     client: HttpClient<Full<Bytes>>,
     uri: Uri,
     headers: HeaderMap,
+    has_responded: AtomicBool,
 }
 
 impl Webhook {
@@ -42,7 +46,11 @@ impl Webhook {
             headers.insert(header::AUTHORIZATION, value.map_err(|error| describe(&error))?);
         }
         let uri = url.as_str().parse().map_err(|cause| format!("invalid URL: {cause}"))?;
-        Ok(Self { client, uri, headers })
+        Ok(Self { client, uri, headers, has_responded: AtomicBool::new(false) })
+    }
+
+    pub(super) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
     }
 
     pub(super) async fn post(&self, message: Vec<u8>) -> Result<(), Failure> {
@@ -53,6 +61,7 @@ impl Webhook {
         let response = self.client.request(request).await;
         let (head, body) =
             response.map_err(|error| Fault::Unavailable.because(describe(&error)))?.into_parts();
+        self.has_responded.store(true, Ordering::Relaxed);
         drop(timeout(BODY_LIMIT, Limited::new(body, MAX_BODY_BYTES).collect()).await);
         if head.status.is_success() {
             return Ok(());

@@ -61,6 +61,11 @@ impl Replicator {
         copier::replicate(&self.storage.store, &self.name, &entry, self).await
     }
 
+    /// Whether the destination has passed its verification at this gateway.
+    pub(crate) fn is_verified(&self) -> bool {
+        self.verified_at.lock().is_some()
+    }
+
     /// Never ends.
     pub(crate) async fn keep_scanning(&self) {
         let mut last_error = None;
