@@ -26,8 +26,12 @@ pub async fn test_database(
     let temporary =
         DatabaseUrl { settings: format!("SET LOCAL search_path = {schema}; "), ..url.clone() };
     let (admin, clients) = (open(url)?, [open(temporary.clone())?, open(temporary)?]);
-    if let Some(problem) = admin.get(&[]).await.err().filter(|it| it.code != Code::NotFound) {
-        return Err(problem);
+    match admin.get(&[]).await {
+        // Gateways will create their tables in the URL's own schema.
+        Err(problem) if problem.code == Code::NotFound => {
+            admin.execute(&format!("CREATE TABLE {schema} (id int8); DROP TABLE {schema}")).await?
+        }
+        result => drop(result?),
     }
     admin.execute(&format!("CREATE SCHEMA {schema}")).await?;
     let tested = tokio::select! {
@@ -53,7 +57,8 @@ async fn run_checks(
     checks.extend(conformance::two_client_checks([&one, &other]));
     for (name, check) in checks {
         match AssertUnwindSafe(check).catch_unwind().await {
-            Ok(result) => result.map(|()| report(name, Ok(())))?,
+            Ok(Err(refusal)) if refusal.code == Code::Conflict => return Err(refusal),
+            Ok(result) => report(name, result.map_err(|problem| problem.message)),
             Err(panic) => report(name, Err(violation(panic))),
         }
     }

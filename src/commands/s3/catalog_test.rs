@@ -7,12 +7,15 @@ use dulse_process::{Exit, request_failed};
 use super::output::print_line;
 use crate::flags::CatalogArgs;
 
+const URL_HELP: &str = "The database to test, as postgres://USER:PASSWORD@HOST:PORT/DATABASE";
+
 /// Test whether a database gives the catalog the guarantees that it needs.
 ///
 /// It works in a temporary schema, needs no cluster, and leaves an existing catalog alone.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  \
     dulse s3 catalog test --catalog-url postgres://dulse@db.example.com/dulse")]
+#[command(mut_arg("catalog_url", |url| url.help(URL_HELP)))]
 pub(crate) struct TestArgs {
     #[command(flatten)]
     url: CatalogArgs,

@@ -88,6 +88,17 @@ async fn the_two_client_checks_pass_only_with_locks() {
 
 #[tokio::test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_url_with_which_no_table_can_be_created_does_not_pass() {
+    Schema::with_version(3, async |schema| {
+        let url = format!("{}_missing", schema.url).parse().unwrap();
+        let problem = test_database(url, &mut |_, _| {}, pending()).await.unwrap_err();
+        assert!(problem.message.contains("no schema has been selected"), "{problem}");
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
 async fn a_table_that_citus_distributes_is_refused() {
     Schema::with_version(1, async |schema| {
         schema.gateways::<1>().await;
