@@ -39,7 +39,7 @@ impl S3Data {
         Self::connect_with(args, None, None).await
     }
 
-    /// With `tasks`, it follows servers that join or leave.
+    /// With `tasks`, it follows servers that join or leave, and a migration of the catalog.
     pub(crate) async fn connect_with(
         DataArgs { tokens, admin }: &DataArgs,
         key_file: Option<KeyFile>,
@@ -49,7 +49,10 @@ impl S3Data {
         let mut config =
             remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), tasks)
                 .await?;
-        let current_catalog = admin.catalog()?;
+        let current_catalog = match tasks {
+            Some(_) => admin.catalog()?,
+            None => admin.pinned_catalog()?,
+        };
         config.catalog = current_catalog.clone();
         config.tokens = tokens.keys()?;
         config.key_file = key_file;

@@ -88,8 +88,12 @@ impl CatalogArgs {
 
     /// The catalog of the cluster that `admin` reaches.
     pub(crate) fn connect(&self, admin: &AdminArgs) -> Result<Arc<dyn Catalog>, Exit> {
+        Ok(Arc::new(self.select(admin)?))
+    }
+
+    fn select(&self, admin: &AdminArgs) -> Result<SelectedCatalog, Exit> {
         let masters = Arc::new(S3Catalog::from(admin.connect()?));
-        Ok(Arc::new(SelectedCatalog::new(masters, self.database()?)))
+        Ok(SelectedCatalog::new(masters, self.database()?))
     }
 }
 
@@ -113,6 +117,11 @@ pub(crate) struct S3AdminArgs {
 impl S3AdminArgs {
     pub(crate) fn catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
         self.url.connect(&self.cluster)
+    }
+
+    /// One that fails after a migration, instead of following it.
+    pub(crate) fn pinned_catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
+        Ok(Arc::new(self.url.select(&self.cluster)?.pinned()))
     }
 }
 

@@ -278,6 +278,11 @@ async fn pause_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<bo
     let frozen = transfer.source.placement.in_state(State::Frozen)?;
     transfer.source = transfer.source.change(frozen, Vec::new()).await?;
     (transfer.progress)(Progress::Paused);
+    if to == Backend::Embedded {
+        // The database may have been rolled back since the migration began. After the switch, nothing would tell.
+        let (masters, database) = (transfer.target.admitted(), transfer.source.admitted());
+        Backends { masters, database }.verify().await?;
+    }
     let Some(proof) = transfer.finish().await? else { return Ok(false) };
     retire(transfer, to, Some(proof)).await.map(|()| true)
 }

@@ -54,7 +54,7 @@ struct Cursor {
 
 pub(super) struct Transfer<'a> {
     pub(super) source: Target<'a>,
-    target: Target<'a>,
+    pub(super) target: Target<'a>,
     pub(super) progress: &'a (dyn Fn(Progress) + Sync),
     follows_log: bool,
     cursor: Cursor,
@@ -166,6 +166,10 @@ impl<'a> Transfer<'a> {
         let mut pauses = BACKOFF;
         let changes = loop {
             self.refresh_source().await?;
+            if self.follows_log && self.source.placement.state() != Some(State::Current) {
+                // Another command is at its last step, and its cursor must stay as it is.
+                return Err(superseded());
+            }
             // This voids the writes of an earlier command or attempt that are still on their way.
             self.save().await?;
             match (self.catch_up().await, pauses.next()) {

@@ -1,7 +1,7 @@
 //! The catalog of a gateway or a command. Every call goes to the cluster's current back end, or fails.
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -57,6 +57,14 @@ impl SelectedCatalog {
             first_anchors: SharedRounds::default(),
             spent_receipts: Mutex::default(),
         }
+    }
+
+    /// Fails after a migration instead of following it. That changes every revision, so work that compares the
+    /// revisions of two passes would take every row for changed.
+    #[doc(hidden)]
+    pub fn pinned(mut self) -> Self {
+        self.selector.pinned = Some(OnceLock::new());
+        self
     }
 
     /// Asks the masters again whether the back end is current, and looks for a rollback. If this catalog
@@ -190,7 +198,11 @@ impl Catalog for SelectedCatalog {
             let page = self.selector.backend(selection).scan(scan).await;
             let mut page = page.map_err(|problem| explain(selection, problem))?;
             self.refresh(selection).await?;
-            page.items.retain(|item| !matches!(item, Item::Row(key, _) if is_placement_row(key)));
+            // The back end's own rows, such as its change log, show only in a scan of nothing else.
+            if !(is_placement_row(&scan.from) && is_placement_row(&scan.to)) {
+                page.items
+                    .retain(|item| !matches!(item, Item::Row(key, _) if is_placement_row(key)));
+            }
             Ok(page)
         }))
     }
@@ -215,7 +227,17 @@ impl Catalog for SelectedCatalog {
             self.has_lineages.store(true, Ordering::Relaxed);
             let (anchor, token) =
                 (self.selector.following(|| self.anchor_commits()), Lineage::random_token());
-            commit_anchored_lazily(self, commit, token, anchor, Some(&self.spent_receipts)).await
+            let before = self.selector.selected().await?.database();
+            let spent = Some(&self.spent_receipts);
+            let outcome = commit_anchored_lazily(self, commit, token, anchor, spent).await?;
+            // A migration leaves the receipt behind, which would pass for a rollback.
+            let has_moved = self.selector.known().is_some_and(|now| now.database() != before);
+            Ok(match outcome {
+                CommitOutcome::Unknown(_) if has_moved => {
+                    CommitOutcome::Unknown(refusal::has_moved_during_request())
+                }
+                outcome => outcome,
+            })
         })
     }
 

@@ -55,3 +55,11 @@ pub(super) fn is_switching() -> Problem {
          migrate` again",
     )
 }
+
+pub(super) fn has_moved_during_command() -> Problem {
+    Problem::new(REFUSED, "the S3 catalog was migrated while this command ran: run it again")
+}
+
+pub(super) fn has_moved_during_request() -> Problem {
+    Problem::new(Code::WriteUnknown, "the S3 catalog was migrated during the request: try again")
+}

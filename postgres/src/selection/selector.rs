@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -39,6 +39,11 @@ pub(super) struct Selection {
 }
 
 impl Selection {
+    /// The id of the database. None for the embedded catalog.
+    pub(super) fn database(self) -> Option<u64> {
+        self.binding.map(|binding| binding.database)
+    }
+
     pub(super) fn require_writable(self) -> Result<(), Problem> {
         match self.placement.state() {
             Some(State::Frozen) => Err(refusal::is_migrating()),
@@ -54,6 +59,8 @@ pub(crate) struct Selector {
     known: RwLock<Option<Selection>>,
     /// Whether the database was anchored since it was selected.
     has_anchored: AtomicBool,
+    /// If present, only the back end that was selected first is admitted. This has the id of its database.
+    pub(super) pinned: Option<OnceLock<Option<u64>>>,
     pub(crate) pause: Pause,
     pauses: SharedRounds,
 }
@@ -69,6 +76,7 @@ impl Selector {
             database,
             known: RwLock::default(),
             has_anchored: AtomicBool::new(false),
+            pinned: None,
             pause: Pause::new(),
             pauses: SharedRounds::default(),
         }
@@ -106,7 +114,7 @@ impl Selector {
     /// Asks the masters which back end is current, and looks for a rollback.
     pub(super) fn verify(&self, anchors: bool) -> BoxFuture<'_, Result<Selection, Problem>> {
         Box::pin(async move {
-            let selected = self.select(anchors).await;
+            let selected = self.select(anchors).await.and_then(|found| self.require_pinned(found));
             if let Ok(selection) = selected {
                 *self.known.write() = Some(selection);
             }
@@ -123,6 +131,16 @@ impl Selector {
         })
     }
 
+    fn require_pinned(&self, selection: Selection) -> Result<Selection, Problem> {
+        let database = selection.database();
+        match &self.pinned {
+            Some(first) if *first.get_or_init(|| database) != database => {
+                Err(refusal::has_moved_during_command())
+            }
+            _ => Ok(selection),
+        }
+    }
+
     fn forget(&self) {
         *self.known.write() = None;
         self.has_anchored.store(false, Ordering::Relaxed);
@@ -132,8 +150,8 @@ impl Selector {
         let embedded = async { Ok(self.read(Selection::default(), &[]).await?.1) };
         let Some(database) = self.database.as_deref() else { return embedded.await };
         let binding = Binding::read(&*self.masters, database).await?;
-        let id = |binding: Option<Binding>| binding.map(|it| it.database);
-        let is_new = self.known().is_none_or(|known| id(known.binding) != id(binding));
+        let id = binding.map(|binding| binding.database);
+        let is_new = self.known().is_none_or(|known| known.database() != id);
         if is_new {
             // Otherwise calls would go on with a back end that the masters no longer name.
             self.forget();

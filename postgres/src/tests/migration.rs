@@ -2,11 +2,15 @@
 
 use std::{cell::Cell, time::Duration};
 
-use dulse_catalog::{Catalog, FeatureLevel, Problem};
+use dulse_catalog::{Catalog, CommitOutcome, FeatureLevel, Problem};
 use dulse_catalog_changes::drop_all_slots;
 use dulse_shared::wire::OUTDATED_KEY;
-use futures_util::{FutureExt, future::join};
+use futures_util::{
+    FutureExt,
+    future::{FusedFuture, join},
+};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
 use crate::{Backend, Migrated, Progress, SelectedCatalog};
@@ -231,6 +235,85 @@ async fn a_target_that_fails_over_around_the_switch_is_copied_again_unless_the_s
     fail_over();
     assert!(migrate(&cluster, Backend::Postgres).await.unwrap_err().message.contains("replace"));
     assert_eq!(cluster.database.data().len(), 6);
+}
+
+#[tokio::test]
+async fn a_database_that_is_rolled_back_during_its_migration_leaves_the_masters_outdated() {
+    let (cluster, _) = before_migration(Backend::Embedded, 3).await;
+    let has_copied = Notify::new();
+    let note = |event| {
+        if matches!(event, Progress::Copied(_)) {
+            has_copied.notify_one();
+        }
+    };
+    let migration = cluster.migration();
+    tokio::select! {
+        result = migration.migrate(Backend::Embedded, &note) => panic!("{result:?}"),
+        () = has_copied.notified() => {}
+    }
+    let (dump, gateway) = (cluster.database.all(), cluster.with_url());
+    put(&gateway, "lost", "").await.unwrap();
+    assert!(may_delete(&gateway).await);
+    cluster.database.restore(&dump).await;
+    migrate(&cluster, Backend::Embedded).await.unwrap();
+    assert!(!may_delete(&cluster.without_url()).await);
+}
+
+/// Lets a command make about so many calls.
+async fn advance(command: &mut (impl Future + Unpin), calls: usize) {
+    for _ in 0..calls {
+        drop((&mut *command).now_or_never());
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_second_command_that_meets_the_last_step_leaves_the_target_ready_to_serve() {
+    for head_start in 0..30 {
+        let (cluster, _) = before_migration(Backend::Postgres, 3).await;
+        let (migration, last_event) = (cluster.migration(), Mutex::new(None));
+        let note = |event| *last_event.lock() = Some(event);
+        let mut first = Box::pin(migration.migrate(Backend::Postgres, &note).fuse());
+        let mut second = Box::pin(migrate(&cluster, Backend::Postgres).fuse());
+        while !matches!(*last_event.lock(), Some(Progress::CaughtUp(_))) {
+            advance(&mut first, 1).await;
+        }
+        advance(&mut second, head_start).await;
+        while *last_event.lock() != Some(Progress::Retired) && !first.is_terminated() {
+            advance(&mut first, 1).await;
+        }
+        advance(&mut second, 5).await;
+        let mut gateway = cluster.taking_over_after(Duration::ZERO);
+        gateway.selector.pause.limit = Duration::from_secs(1);
+        assert_eq!(put(&gateway, "meanwhile", "").await, Ok(()), "after {head_start} polls");
+    }
+}
+
+#[tokio::test]
+async fn an_anchored_commit_does_not_take_a_migration_for_a_rollback() {
+    let (cluster, _) = before_migration(Backend::Embedded, 3).await;
+    let (gateway, deletion) = (cluster.taking_over_after(Duration::MAX), writing("same", None));
+    let mut request = gateway.commit_anchored(&deletion);
+    while cluster.database.data().contains_key("same") {
+        assert_eq!((&mut request).now_or_never(), None);
+    }
+    migrate(&cluster, Backend::Embedded).await.unwrap();
+    let outcome = request.await;
+    assert!(
+        matches!(&outcome, Ok(CommitOutcome::Unknown(problem)) if problem.message.contains("migrated")),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_pinned_catalog_does_not_follow_a_migration() {
+    for to in DIRECTIONS {
+        let (cluster, _) = before_migration(to, 3).await;
+        let command = cluster.with_url().pinned();
+        put(&command, "same", "old").await.unwrap();
+        migrate(&cluster, to).await.unwrap();
+        assert_refused(&command, "run it again").await;
+    }
 }
 
 #[tokio::test]
