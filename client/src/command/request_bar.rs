@@ -11,8 +11,8 @@ impl RequestBar {
     /// A bar with the label `name`, for `total` requests if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
         let template = match total {
-            Some(_) => "{msg} {wide_bar} {pos}/{len} {per_sec} {eta}",
-            None => "{msg} {spinner} {pos} {per_sec} {elapsed}",
+            Some(_) => "{msg} {wide_bar} {pos}/{len} {per_sec:0} {eta}",
+            None => "{msg} {spinner} {pos} {per_sec:0} {elapsed}",
         };
         Self(styled(name, total, template))
     }
@@ -22,11 +22,16 @@ impl RequestBar {
         self.0.inc(1);
     }
 
-    /// Sets the count and the total.
+    /// Sets the count and the total. The first count was reached before the bar began, so it gives no rate.
     #[doc(hidden)]
     pub fn set(&self, count: u64, total: u64) {
+        let is_first = self.0.position() == 0;
         self.0.set_length(total);
         self.0.set_position(count);
+        if is_first {
+            self.0.reset_eta();
+            self.0.force_draw();
+        }
     }
 
     /// Removes the bar from the terminal.

@@ -163,7 +163,8 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
 fn restart_advice(current: Backend) -> &'static str {
     match current {
         Backend::Postgres => {
-            "restart every gateway with --catalog-url, unless it has this one already"
+            "restart every gateway with --catalog-url, unless it has this one already, and pass it to backups and \
+             mirrors"
         }
         Backend::Embedded => {
             "restart every gateway without --catalog-url before you remove the database"

@@ -20,7 +20,7 @@ impl MigrationProgress {
     pub(super) fn show(&self, progress: Progress) {
         let (mut state, has_bars) = (self.0.lock(), stderr().is_terminal());
         match progress {
-            Progress::Estimated(rows) => state.total_rows = rows,
+            Progress::Estimated(rows) if has_bars => state.total_rows = rows,
             Progress::Copied(rows) if has_bars => state.draw("copying rows", rows),
             Progress::Verified(rows) if has_bars => state.draw("verifying rows", rows),
             _ => {
