@@ -11,7 +11,7 @@ use crate::{
         administer, assert_failure, assert_intact, at, back_up, call_master, command, copy_of,
         fails, flip, store_cat, succeeds, verify, volume_with,
     },
-    harness::{Server, eventually, run},
+    harness::{Role, Server, eventually, run},
     s3_client::Caller,
 };
 
@@ -97,4 +97,17 @@ fn a_copy_that_cannot_be_continued_is_replaced() {
     assert!(copies_everything(&server, dir.path()));
     assert!(!dir.path().join("catalog.1.jsonl").exists());
     assert!(copies_everything(&server, older.path()));
+}
+
+#[test]
+fn the_log_does_not_grow_in_a_cluster_without_a_gateway() {
+    let master = Server::builder().role(Role::Master).start();
+    let dir = back_up(&master);
+    let scan = json!({"from": "#changes/", "to": "#changes0", "limit": 100});
+    let records_after_a_run = || {
+        succeeds(&master, "cluster backup", dir.path());
+        call_master(&master, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()
+    };
+    let counts = [(); 3].map(|()| records_after_a_run());
+    assert_eq!(counts[1], counts[2], "{counts:?}");
 }

@@ -6,7 +6,7 @@ use std::{str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_catalog::Catalog;
-use dulse_catalog_changes::Reader;
+use dulse_catalog_changes::{Reader, trim};
 use dulse_client::{
     Client,
     backup::{
@@ -19,7 +19,7 @@ use dulse_s3::{
     backup::{continue_series, is_catalog_outdated},
 };
 use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
-use futures_util::future::LocalBoxFuture;
+use futures_util::{TryFutureExt, future::LocalBoxFuture};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -176,8 +176,9 @@ impl Rounds {
             writer.require_master_key(&version.name, &version.fingerprint);
         }
         let manifest = writer.publish(Some(export)).map_err(failed)?;
+        // Gateways trim the log too, but a cluster may have none.
         if position.is_some()
-            && let Err(error) = reader.keep_only(position).await
+            && let Err(error) = reader.keep_only(position).and_then(|()| trim(catalog)).await
         {
             eprintln!("note: the catalog keeps more of its change log until the next run: {error}");
         }
