@@ -20,9 +20,10 @@ use super::reference_index;
 const CHUNK_BYTES: usize = 16 << 20;
 /// What a change is assumed to take beside its text: mostly the row that it replaces.
 const ROW_OVERHEAD_BYTES: usize = 400;
-/// A run verifies the previous copy's checksums after this time, and always if the copy is small.
-const VERIFY_INTERVAL_SECS: u64 = 7 * 86_400;
-const SMALL_COPY_BYTES: u64 = 512 << 10;
+/// A run rereads the previous copy to verify it as often as these limits on the cost allow, and at least once a week.
+const VERIFIED_BYTES_PER_RUN: u64 = 512 << 10;
+const VERIFIED_BYTES_PER_SEC: u64 = 8 << 10;
+const MAX_VERIFY_INTERVAL_SECS: u64 = 7 * 86_400;
 
 /// The new value of each row.
 type Changes = BTreeMap<String, Option<Arc<str>>>;
@@ -69,6 +70,11 @@ impl Summary {
     }
 }
 
+fn verify_interval_secs(copy_bytes: u64) -> u64 {
+    let secs = copy_bytes.saturating_sub(VERIFIED_BYTES_PER_RUN) / VERIFIED_BYTES_PER_SEC;
+    secs.min(MAX_VERIFY_INTERVAL_SECS)
+}
+
 pub(crate) struct CatalogCopy {
     pub(crate) state: CatalogState,
     pub(crate) summary: Summary,
@@ -95,9 +101,7 @@ impl CatalogCopy {
         let (mut summary, added) =
             (Summary::deserialize(&state.summary)?, ReferenceSpool::new_in(scratch)?);
         let now_secs = Clock::System.wall_secs();
-        if state.catalog.bytes() <= SMALL_COPY_BYTES
-            || now_secs.abs_diff(summary.verified_secs) >= VERIFY_INTERVAL_SECS
-        {
+        if now_secs.abs_diff(summary.verified_secs) >= verify_interval_secs(state.catalog.bytes()) {
             state.catalog.verified_rows().and(state.references.verified_rows())?;
             summary.verified_secs = now_secs;
         }
@@ -154,5 +158,16 @@ impl CatalogCopy {
         self.state.summary = serde_json::to_value(&self.summary)?;
         let file = self.state.catalog.entries().first().copied().unwrap_or_default();
         Ok((CatalogEntry { file, rows: self.summary.rows, references: 0, missing: 0 }, self.state))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_smaller_copy_is_verified_more_often() {
+        let intervals = [100 << 10, 1 << 20, 1 << 40].map(verify_interval_secs);
+        assert_eq!(intervals, [0, 64, MAX_VERIFY_INTERVAL_SECS]);
     }
 }
