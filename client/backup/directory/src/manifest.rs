@@ -247,8 +247,12 @@ impl FileEntry {
     pub(crate) fn verify(self, path: &Path) -> io::Result<FileDigest> {
         self.check_length(path)?;
         let found = digest::of_file(path).map_err(at(path))?;
-        check_checksum(self.crc32c.unwrap_or(found.crc32c), found.crc32c).map_err(at(path))?;
+        self.check_checksum(found).map_err(at(path))?;
         Ok(found)
+    }
+
+    pub(crate) fn check_checksum(self, found: FileDigest) -> io::Result<()> {
+        check_checksum(self.crc32c.unwrap_or(found.crc32c), found.crc32c)
     }
 }
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use dulse_shared::wire::FileDigest;
+use serde::Deserialize;
 
 use crate::{
     FileEntry,
@@ -20,10 +21,10 @@ use crate::{
 pub(crate) const OWNER_ONLY: u32 = 0o600;
 /// Far more than the largest commit with every character escaped.
 const MAX_LINE_BYTES: u64 = 16 << 20;
-/// About one row.
-const PROBE_BYTES: usize = 256;
+/// About two keys.
+const PROBE_BYTES: usize = 128;
 /// A range with at most this many bytes for each wanted key is read whole.
-const SCAN_BYTES_PER_KEY: u64 = 1 << 10;
+const SCAN_BYTES_PER_KEY: u64 = 512;
 
 /// A key and its value. None if the row was deleted.
 pub type Line = (String, Option<Arc<str>>);
@@ -51,20 +52,29 @@ pub(super) fn write(
 pub(super) struct Lines {
     reader: BufReader<Arc<File>>,
     offset: u64,
+    /// What the whole file must match, and the digest of the lines so far.
+    verification: Option<(FileEntry, FileDigest)>,
 }
 
 impl Lines {
     fn at(file: &Arc<File>, offset: u64, buffer_bytes: usize) -> io::Result<Self> {
         (&**file).seek(SeekFrom::Start(offset))?;
-        Ok(Self { reader: BufReader::with_capacity(buffer_bytes, file.clone()), offset })
+        let reader = BufReader::with_capacity(buffer_bytes, file.clone());
+        Ok(Self { reader, offset, verification: None })
+    }
+
+    /// All lines. They end with an error unless the file matches its entry.
+    pub(super) fn verifying(path: &Path, entry: FileEntry) -> io::Result<Self> {
+        let lines = Self::at(&Arc::new(File::open(path)?), 0, BUFFER_BYTES)?;
+        Ok(Self { verification: Some((entry, FileDigest::default())), ..lines })
     }
 
     /// From shortly before a key to the end of the file.
     pub(super) fn near(path: &Path, key: &str) -> io::Result<Self> {
         let file = Arc::new(File::open(path)?);
         let mut range = 0..file.metadata()?.len();
-        while let Some((middle, (found, _))) = middle_line(&file, &range)? {
-            range = if *found < *key { middle.end..range.end } else { range.start..middle.start };
+        while let Some((middle, found)) = middle_key(&file, &range)? {
+            range = if *found <= *key { middle..range.end } else { range.start..middle };
         }
         Self::at(&file, range.start, 8 << 10)
     }
@@ -78,20 +88,31 @@ impl Lines {
 
     pub(super) fn next_line(&mut self) -> io::Result<Option<Line>> {
         let bytes = self.next_bytes()?;
-        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        match &mut self.verification {
+            Some((entry, found)) if bytes.is_empty() => entry.check_checksum(*found)?,
+            Some((_, found)) => digest::append(found, &bytes),
+            None => {}
+        }
         (!bytes.is_empty()).then(|| serde_json::from_slice(&bytes).map_err(invalid)).transpose()
     }
 }
 
-/// The first line that begins in the second half of a range of whole lines, and where it is.
-fn middle_line(file: &Arc<File>, range: &Range<u64>) -> io::Result<Option<(Range<u64>, Line)>> {
+fn invalid(error: serde_json::Error) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+/// The offset and the key of the first line that begins in the second half of a range of whole lines. Its value,
+/// which may be long, is not read.
+fn middle_key(file: &Arc<File>, range: &Range<u64>) -> io::Result<Option<(u64, String)>> {
     let mut lines = Lines::at(file, range.start.midpoint(range.end), PROBE_BYTES)?;
     lines.next_bytes()?;
     let start = lines.offset;
     if start >= range.end {
         return Ok(None);
     }
-    Ok(lines.next_line()?.map(|line| (start..lines.offset, line)))
+    lines.reader.skip_until(b'[')?;
+    let key = String::deserialize(&mut serde_json::Deserializer::from_reader(lines.reader));
+    Ok(Some((start, key.map_err(invalid)?)))
 }
 
 /// Adds those lines of a range to `found` that have one of the sorted `keys`.
@@ -106,15 +127,11 @@ pub(super) fn find(
         return Ok(());
     }
     if bytes > SCAN_BYTES_PER_KEY * keys.len() as u64
-        && let Some((middle, line)) = middle_line(file, &range)?
+        && let Some((middle, middle_key)) = middle_key(file, &range)?
     {
-        let (before, mut after) = keys.split_at(keys.partition_point(|key| **key < *line.0));
-        if after.first() == Some(&&*line.0) {
-            after = &after[1..];
-            found.push(line);
-        }
-        find(file, range.start..middle.start, before, found)?;
-        return find(file, middle.end..range.end, after, found);
+        let (before, after) = keys.split_at(keys.partition_point(|key| **key < *middle_key));
+        find(file, range.start..middle, before, found)?;
+        return find(file, middle..range.end, after, found);
     }
     let mut lines = Lines::at(file, range.start, bytes.min(BUFFER_BYTES as u64) as usize)?;
     while lines.offset < range.end

@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use super::file::{Line, Lines};
-use crate::manifest::at;
+use crate::{FileEntry, manifest::at};
 
 /// The newest line of each key, in key order.
 #[derive(Debug)]
@@ -30,6 +30,16 @@ impl Merge {
         Ok(Self {
             files: paths.map(|path| open(path).map_err(at(path))).collect::<io::Result<_>>()?,
         })
+    }
+
+    /// Reads each file once. Its lines can be trusted only after the last, because a wrong checksum shows at the end.
+    pub(super) fn verifying(files: &[(PathBuf, FileEntry)]) -> io::Result<Self> {
+        let open = |path: &PathBuf, entry| {
+            let mut lines = Lines::verifying(path, entry)?;
+            lines.next_line().map(|line| (lines, line))
+        };
+        let files = files.iter().map(|(path, entry)| open(path, *entry).map_err(at(path)));
+        Ok(Self { files: files.collect::<io::Result<_>>()? })
     }
 
     fn next_line(&mut self) -> io::Result<Option<Line>> {

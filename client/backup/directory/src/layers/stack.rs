@@ -134,7 +134,7 @@ impl Layers {
 
     fn merge_from(&mut self, first: usize) -> io::Result<()> {
         match self.files.get(first..) {
-            Some(files @ [_, _, ..]) => self.replace_from(first, &mut merge_verified(files)?),
+            Some(files @ [_, _, ..]) => self.replace_from(first, &mut Merge::verifying(files)?),
             _ => Ok(()),
         }
     }
