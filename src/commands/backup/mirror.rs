@@ -38,7 +38,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Keep a backup up to date, usually at a second site.
 ///
-/// Each round appends the volumes' new records and replaces the S3 catalog, so deletes are mirrored too. From
+/// Each round copies the volumes' new records and the S3 catalog's changes, so deletes are mirrored too. From
 /// the first round on, the directory is always a backup that `dulse server --dir` can serve.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \

@@ -35,7 +35,7 @@ impl Appender {
         self.entry.paths(&self.dir).into_iter().any(is_linked)
     }
 
-    /// Returns the longer entry, and the digest of its live needles.
+    /// Returns the longer entry, and the result of its [`IndexTail`].
     pub(crate) async fn append(
         self,
         mut download: Download,
@@ -54,9 +54,10 @@ impl Appender {
     }
 
     fn extend_index(&self, idx: FileEntry, path: &Path) -> io::Result<(FileEntry, u64)> {
-        idx.verify(path).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let before =
+            idx.verify(path).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let needles = (self.index_tail)(&self.entry, &self.dir)?;
         File::open(path)?.sync_all()?;
-        Ok((digest::of_file(path)?.into(), needles))
+        Ok((digest::of_grown_file(path, before)?.into(), needles))
     }
 }

@@ -33,7 +33,7 @@ use super::{
 
 pub(crate) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
 
-/// Hides the round trips to a distant site. Each volume that grows has its index in memory.
+/// Hides the round trips to a distant site.
 const PARALLEL_TAILS: usize = 8;
 /// A copy keeps the garbage that a vacuum removes, until it is this many times the volume's size.
 const MAX_BLOAT: u64 = 2;
@@ -46,6 +46,9 @@ const CORRUPT_BACKOFF: u32 = 10;
 pub struct CopyOptions {
     /// Without it, a volume that changed is copied in full.
     pub index_tail: Option<IndexTail>,
+    /// Whether that returns only what the new records add to the digest, which takes no map of all needles.
+    #[doc(hidden)]
+    pub is_digest_relative: bool,
     /// Volumes that are copied in full, even if they have lost records.
     pub accept: BTreeSet<VolumeId>,
     /// Whether to drop the volumes that the cluster no longer has.
@@ -194,13 +197,17 @@ impl<'a> Copier<'a> {
             true => Tail::Current { entry, cursor, bytes, volume_bytes },
             false => Tail::Diverged,
         };
+        let digest_before = request.copy.and_then(|copy| copy.cursor.digest);
         if bytes == 0 {
-            return Ok(current(entry.clone(), request.copy.and_then(|copy| copy.cursor.digest)));
+            return Ok(current(entry.clone(), digest_before));
         }
         let appender = self.options.index_tail.and_then(|index| self.set.appender(entry.id, index));
         let Some(appender) = appender else { return Ok(Tail::NeedsWhole) };
         self.set.require_space(bytes)?;
         match appender.append(download, bytes).await {
+            Ok((longer, change)) if self.options.is_digest_relative => {
+                Ok(current(longer, digest_before.map(|digest| digest.wrapping_add(change))))
+            }
             Ok((longer, digest)) => Ok(current(longer, Some(digest))),
             // Corrupt garbage is never repaired, but does no harm in a whole copy.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader},
+    io::{self, BufRead, BufReader, Seek, SeekFrom},
     path::Path,
 };
 
@@ -16,8 +16,13 @@ pub(crate) fn append(digest: &mut FileDigest, bytes: &[u8]) {
 }
 
 pub(crate) fn of_file(path: &Path) -> io::Result<FileDigest> {
+    of_grown_file(path, FileDigest::default())
+}
+
+/// Reads only what follows the bytes that `digest` covers.
+pub(crate) fn of_grown_file(path: &Path, mut digest: FileDigest) -> io::Result<FileDigest> {
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
-    let mut digest = FileDigest::default();
+    file.seek(SeekFrom::Start(digest.bytes))?;
     while !file.fill_buf()?.is_empty() {
         append(&mut digest, file.buffer());
         file.consume(file.buffer().len());

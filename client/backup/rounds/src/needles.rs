@@ -56,27 +56,48 @@ pub(crate) fn appended_needles(
     Ok(is_live)
 }
 
-/// The needles that a volume's index names. The index of a snapshot may lack its last records.
+/// A set of keys that may also contain others. It rules out most rows of an index at a fraction of a map's cost.
+pub(crate) struct KeyFilter(Vec<bool>);
+
+impl KeyFilter {
+    /// Few enough for the processor's cache.
+    const SLOTS: usize = 1 << 15;
+
+    pub(crate) fn new() -> Self {
+        Self(vec![false; Self::SLOTS])
+    }
+
+    pub(crate) fn insert(&mut self, key: NeedleKey) {
+        self.0[key.as_u64() as usize % Self::SLOTS] = true;
+    }
+
+    fn may_contain(&self, key: NeedleKey) -> bool {
+        self.0[key.as_u64() as usize % Self::SLOTS]
+    }
+}
+
+/// Some of the needles that a volume's index names. The index of a snapshot may lack its last records.
 pub(crate) struct IndexedNeedles(NeedleMap);
 
 impl IndexedNeedles {
-    pub(crate) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+    /// Reads the index as far as the entry says, and keeps the `wanted` needles.
+    pub(crate) fn read(volume: &VolumeEntry, dir: &Path, wanted: &KeyFilter) -> io::Result<Self> {
         let (files, mut loader) = (open_files(volume, dir)?, Loader::default());
-        load_rows(
-            &*files.idx,
-            files.width,
-            0..files.idx.len()?,
-            |IndexRow { key, offset, size }| {
+        let enter = |IndexRow { key, offset, size }| {
+            if wanted.may_contain(key) {
                 loader.enter(key, Entry { offset, size }, |_, _, _| {});
-            },
-        )?;
+            }
+        };
+        load_rows(&*files.idx, files.width, 0..volume.files[1].bytes, enter)?;
         Ok(Self(loader.finish(|_, _, _| {})))
     }
 
-    /// Equal to that of a replica with the same live needles.
-    pub(crate) fn digest(&self) -> u64 {
+    /// What the latest entries of some wanted needles add to the digest with which replicas are compared.
+    pub(crate) fn digest_change(&self, latest: &HashMap<NeedleKey, Entry>) -> u64 {
         let mut counters = Counters::default();
-        self.0.iter().for_each(|(key, entry)| counters.moved(key, None, entry, CURRENT_VERSION));
+        for (key, entry) in latest {
+            counters.moved(*key, self.0.lookup(*key), *entry, CURRENT_VERSION);
+        }
         counters.digest
     }
 

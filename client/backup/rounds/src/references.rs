@@ -6,7 +6,7 @@ use dulse_client::backup::{CatalogRows, NeedleSet, ReferenceSpool, VolumeEntry};
 use dulse_s3::{KeyVersion, backup::References};
 use dulse_shared::id::{Fid, VolumeId};
 
-use super::needles::{IndexedNeedles, ScannedNeedles};
+use super::needles::{IndexedNeedles, KeyFilter, ScannedNeedles};
 
 /// Missing needles that are named; the others are counted.
 const MAX_EXAMPLES: usize = 5;
@@ -72,7 +72,11 @@ impl ReferenceCheck {
     }
 
     fn is_indexed(&self, volume: &VolumeEntry, dir: &Path) -> io::Result<bool> {
-        let index = IndexedNeedles::read(volume, dir)?;
+        let mut wanted = KeyFilter::new();
+        for fids in self.spool.batches(volume.id) {
+            fids?.iter().for_each(|fid| wanted.insert(fid.key));
+        }
+        let index = IndexedNeedles::read(volume, dir, &wanted)?;
         let mut batches = self.spool.batches(volume.id);
         batches
             .try_fold(true, |all, fids| Ok(all && fids?.into_iter().all(|fid| index.contains(fid))))

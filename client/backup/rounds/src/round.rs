@@ -75,6 +75,7 @@ impl LossArgs {
     pub fn copy_options(&self) -> CopyOptions {
         let mut options = CopyOptions::default();
         options.index_tail = Some(index_tail);
+        options.is_digest_relative = true;
         options.accept.extend(self.accept.iter().filter_map(|accepted| match accepted {
             Accepted::Volume(id) => Some(*id),
             Accepted::Catalog => None,

@@ -3,6 +3,7 @@
 //! The rows are not the server's: after a vacuum, the same record has another offset there.
 
 use std::{
+    collections::HashMap,
     fs::File,
     io::{self, BufWriter, Write},
     path::Path,
@@ -10,13 +11,13 @@ use std::{
 
 use dulse_client::backup::VolumeEntry;
 use dulse_volume::{
-    engine::records::Scanner,
+    engine::{map::Entry, records::Scanner},
     format::{IndexRow, Offset, RowSize},
 };
 
-use super::needles::{IndexedNeedles, open_files};
+use super::needles::{IndexedNeedles, KeyFilter, open_files};
 
-/// A [`dulse_client::backup::IndexTail`].
+/// A [`dulse_client::backup::IndexTail`] that returns what the new records add to the digest.
 pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
     let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
     let (files, start) = (open_files(volume, dir)?, volume.files[0].bytes);
@@ -24,7 +25,7 @@ pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
     let mut idx = BufWriter::new(File::options().append(true).open(idx_path)?);
     let mut scanner =
         Scanner::new(&*files.dat, files.superblock.version, start, start, files.dat_len);
-    let mut bytes = Vec::new();
+    let (mut bytes, mut latest, mut changed) = (Vec::new(), HashMap::new(), KeyFilter::new());
     while let Some(record) = scanner.advance()? {
         let record =
             record.map_err(|error| invalid(format!("a new record is corrupt: {error}")))?;
@@ -35,7 +36,9 @@ pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
         bytes.clear();
         row.write_to(&mut bytes, files.width);
         idx.write_all(&bytes)?;
+        latest.insert(row.key, Entry { offset, size: row.size });
+        changed.insert(row.key);
     }
     idx.flush()?;
-    Ok(IndexedNeedles::read(volume, dir)?.digest())
+    Ok(IndexedNeedles::read(volume, dir, &changed)?.digest_change(&latest))
 }
