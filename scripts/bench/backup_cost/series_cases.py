@@ -14,9 +14,10 @@ def check_upgrade(stores: FilledStores, backend: str) -> None:
     with stores.running(OBJECTS, backend, "released") as store:
         series = Series(store, OBJECTS)
         series.run("backup")
+        # Only commands use it until the restart, at which a single server finalizes the upgrade by itself.
         store.server.binary = binary_of("current")
+        _continue(series, "while the server is of the last release", has_increments=False)
         store.start_on(backend)
-        _continue(series, "before the upgrade is finalized", has_increments=False)
         store.finalize_upgrade()
         _continue(series, "after the first run at the new level", has_increments=False)
         _continue(series, "after the second run at the new level", has_increments=True)
