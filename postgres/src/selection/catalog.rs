@@ -227,7 +227,7 @@ impl Catalog for SelectedCatalog {
             self.has_lineages.store(true, Ordering::Relaxed);
             let (anchor, token) =
                 (self.selector.following(|| self.anchor_commits()), Lineage::random_token());
-            let before = self.selector.selected().await?.database();
+            let before = self.selector.following(|| self.selector.selected()).await?.database();
             let spent = Some(&self.spent_receipts);
             let outcome = commit_anchored_lazily(self, commit, token, anchor, spent).await?;
             // A migration leaves the receipt behind, which would pass for a rollback.

@@ -219,6 +219,13 @@ async fn a_gateway_finishes_a_stored_switch() {
 }
 
 #[tokio::test]
+async fn an_anchored_commit_waits_for_a_switch() {
+    let cluster = stored("level 5, switching").await;
+    let (gateway, commit) = (cluster.taking_over_after(Duration::ZERO), writing("left", None));
+    assert_eq!(gateway.commit_anchored(&commit).await, Ok(CommitOutcome::Committed));
+}
+
+#[tokio::test]
 async fn masters_with_a_catalog_of_their_own_are_not_told_to_take_a_diverged_database() {
     let (original, gateway) = in_use().await;
     let clone = original.clone_masters().await;

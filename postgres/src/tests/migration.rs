@@ -259,7 +259,7 @@ async fn a_database_that_is_rolled_back_during_its_migration_leaves_the_masters_
     assert!(!may_delete(&cluster.without_url()).await);
 }
 
-/// Lets a command make about so many calls.
+/// Polls a command once for each of its catalog calls.
 async fn advance(command: &mut (impl Future + Unpin), calls: usize) {
     for _ in 0..calls {
         drop((&mut *command).now_or_never());
