@@ -3,8 +3,9 @@
     scripts/check semver
 
 Additions pass. Exit 1 for a removed item, a new field or variant of an exhaustive type, or any other change that the
-tool rejects in a minor release. It does not compare the types of fields and parameters. Internal crates promise no API,
-so their items are compared only where a released crate re-exports them.
+tool rejects in a minor release. Version numbers have no effect: a step such as 0.1 to 0.2 permits no break either.
+It does not compare the types of fields and parameters. Internal crates promise no API, so their items are compared only
+where a released crate re-exports them.
 
 Needs the release's commit in the clone. Unless the pinned version of the tool is on PATH, the first run builds it.
 """

@@ -8,8 +8,8 @@ from launcher import run
 from programs import executable
 from servers import say
 
-# The commit of 0.1.1.
-RELEASE = "6194be87"
+# The last release. Like 6194be87 before it, it calls itself 0.1.1.
+RELEASE = "26a5cf9d"
 BUILDS = ("released", "current")
 BUILD_LIMIT_S = 3 * 3600
 
