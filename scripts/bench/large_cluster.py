@@ -1,4 +1,12 @@
-"""Measures one master of a large cluster beside one of a small cluster."""
+"""Measures a master with 100,000 volumes on 1,000 simulated servers.
+
+    scripts/check large-cluster [--servers 1000] [--volumes 100] [--rounds 3] [--seconds 4] [--dir DIR]
+
+Prints its memory, how soon it is back after kill -9, and what an assign costs beside one of a master with three volume
+servers. The volume servers are one process that speaks as all of them: it answers `dulse cluster recover`, so that the
+master takes the volumes over, and reports twice a second for each. Exit 1 if a request fails. Needs wrk, iproute2, and
+root or user namespaces.
+"""
 
 import argparse
 import json

@@ -1,4 +1,9 @@
-"""Runs the needle map's benchmark, and records the costs in its table."""
+"""Measures the needle map's memory, lookups and inserts, and the time to open its volume.
+
+    scripts/check needle-map [--needles 10000000] [WORKLOAD]...
+
+Needs 500 MB of space for temporary files, and 1 GB of memory.
+"""
 
 import sys
 

@@ -1,5 +1,9 @@
 """Makes each alert of scripts/deploy/alerts.yml fire in a real Prometheus, and go away again.
 
+    scripts/check alerts [--dir DIR]
+
+Prints how long both took. Exit 1 if an alert does not fire or does not go away. Needs `prometheus` and openssl.
+
 Three masters and three volume servers are scraped every second. What is broken in them is really broken:
 processes are killed, bytes of a volume file are changed. Prometheus loads the rules as they are, but for
 the times in them, which are cut to seconds.

@@ -1,4 +1,11 @@
-"""Takes the leader away under clients that ask for fids, and measures how soon they get the next.
+"""Measures the failover after the leader of three masters is killed, paused, stopped or partitioned.
+
+    scripts/check failover [--kills 100] [--pauses 20] [--restarts 6] [--transfers 20] [--partitions 5] [--dir DIR]
+
+Under clients that ask for fids, the leader is killed with -9, paused for five seconds, stopped in an orderly way, told
+to hand over, or partitioned in each direction. Prints the time to the next fid. Exit 1 if a fid was handed out twice,
+a deposed leader handed one out, a client got none, or healing a partition changed the leader. Partitions need root and
+iproute2; --partitions 0 leaves them out.
 
 Keys grow from leader to leader, because every leader hands out what was granted to it alone. So a fid
 with a lower key than the successor's first tells that the deposed leader handed it out.

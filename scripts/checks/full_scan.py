@@ -1,4 +1,10 @@
-"""Opens a volume whose index is gone and reads its file with `dd`, in turn, each from the disk."""
+"""Measures how fast a volume opens without its index, beside `dd` on the same file.
+
+    scripts/check full-scan [--gib 10] [--rounds 3] [--dir DIR]
+
+Both read from the disk, once with ten million needles and once with larger ones. Needs root, to empty the page cache,
+and space for the volume. BENCH names the program, otherwise it is built.
+"""
 
 import argparse
 import os

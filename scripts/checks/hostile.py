@@ -1,4 +1,9 @@
-"""Measures reads and writes beside connections that hold on to whatever a server gives them.
+"""Measures latency and memory beside thousands of stalled connections.
+
+    scripts/check hostile [--connections 2000] [--dir DIR]
+
+The connections announce bodies and send little or nothing, take nothing of their responses, or never end a request's
+head. Prints the p99 of other reads and writes beside the undisturbed one. Exit 1 if a request fails. Needs wrk.
 
 Loads run in slices; the median of a few slices counts. Hostile connections that the server closes are
 opened again.

@@ -1,4 +1,9 @@
-"""Ten thousand collections with a file each on one server: uploads, memory, a start."""
+"""Measures a server with 10,000 collections: the p99 of uploads, memory, and the time to restart.
+
+    scripts/check many-collections [--collections 10000] [--dir DIR]
+
+Exit 1 if an upload fails or a file is lost. The hard limit on open files must allow two for each collection.
+"""
 
 import argparse
 import json

@@ -1,4 +1,10 @@
-"""Seeded defects of the engine, and the tests that have to notice them.
+"""Seeds defects in the engine, and requires a test to catch each.
+
+    scripts/check mutations [NAME...]
+    scripts/check mutations --patterns
+
+Without names all of them are tried, about a minute each on two cores. Exit 1 if one goes unnoticed, or no longer fits
+the source. --patterns compiles nothing: it checks that each edit matches once and that its test exists.
 
 Each is an edit of one file: a text that occurs there exactly once, what takes its place, and the
 test that has to fail then. The edits are made in a copy of the tracked files below target/; the

@@ -1,4 +1,11 @@
-"""Looks at the pages of a cluster as somebody at night would."""
+"""Follows a server's failure and repair on the status pages, in Chromium.
+
+    scripts/check pages [--pictures docs/pictures] [--dir DIR] [--only night|files|many-volumes]...
+
+Tables sort and filter, and files are stored and read, also in dark mode, on a phone, and with 5,000 volumes. Exit 1 if
+something is wrong, is loaded from elsewhere, or is an error on the console. --pictures says where screenshots go.
+Needs chromium, chromium-driver and iproute2, and root or user namespaces.
+"""
 
 import argparse
 import json

@@ -1,4 +1,10 @@
-"""A volume server is lost, and others make copies of what it had: how fast, and at what cost to readers."""
+"""Measures the rate of repair, and read latency meanwhile.
+
+    scripts/check repair-rate [--dir DIR] [--volumes 20] [--rate 50]
+
+A volume server with 20 volumes of 200 MB is lost, and the two others replace its replicas at 50 MB/s each. Needs 13 GB
+of disk space.
+"""
 
 import argparse
 import os

@@ -1,4 +1,8 @@
-"""Opens one volume with a million needles of 1 kB: how long until it answers, how much memory.
+"""Measures the restart time and memory of a volume with a million needles of 1 kB.
+
+    scripts/check restart-million [--needles 1000000] [--dir DIR]
+
+The server restarts after a clean stop and after kill -9. Exit 1 if needles are missing. Needs wrk and 3 GB of disk.
 
 Ready means that a needle of the volume is read from the outside. The memory for the index is what
 the process takes with the volume open, less what it takes without any needle.

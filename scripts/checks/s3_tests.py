@@ -12,6 +12,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from postgres import Postgres  # noqa: E402
+from programs import find_program  # noqa: E402
 from s3_server import s3_server, start  # noqa: E402
 from s3_tests_reasons import check_reasons  # noqa: E402
 from servers import ScriptError, say  # noqa: E402
@@ -36,6 +37,8 @@ def main():
     parser.add_argument("--postgres", action="store_true")
     parser.add_argument("--only", default="")
     options = parser.parse_args()
+    if options.weed:
+        os.environ["WEED"] = find_program("seaweedfs")
     if options.postgres:
         with Postgres(Path(os.environ["SCRATCH"], "postgres")) as postgres:
             passed, failed = run("dulse", options, [f"--catalog-url={postgres.create_database('dulse')}"])

@@ -1,4 +1,9 @@
-"""Compacts a busy volume and holds what its clients meet against a volume that rests.
+"""Measures read latency during a vacuum.
+
+    scripts/check vacuum-under-load [--needles 1000000] [--dir DIR]
+
+Half of a volume's needles are deleted, and it is compacted under 2,000 writes and 5,000 reads a second. Prints the p99
+of reads beside the undisturbed one. Exit 1 if a request fails or a needle is lost. Needs wrk and 4 GB of disk.
 
 Loads run in slices of a few seconds; only slices that the vacuum overlaps as a whole count as
 disturbed. What is stored at the end is counted by `dulse check`, which reads every record.

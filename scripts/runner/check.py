@@ -44,8 +44,6 @@ class Check:
     needs_dulse: bool = True
     # Patterns of the files that it reads besides its scripts. A change to one revokes a pass.
     reads: str = ""
-    # For the list, in place of the description's first sentence.
-    summary: str | None = None
 
     def description(self) -> str:
         source = (SCRIPTS / self.program).read_text(encoding="utf-8")

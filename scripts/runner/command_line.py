@@ -25,7 +25,7 @@ def run_named_suite(name: str, arguments: list[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number == signal.SIGINT or signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)
-    # The shell scripts change their directory before they read these.
+    # A shell script changes its directory before it reads these.
     for variable in ("DULSE", "RELEASED_DULSE", "S3_TESTS"):
         if path := os.environ.get(variable):
             os.environ[variable] = os.path.abspath(path)

@@ -108,7 +108,6 @@ BENCHMARKS_REPORTED = (
     "catalog-scale",
     "catalog-vs-weed",
     "codec",
-    "compaction",
     "copies-cost",
     "erasure",
     "event-cost",

@@ -18,12 +18,6 @@ PODMAN = f"{NETWORKS} cargo podman runc catatonit busybox curl"
 
 AWS_CLIENTS = "lib/aws_clients.txt"
 
-
-def standalone(name: str, summary: str, small: Small | NoSmall, needs: str = "", reads: str = "") -> dict[str, Check]:
-    """The script scripts/NAME.sh, which builds what it needs."""
-    return {name: Check(f"{name}.sh", small, needs, needs_dulse=False, reads=reads, summary=summary)}
-
-
 GROUPS = {
     "Releases": {
         "side-by-side": Check("side_by_side.py", OWN_BUILD, "git", needs_dulse=False),
@@ -69,34 +63,17 @@ GROUPS = {
             Small("power-cuts vacuum-kills errors s3-power-cuts --rounds 2 --clients 16"),
             f"{LOOP_DEVICES} ip strace",
         ),
-        **standalone(
-            "engine-deep",
-            "Runs random writes, faults and crashes on a simulated disk against a model",
-            CARGO_TEST,
-            "cargo",
-        ),
-        **standalone(
-            "mutations",
-            "Seeds defects in the engine, and requires a test to catch each",
-            Small("--patterns"),
-            reads="volume/*.rs",
-        ),
+        "engine-deep": Check("checks/engine_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
+        "mutations": Check("checks/mutations.py", Small("--patterns"), needs_dulse=False, reads="volume/*.rs"),
     },
     "Cluster faults": {
-        **standalone(
-            "chaos",
-            "Injects process, network and disk faults into a cluster under fid load",
-            CARGO_TEST,
-            f"{NETWORKS} cargo",
-        ),
+        "chaos": Check("checks/chaos.sh", CARGO_TEST, f"{NETWORKS} cargo", needs_dulse=False),
         "erasure-chaos": Check("checks/erasure_chaos.sh", CARGO_TEST, f"{LOOP_DEVICES} ip cargo strace"),
         "life-cycle": Check(
             "checks/life_cycle/life_cycle.py", Small("--file-system tmpfs --stages 2"), ISOLATED, LOOP_DEVICES
         ),
         "life-cycle-simulation": Check("checks/life_cycle_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
-        **standalone(
-            "model-deep", "Searches the large cases of the replication and erasure coding models", CARGO_TEST, "cargo"
-        ),
+        "model-deep": Check("checks/model_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "operator": Check("checks/operator/careless_operator.py", Small("--quick"), f"{ISOLATED} strace"),
         "several-disks": Check(
             "checks/several_disks.py", Small("--objects 5 --replace 1 --refill-mib 0"), f"{LOOP_DEVICES} ip"
@@ -144,7 +121,7 @@ GROUPS = {
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
         "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        **standalone("s3-tests", "Runs Ceph's s3-tests", DOWNLOAD, "git"),
+        "s3-tests": Check("checks/s3_tests.sh", DOWNLOAD, "git"),
     },
     "The fid API": {
         "client-examples": Check(
@@ -156,29 +133,18 @@ GROUPS = {
         "openapi": Check("checks/openapi/openapi.py", DOWNLOAD, ISOLATED),
     },
     "SeaweedFS compatibility": {
-        **standalone("clients", "Runs published SeaweedFS clients", DOWNLOAD, "npm go javac mvn"),
-        **standalone(
-            "compare-with-weed",
-            "Sends the same requests to SeaweedFS and dulse, and compares the responses",
-            DOWNLOAD,
-            reads="docs/reference/compatibility.md",
-        ),
+        "clients": Check("clients/run.py", DOWNLOAD, "npm go javac mvn"),
+        "compare-with-weed": Check("checks/compare_with_weed.py", DOWNLOAD, reads="docs/reference/compatibility.md"),
         "import-ec": Check("checks/import_ec.py", DOWNLOAD),
-        **standalone("weed-reads-ours", "Has SeaweedFS serve volumes that dulse wrote", DOWNLOAD),
+        "weed-reads-ours": Check("checks/weed_reads_ours.py", DOWNLOAD),
     },
     "Bad input": {
-        **standalone("hostile", "Measures latency and memory beside thousands of stalled connections", SPEED, "wrk"),
+        "hostile": Check("checks/hostile.py", SPEED, "wrk"),
         "parsers": Check("checks/parsers.py", CARGO_TEST, "cargo", needs_dulse=False),
         "s3-policy-limit": Check("bench/policy_limit/policy_limit.py", SPEED, requirements=AWS_CLIENTS),
     },
     "Web pages and alerts": {
-        **standalone(
-            "alerts",
-            "Makes each alert rule fire and resolve in Prometheus",
-            Small(),
-            "prometheus openssl",
-            reads="scripts/deploy/*",
-        ),
+        "alerts": Check("checks/alerts.py", Small(), "prometheus openssl", reads="scripts/deploy/*"),
         "admin-pages": Check("checks/admin_pages.py", Small("--scheme dark"), "chromedriver"),
         "files-page": Check(
             "checks/files_page.py", Small("--look phone --flow files --flow one-origin"), "chromedriver openssl"
@@ -188,12 +154,7 @@ GROUPS = {
         "sso": Check(
             "checks/sso/sso.py", DOWNLOAD, f"{ISOLATED} java mvn chromedriver openssl", requirements=AWS_CLIENTS
         ),
-        **standalone(
-            "pages",
-            "Follows a server's failure and repair on the status pages, in Chromium",
-            SPEED,
-            f"{ISOLATED} chromedriver",
-        ),
+        "pages": Check("checks/pages.py", SPEED, f"{ISOLATED} chromedriver"),
     },
     "Benchmarks against other stores": {
         "catalog-vs-weed": Check("bench/peers/catalog_vs_weed.py", DOWNLOAD, f"root {WRK} {POSTGRES}"),
@@ -238,39 +199,31 @@ GROUPS = {
             f"root {WRK} {POSTGRES}",
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False),
-        **standalone("full-scan", "Measures how fast a volume opens without its index", OWN_BUILD, "root cargo"),
+        "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
         "gateway-rates": Check(
             "bench/gateway_rates.py",
             Small("--builds current --gateways 2 --many-gateways 2 --seconds 0.3 --rounds 1"),
             POSTGRES,
         ),
-        **standalone("large-cluster", "Measures a master with 100,000 volumes on 1,000 simulated servers", SPEED, WRK),
-        **standalone("many-collections", "Measures a server with 10,000 collections", Small("--collections 20")),
+        "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),
+        "many-collections": Check("checks/many_collections.py", Small("--collections 20")),
         "mark-cost": Check("bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
-        **standalone("needle-map", "Measures the needle map's memory, lookups and inserts", OWN_BUILD, "cargo"),
-        **standalone(
-            "restart-million", "Measures the restart time and memory of a volume with a million needles", SPEED, "wrk"
-        ),
-        **standalone("start-time", "Measures the time to the first write, and an idle server's memory and CPU", SPEED),
+        "needle-map": Check("bench/needle_map.py", OWN_BUILD, "cargo", needs_dulse=False),
+        "restart-million": Check("checks/restart_million.py", SPEED, "wrk"),
+        "start-time": Check("checks/start_time.py", SPEED),
     },
     "Benchmarks of failover and background work": {
         "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --gateways 2 --settle 0"), POSTGRES),
-        "compaction": Check("bench/compaction.sh", OWN_BUILD, "cargo", needs_dulse=False),
         "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED),
-        **standalone(
-            "failover",
-            "Measures the failover after the leader is killed, paused, stopped or partitioned",
-            SPEED,
-            NETWORKS,
-        ),
+        "failover": Check("checks/failover.py", SPEED, NETWORKS),
         "hung-disks": Check("checks/hung_disks.py", SPEED, f"{LOOP_DEVICES} ip fsfreeze curl strace"),
         "mirror-transfer": Check("checks/mirror/mirror_transfer.py", Small("--stored-mb 80 --written-mb 5"), NETWORKS),
-        **standalone("repair-rate", "Measures the rate of repair, and read latency meanwhile", SPEED),
+        "repair-rate": Check("checks/repair_rate.py", SPEED),
         "submit-flow": Check("bench/submit_flow.py", Small("--only prepare-stop"), f"{ISOLATED} curl"),
-        **standalone("vacuum-under-load", "Measures read latency during a vacuum", SPEED, "wrk"),
+        "vacuum-under-load": Check("checks/vacuum_under_load.py", SPEED, "wrk"),
     },
 }
 CHECKS = {name: check for group in GROUPS.values() for name, check in group.items()}

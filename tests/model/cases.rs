@@ -126,13 +126,13 @@ fn exhaustive_a_put_on_three_members_with_a_second_loss() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_two_members_with_two_of_each() {
     holds("2 members, two of each", Scenario::new(2, &TWO_PUTS, faults(2, 2)), DEEP);
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_two_members_one_of_which_is_put_back_and_a_second_loss() {
     for put_back in [0, 1] {
         let scenario = Scenario::new(2, &TWO_PUTS, with_put_back(faults(1, 2)));
@@ -141,7 +141,7 @@ fn deep_two_members_one_of_which_is_put_back_and_a_second_loss() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_two_needles_and_a_compaction_with_two_crashes() {
     let writes = [Put(0), Delete(0), Put(1)];
     let scenario = Scenario::new(2, &writes, with_compaction(faults(2, 1)));
@@ -149,28 +149,28 @@ fn deep_two_needles_and_a_compaction_with_two_crashes() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_a_spare_a_second_loss_and_a_new_leader() {
     let scenario = Scenario::new(2, &[Put(0)], with_new_leader(faults(1, 2)));
     holds("2 members and a spare, new leader", scenario.with(|s| s.elsewhere = Spare), DEEP);
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_one_of_two_copies_moves() {
     let scenario = Scenario::new(2, &[Put(0)], faults(1, 1));
     holds("2 members, one moves", scenario.with(|s| (s.elsewhere, s.moves) = (Spare, true)), DEEP);
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_three_members_one_of_which_is_put_back() {
     let scenario = Scenario::new(3, &[Put(0)], with_put_back(faults(1, 1)));
     holds("3 members, put back", scenario, DEEP);
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn deep_three_members_and_a_compaction() {
     let scenario = Scenario::new(3, &[Put(0), Delete(0)], with_compaction(faults(1, 1)));
     holds("3 members, compaction", scenario, DEEP);

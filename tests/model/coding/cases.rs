@@ -80,7 +80,7 @@ fn restored_masters_keep_a_generation_that_they_do_not_know() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn encoding_decoding_and_encoding_again_survive_a_loss() {
     let scenario = Scenario::replicated(&[Encode(SHARED), Decode, Encode(SHIFTED)])
         .writing(&[Overwrite, Delete]);
@@ -88,28 +88,28 @@ fn encoding_decoding_and_encoding_again_survive_a_loss() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn a_stub_of_a_retired_generation_may_be_admitted() {
     let scenario = Scenario::coded(SHARED, &[Encode(SHIFTED)]);
     holds_within(DEEP_LIMIT, scenario.with(|f| (f.moves, f.losses) = (2, 1)));
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn a_vacuum_may_be_decoded_and_resumed() {
     let scenario = Scenario::coded(SHARED, &[Encode(SHIFTED), Decode, Resume]);
     holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.delays) = (1, 1)));
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn a_grown_log_may_shrink_again() {
     let scenario = Scenario::replicated(&[Encode(WIDE), Decode]);
     holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.restarts) = (2, 1)));
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn shards_move_under_a_deposed_leader_and_old_reports() {
     let scenario = Scenario::coded(SHARED, &[]);
     holds_within(
@@ -121,14 +121,14 @@ fn shards_move_under_a_deposed_leader_and_old_reports() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn shards_are_repaired_during_a_vacuum() {
     let scenario = Scenario::coded(SHARED, &[Encode(SHIFTED)]);
     holds_within(DEEP_LIMIT, scenario.with(|f| (f.rebuilds, f.losses, f.delays) = (1, 1, 1)));
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn restored_masters_may_know_other_members() {
     let scenario = Scenario::replicated(&[Encode(SHARED)]).writing(&[Overwrite]);
     holds_within(DEEP_LIMIT, scenario.with(|f| (f.restores, f.moves) = (1, 1)));
@@ -141,7 +141,7 @@ fn restored_masters_may_know_other_members_and_holders() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn restored_masters_may_know_an_older_generation() {
     let scenario =
         Scenario::coded(SHARED, &[Decode, Encode(SHIFTED)]).writing(&[Overwrite, Delete]);

@@ -192,7 +192,7 @@ fn restored_masters_must_await_the_members_before_they_discard_a_moved_shard() {
 
 /// Otherwise a former member with a shorter log takes over, and the stub and its shards are discarded.
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
+#[ignore = "minutes: run by scripts/check model-deep"]
 fn a_stranded_member_must_stop_its_volume() {
     let scenario = encoding().writing(&[Overwrite]).with(|f| (f.restores, f.moves) = (1, 1));
     breaks_within(DEEP_LIMIT, scenario.without(&[Rule::StrandedMemberStays]), TOLERANCE_LOWERED);

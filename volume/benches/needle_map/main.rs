@@ -2,7 +2,7 @@
 //!
 //! Each measurement runs in a process of its own, so that the memory of one is not that of another.
 //! `cargo bench -p dulse-volume --bench needle_map -- [--needles N] [WORKLOAD]...` prints a table;
-//! `scripts/needle-map.sh` is the way to run it.
+//! `scripts/check needle-map` is the way to run it.
 
 mod histogram;
 mod memory;

@@ -2,24 +2,20 @@
 # Runs the S3 tests of Ceph's s3-tests against one `dulse server`. Exit 1 unless the tests that fail are
 # exactly those in scripts/checks/s3_tests_reasons.toml, which gives the reason for each.
 #
-#   scripts/s3-tests.sh [CHECKOUT] [--weed] [--postgres] [--only PART]
+#   scripts/check s3-tests [CHECKOUT] [--weed] [--postgres] [--only PART]
 #
 # CHECKOUT, or S3_TESTS, names a checkout of the tests. By default the pinned commit is fetched once.
 # --weed runs them against SeaweedFS too and counts both; --only those whose names have PART.
 # --postgres keeps dulse's catalog in a temporary PostgreSQL server. DULSE and WEED name the programs.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-. scripts/lib/programs.sh
-find_dulse
-case " $* " in *" --weed "*) find_weed ;; esac
-export AWS_EC2_METADATA_DISABLED=true
+cd "$(dirname "$0")/../.."
 commit=8f0ae7b404a3a2fcf7038bf1e6bf29544fe9b6a3
 tests=${S3_TESTS:-}
 if [[ ${1:--} != -* ]]; then
   tests=$1
   shift
 elif [ -z "$tests" ]; then
-  tests=${CHECK_CACHE:-$SCRATCH}/$commit
+  tests=$CHECK_CACHE/$commit
   if [ ! -d "$tests/s3tests" ]; then
     git init --quiet "$tests"
     git -C "$tests" fetch --quiet --depth=1 https://github.com/ceph/s3-tests "$commit" ||
