@@ -53,14 +53,6 @@ def limit_rate(network: Network, name: str, mbit_per_s: int) -> None:
         run("tc", "-n", namespace, "qdisc", "replace", "dev", device, *bucket)
 
 
-def shape_rate(network: Network, name: str, mbit_per_s: int) -> None:
-    """Like `limit_rate`, but with htb, whose long queue drops no packet of a few TCP streams."""
-    rate = ("rate", f"{mbit_per_s}mbit", "burst", "64k", "cburst", "64k", "quantum", "65536")
-    for namespace, device in _link_ends(network, name):
-        run("tc", "-n", namespace, "qdisc", "add", "dev", device, "root", "handle", "1:", "htb", "default", "1")
-        run("tc", "-n", namespace, "class", "add", "dev", device, "parent", "1:", "classid", "1:1", "htb", *rate)
-
-
 def _link_ends(network: Network, name: str) -> list[tuple[str, str]]:
     """The namespace and the device of each."""
     return [(network.bridge, f"port{list(network.members).index(name) + 1}"), (network.members[name][0], "eth0")]

@@ -157,34 +157,13 @@ GROUPS = {
         "pages": Check("checks/pages.py", SPEED, f"{ISOLATED} chromedriver"),
     },
     "Benchmarks against other stores": {
-        "catalog-vs-weed": Check("bench/peers/catalog_vs_weed.py", DOWNLOAD, f"root {WRK} {POSTGRES}"),
         "codec": Check("checks/codec/compare.py", OWN_BUILD, "cargo go", needs_dulse=False),
         "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
-        "event-cost": Check(
-            "bench/peers/event_cost.py",
-            Small("--workloads backlog --backlog 100"),
-            WRK,
-            f"root micromamba {POSTGRES}",
-        ),
-        "minio-import-rate": Check("checks/s3_import/minio_import_rate.py", DOWNLOAD, f"{WITH_MINIO} time"),
-        "parquet": Check(
-            "bench/peers/parquet_cost.py",
-            DOWNLOAD,
-            WITH_MINIO,
-            requirements="bench/peers/parquet_requirements.txt",
-        ),
         "peers": Check(
             "bench/peers/peers.py",
             Small("--systems dulse --workloads submit,s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
             WRK,
-            f"root micromamba tc strace openssl {POSTGRES}",
-        ),
-        "s3-access-cost": Check(
-            "bench/peers/access_cost.py",
-            Small("--workloads policies --seconds 0.2 --rounds 1"),
-            WRK,
-            "micromamba",
-            AWS_CLIENTS,
+            "micromamba openssl",
         ),
     },
     "Benchmarks of startup and scale": {
@@ -200,14 +179,8 @@ GROUPS = {
         ),
         "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
-        "gateway-rates": Check(
-            "bench/gateway_rates.py",
-            Small("--builds current --gateways 2 --many-gateways 2 --seconds 0.3 --rounds 1"),
-            POSTGRES,
-        ),
         "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),
         "many-collections": Check("checks/many_collections.py", Small("--collections 20")),
-        "mark-cost": Check("bench/mark_cost.py", NoSmall("it needs a build of the last release"), WRK),
         "memory-limit": Check(
             "bench/memory_limit.py", Small("--limit-mib 4096 --uploads 2 --upload-mib 8 --downloads 2")
         ),
@@ -217,10 +190,8 @@ GROUPS = {
     },
     "Benchmarks of failover and background work": {
         "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --gateways 2 --settle 0"), POSTGRES),
-        "copies-cost": Check("bench/copies_cost.py", Small("--events 200 --keys 20"), ISOLATED),
         "failover": Check("checks/failover.py", SPEED, NETWORKS),
         "hung-disks": Check("checks/hung_disks.py", SPEED, f"{LOOP_DEVICES} ip fsfreeze curl strace"),
-        "mirror-transfer": Check("checks/mirror/mirror_transfer.py", Small("--stored-mb 80 --written-mb 5"), NETWORKS),
         "repair-rate": Check("checks/repair_rate.py", SPEED),
         "submit-flow": Check("bench/submit_flow.py", Small("--only prepare-stop"), f"{ISOLATED} curl"),
         "vacuum-under-load": Check("checks/vacuum_under_load.py", SPEED, "wrk"),

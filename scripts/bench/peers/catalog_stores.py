@@ -5,8 +5,8 @@ from dataclasses import asdict, dataclass
 
 from measurement import Load, measure
 from results import Round
-from store import BUCKET, Store
-from systems import LOOPBACK, Dulse, SeaweedFs
+from store import Store
+from systems import Dulse
 
 from postgres import Postgres
 
@@ -78,35 +78,3 @@ class CatalogDulse(CatalogStore, Dulse):
     def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
         url = {"DULSE_CATALOG_URL": self.database.url(self.name)} if self.database else {}
         return super().environment(extra) | url
-
-
-class CatalogSeaweedFs(CatalogStore, SeaweedFs):
-    # The postgres2 store has a table for each bucket.
-    TABLE = BUCKET
-
-    def launch(self) -> None:
-        """Writes the settings of `weed scaffold -config=filer`, whose pool exceeds the load's connections."""
-        assert self.database
-        user, password = self.database.credentials.split(":")
-        settings = f"""
-            [postgres2]
-            enabled = true
-            createTable = '''CREATE TABLE IF NOT EXISTS "%s" (
-                dirhash BIGINT, name VARCHAR(65535), directory VARCHAR(65535), meta bytea, PRIMARY KEY (dirhash, name)
-            )'''
-            hostname = "{LOOPBACK}"
-            port = {self.database.port}
-            username = "{user}"
-            password = "{password}"
-            database = "{self.name}"
-            sslmode = "disable"
-            connection_max_idle = 50
-            connection_max_open = 50
-            connection_max_lifetime_seconds = 300
-            enableUpsert = true
-            upsertQuery = '''INSERT INTO "%[1]s" (dirhash, name, directory, meta) VALUES($1, $2, $3, $4)
-                ON CONFLICT (dirhash, name) DO UPDATE SET directory = EXCLUDED.directory, meta = EXCLUDED.meta'''
-        """
-        # The filer looks for it in its working directory.
-        (self.directory / "filer.toml").write_text(settings)
-        super().launch()

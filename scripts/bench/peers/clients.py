@@ -10,7 +10,6 @@ from results import MIB, Round
 from store import BUCKET, Store
 
 from process import ScriptError
-from s3_client import S3
 from servers import assign
 
 # About as many as dulse assigns in one volume before another has its turn.
@@ -102,9 +101,6 @@ class S3Client(Client):
         super().__init__(store, size_bytes, connections or s3_connections(size_bytes), round_limit_bytes)
         self.bytes_at_start: list[int] | None = None
 
-    def gateways(self) -> list[S3]:
-        return self.store.clients()
-
     def run(self, method: str, seconds: float) -> Round:
         self.bytes_at_start = self.bytes_at_start or self.store.volume_bytes()
         result = super().run(method, seconds)
@@ -117,16 +113,11 @@ class S3Client(Client):
         return [f"{BUCKET}/{random.getrandbits(96):024x}" for _ in range(count)]
 
     def resolve(self, method: str, names: list[str]) -> dict[str, list[str]]:
-        gateways = self.gateways()
+        gateways = self.store.clients()
         return {
             gateway.address: list(gateway.links(method, names if method == "GET" else names[number :: len(gateways)]))
             for number, gateway in enumerate(gateways)
         }
-
-
-class OneGatewayClient(S3Client):
-    def gateways(self) -> list[S3]:
-        return [self.store.client()]
 
 
 class LoneClient(S3Client):
@@ -140,7 +131,7 @@ class LoneClient(S3Client):
             raise ScriptError("no objects to read, because every PUT round failed")
         if method == "GET" and not self.working_set:
             self._warm()
-        count, gateways = math.ceil(self.REQUESTS[method] * seconds), self.gateways()
+        count, gateways = math.ceil(self.REQUESTS[method] * seconds), self.store.clients()
         shares = [
             self.new_names(count) if method == "PUT" else random.choices(self.working_set, k=count) for _ in gateways
         ]
@@ -159,7 +150,7 @@ class LoneClient(S3Client):
     def _warm(self) -> None:
         """On one connection too: a burst would leave the servers with threads and connections to spare."""
         self.working_set = self.written[-self.REQUESTS["GET"] :]
-        for gateway in self.gateways():
+        for gateway in self.store.clients():
             targets = list(gateway.links("GET", self.working_set))
             send(Load(gateway.address, "GET", targets, self.size_bytes, 1, TIMEOUT_S, once=True))
 

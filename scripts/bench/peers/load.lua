@@ -56,7 +56,6 @@ function init()
   end
   headers = headers .. "\r\n" .. (method == "POST" and FORM_START or "")
   -- Globals, for done().
-  busy_seconds = 0
   elapsed, not_2xx, wrong_length, first_failure = 0, 0, 0, ""
 end
 
@@ -68,9 +67,6 @@ function delay()
     return 0
   end
   parked = parked + 1
-  -- A connection always has one request in flight, so this is the sum of the latencies. wrk's own mean includes the
-  -- samples that it adds for coordinated omission.
-  busy_seconds = busy_seconds + now() - started
   if parked == connections then
     elapsed = now() - started
     file_urls:flush()
@@ -137,7 +133,6 @@ end
 
 function done(summary, latency)
   write_report(summary, latency, string.format(
-    ',"busy_seconds":%f,"elapsed":%f,"not_2xx":%d,"wrong_length":%d,"first_failure":"%s"',
-    worker:get("busy_seconds"),
+    ',"elapsed":%f,"not_2xx":%d,"wrong_length":%d,"first_failure":"%s"',
     worker:get("elapsed"), worker:get("not_2xx"), worker:get("wrong_length"), worker:get("first_failure")))
 end

@@ -91,7 +91,6 @@ def measure_each(store: Store, loads: Sequence[Load], in_turn: bool = False) -> 
     requests = sum(report["requests"] for report in reports)
     elapsed, p99_ms = [report["elapsed"] for report in reports], max(report["p99_ms"] for report in reports)
     result = meter.finish(requests, load.size_bytes, sum(elapsed) if in_turn else max(elapsed), p99_ms)
-    result.mean_ms = 1e3 * sum(report["busy_seconds"] for report in reports) / max(requests, 1)
     for each, report in zip(loads, reports, strict=True):
         # After the round, because it brings an object into the page cache.
         min_response_bytes = _spot_check(each) if each.method == "GET" and not each.marker else 0

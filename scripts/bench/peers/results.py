@@ -10,14 +10,11 @@ KIB, MIB = 1 << 10, 1 << 20
 LABELS = {
     "dulse": "dulse",
     "before": "dulse (before)",
-    "first-release": "dulse (first release)",
     "seaweedfs": "SeaweedFS",
     "minio": "MinIO",
     "garage": "Garage",
     "garage-sync": "Garage (syncs on)",
 }
-DULSE_BUILDS = ("dulse", "before", "first-release")
-DATABASE_GATEWAYS = 4
 SECONDS_PER_DAY = 86_400
 
 Metric = Literal[
@@ -30,31 +27,19 @@ Metric = Literal[
     "mib_per_second",
     "serial_ms",
     "read_per_byte",
-    "written_kib",
-    "batches_per_second",
-    "wire_times",
-    "sync_times",
-    "added_cpu_ms",
     "core_percent",
     "mb_per_day",
 ]
 # What sets a workload's requests apart from others of their operation and size.
 CONDITIONS = {
-    "one-gateway": "one gateway of three",
     "single": "one connection",
     "sse": "SSE-S3",
     "cold": "cold",
-    "fresh": "just written",
     "range": "cold range of a single PUT",
     "range-multipart": "cold range of a multipart upload",
     "fid-range": "cold range",
-    "metadata": "copy that replaces the metadata",
-    "memory": "concurrent uploads",
-    "link": "limited links",
-    "syncs": "slow syncs",
     "lone": "three servers, one connection",
     "tls": "three servers, TLS",
-    "signed": "three servers, signed payload",
 }
 
 
@@ -80,12 +65,8 @@ class Case(NamedTuple):
         if self.workload == "submit":
             request = "/submit" if self.operation == "PUT" else "GET of a fileUrl"
             return f"{request} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
-        if self.workload == "link" and self.operation == "POST":
-            return f"/submit {size_label(self.size_bytes)}, {CONDITIONS[self.workload]}"
         if self.workload == "idle":
             return f"Idle, {servers_label(self.servers)}"
-        if self.workload == "database":
-            return f"S3 PUT {size_label(self.size_bytes)}, {self.servers} of {DATABASE_GATEWAYS} gateways on PostgreSQL"
         condition = CONDITIONS.get(self.workload, servers_label(self.servers))
         return f"{'S3' if self.is_s3 else 'fid'} {self.operation} {size_label(self.size_bytes)}, {condition}"
 
@@ -102,18 +83,9 @@ class Round:
     errors: list[str]
     # Of the objects of this size, the bytes on the fullest server over those on the emptiest.
     imbalance: float | None = None
-    # Zero in results that were saved without these three.
     payload_bytes: int = 0
     disk_read_bytes: int = 0
     disk_written_bytes: int = 0
-    # Write transactions of the catalog's database.
-    batches: int = 0
-    # The mean latency, and what it is compared with. Zero where they are not measured.
-    mean_ms: float = 0
-    wire_ms: float = 0
-    sync_ms: float = 0
-    # Of as many requests with an unsigned payload.
-    unsigned_cpu_seconds: float = 0
 
     def value(self, metric: Metric) -> float:
         # An idle round has no requests, and may use no CPU.
@@ -132,11 +104,6 @@ class Round:
             # On one connection, this is the mean latency.
             "serial_ms": self.seconds / self.requests * 1e3,
             "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
-            "written_kib": self.disk_written_bytes / KIB / self.requests,
-            "batches_per_second": self.batches / self.seconds,
-            "wire_times": self.mean_ms / self.wire_ms if self.wire_ms else 0,
-            "sync_times": self.mean_ms / self.sync_ms if self.sync_ms else 0,
-            "added_cpu_ms": (self.cpu_seconds - self.unsigned_cpu_seconds) / self.requests * 1e3,
         }[metric]
 
 
@@ -148,13 +115,10 @@ class Figure:
     errors: list[str] = field(default_factory=list)
 
     def value(self, metric: Metric) -> float | None:
-        """The median of the rounds, the maximum for peak memory, or the mean for wire times. None if invalid."""
+        """The median of the rounds, or the maximum for peak memory. None if invalid."""
         if self.errors or not self.rounds:
             return None
         values = [each.value(metric) for each in self.rounds]
-        # A median would hide the occasional upload that takes a longer path.
-        if metric == "wire_times":
-            return statistics.mean(values)
         return max(values) if metric == "peak_mib" else statistics.median(values)
 
 

@@ -55,10 +55,6 @@ class Schedule:
                 with self.profiler(store, case):
                     _attempt(figure, "profiled round", partial(runs[store], self.results.seconds))
 
-    def run_once(self, store: Store, case: Case, run: Callable[[], Round]) -> None:
-        with self.profiler(store, case):
-            _record(self.results.add(store.name, case), run)
-
     def profiler(self, store: Store, case: Case) -> contextlib.AbstractContextManager[None]:
         if not self.profile_directory or store.name != "dulse":
             return contextlib.nullcontext()

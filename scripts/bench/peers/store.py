@@ -79,13 +79,9 @@ class Store(ABC):
         """The size of each server's volumes. Empty where that is not reported."""
         return []
 
-    def wrapper(self, number: int) -> Sequence[str]:
-        """The command that starts a server. It must exec the server, which is measured by that process id."""
-        return ()
-
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
         number = len(self.processes)
-        command = [*self.wrapper(number), self.program, *arguments]
+        command = [self.program, *arguments]
         process = Process(self.directory / f"{number}.log", command, self.environment(env))
         process.options["cwd"] = self.directory
         process.launch()

@@ -3,26 +3,17 @@
 from dataclasses import dataclass
 
 from cold_ranges import RANGE_BYTES
-from counted_uploads import SIGNED_CASE, TLS_CASE
+from counted_uploads import TLS_CASE
 from idle import IDLE_CPU, IDLE_WRITES
-from limited_links import LINK_PUT, LINK_SUBMIT
-from metadata_copy import COPIED_BYTES
-from results import DATABASE_GATEWAYS, KIB, MIB, Case, Metric, Results
-from slow_syncs import SYNCS_CASE
-from uploads import MEMORY_CASE
+from results import KIB, MIB, Case, Metric, Results
 
 UNITS: dict[Metric, str] = {
     "read_per_byte": "Disk bytes read per byte",
-    "written_kib": "KiB written to disk",
     "cpu_us": "CPU per request (µs)",
     "efficiency": "Requests per CPU second",
     "mib_per_second": "MiB/s",
     "serial_ms": "Mean latency (ms)",
     "peak_mib": "Peak memory (MiB)",
-    "batches_per_second": "Batches per second",
-    "wire_times": "Mean latency over wire time",
-    "sync_times": "Mean latency over that of a sync",
-    "added_cpu_ms": "Added CPU per request (ms)",
     "core_percent": "CPU (% of a core)",
     "mb_per_day": "MB written per day",
 }
@@ -51,19 +42,6 @@ def _of(workload: str, operation: str, size_bytes: int, *metrics: Metric) -> lis
     return [Headline(Case(workload, 1, operation, size_bytes), metric) for metric in metrics]
 
 
-# What a user with few clients notices. Each figure is divided by that of the system beside it, if there is one.
-EVERYDAY: dict[Headline, str | None] = {
-    Headline(LINK_PUT, "wire_times"): None,
-    Headline(LINK_SUBMIT, "wire_times"): None,
-    Headline(SYNCS_CASE, "sync_times"): None,
-    **{Headline(Case(name, 3, verb, KIB), "cpu_us"): "before" for name in ("lone", "s3") for verb in ("PUT", "GET")},
-    Headline(TLS_CASE, "efficiency"): "minio",
-    Headline(SIGNED_CASE, "added_cpu_ms"): "minio",
-    **{Headline(Case("submit", 3, "PUT", size), "efficiency"): "seaweedfs" for size in (KIB, 128 * KIB)},
-    Headline(IDLE_WRITES, "mb_per_day"): None,
-    Headline(IDLE_CPU, "core_percent"): None,
-}
-
 HEADLINES = [
     *(
         Headline(Case("submit", servers, operation, size), "efficiency")
@@ -72,11 +50,9 @@ HEADLINES = [
         for size in (KIB, 128 * KIB)
     ),
     *(Headline(Case("s3", 3, verb, size), "efficiency") for size in (KIB, 16 * MIB) for verb in ("PUT", "GET")),
-    Headline(Case("database", DATABASE_GATEWAYS, "PUT", KIB), "batches_per_second", over_one_server=True),
     *_of("range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("range-multipart", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
     *_of("fid-range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
-    *_of("metadata", "PUT", COPIED_BYTES, "written_kib"),
     *_of("s3", "PUT", MIB, "efficiency"),
     *_of("s3", "PUT", 16 * MIB, "efficiency"),
     *_of("s3", "GET", MIB, "efficiency"),
@@ -88,13 +64,13 @@ HEADLINES = [
     *_of("cold", "GET", 16 * MIB, "mib_per_second", "cpu_us"),
     *_of("single", "PUT", 16 * MIB, "mib_per_second"),
     *_of("single", "GET", 16 * MIB, "mib_per_second"),
-    *_of("fresh", "GET", MIB, "cpu_us", "serial_ms", "read_per_byte"),
-    *_of("fresh", "GET", 16 * MIB, "cpu_us", "serial_ms", "read_per_byte"),
     *_of("s3", "GET", KIB, "efficiency"),
     Headline(Case("s3", 3, "PUT", KIB), "cpu_us", over_one_server=True),
     Headline(Case("s3", 3, "GET", KIB), "cpu_us", over_one_server=True),
     *_of("fid", "PUT", KIB, "efficiency"),
     *_of("fid", "GET", KIB, "cpu_us"),
-    Headline(MEMORY_CASE, "peak_mib"),
-    *(headline for headline in EVERYDAY if headline.case.workload in ("lone", "tls", "signed")),
+    *(Headline(Case("lone", 3, verb, KIB), metric) for verb in ("PUT", "GET") for metric in ("cpu_us", "serial_ms")),
+    Headline(TLS_CASE, "efficiency"),
+    Headline(IDLE_WRITES, "mb_per_day"),
+    Headline(IDLE_CPU, "core_percent"),
 ]

@@ -61,12 +61,9 @@ class Dulse(Store):
             secret = self.directory / "cluster-secret"
             self.run("cluster", "new-secret", str(secret))
             flags.append(f"--cluster-secret-file={secret}")
-        has_gateway = "--s3-port" in self.run("server", "--help")
         for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
-            ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}"]
+            ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}", f"--s3-port={_port(gateway)}"]
             ip = [f"--ip={self.hosts[number]}"] if self.servers > 1 else []
-            if has_gateway:
-                ports.append(f"--s3-port={_port(gateway)}")
             self.spawn(["server", f"--dir={self.directory / str(number)}", *ip, *ports, *flags])
 
     def form_cluster(self) -> None:
@@ -228,7 +225,6 @@ class SyncingGarage(Garage):
 STORES: dict[str, type[Store]] = {
     "dulse": Dulse,
     "before": Dulse,
-    "first-release": Dulse,
     "seaweedfs": SeaweedFs,
     "minio": Minio,
     "garage": Garage,

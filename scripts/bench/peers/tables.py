@@ -4,14 +4,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from clients import MAX_READ_BYTES, fid_connections, s3_connections
 from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
-from first_reads import FRESH_BYTES
-from gateway_scaling import COMMIT_MS
 from large_object import PART_BYTES
-from limited_links import LINK_MBIT_PER_S
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
-from slow_syncs import DELAY_MS
-from summary import EVERYDAY, HEADLINES, Headline
-from uploads import MEMORY_CASE, UPLOADS
+from summary import HEADLINES, Headline
 
 FIGURE_COLUMNS = [
     "Request",
@@ -59,7 +54,6 @@ def _blocks(results: Results) -> Iterator[str]:
         yield "### Invalid figures"
         yield "\n".join(f"- {LABELS[each.system]}, {each.case}: `{'; '.join(each.errors)}`" for each in invalid)
     yield from _summary(results)
-    yield from _everyday(results)
 
 
 def _summary(results: Results) -> Iterator[str]:
@@ -84,27 +78,6 @@ def _summary_row(results: Results, headline: Headline, systems: Sequence[str]) -
     return [str(headline.case), headline.unit(), *figures, *ratios]
 
 
-def _everyday(results: Results) -> Iterator[str]:
-    headlines = [each for each in EVERYDAY if each.was_measured(results, "dulse")]
-    systems = [name for name in results.systems if any(each.was_measured(results, name) for each in headlines)]
-    if headlines:
-        yield "### Everyday use"
-        columns = ["Case", "Measure", *(LABELS[name] for name in systems)]
-        yield table(columns, (_everyday_row(results, each, systems) for each in headlines))
-
-
-def _everyday_row(results: Results, headline: Headline, systems: Sequence[str]) -> list[str]:
-    """Has plain figures if there is none to divide them by."""
-    unit, divisor, cells = headline.unit(), 1.0, []
-    if (other := EVERYDAY[headline]) and (theirs := headline.value(results, other)) and theirs > 0:
-        unit, divisor = f"{unit.partition(' (')[0]}, over {LABELS[other]}", theirs
-    for name in systems:
-        value = headline.value(results, name)
-        missing = "invalid" if headline.was_measured(results, name) else ""
-        cells.append(missing if value is None else number(value / divisor))
-    return [str(headline.case), unit, *cells]
-
-
 def _ratio(value: float) -> str:
     return f"{value:.2g}" if value < 0.1 else number(value)
 
@@ -115,7 +88,7 @@ def _method(results: Results) -> str:
         f" Rounds per figure: {results.rounds}, of up to {results.seconds:g} s plus the requests in flight."
         " On three servers, the load is spread over all of them."
         f" S3 uses presigned URLs and {s3_connections(KIB)} connections, or {s3_connections(MIB)} from 1 MiB."
-        f" Unless they are cold or just written, GETs read up to {size_label(MAX_READ_BYTES)} that were read before."
+        f" Unless they are cold, GETs read up to {size_label(MAX_READ_BYTES)} that were read before."
         " Figures are medians, except for peak memory: the highest sum of the servers' VmHWM, with mapped files."
         " CPU is the user and system time of all servers. It includes the deferred share, used between the last"
         " response and idleness, but not the kernel's writeback threads."
@@ -137,24 +110,16 @@ def _title(workload: str, servers: int) -> str:
     return {
         "submit": f"Uploads to /submit and reads of their fileUrl, {servers_label(servers)}",
         "s3": f"S3, {servers_label(servers)}",
-        "one-gateway": "S3, three servers, all load at one gateway",
-        "database": f"S3 on a PostgreSQL whose commits take {COMMIT_MS} ms, gateways under load: {servers}",
         "fid": f"Fid API, {fid_connections(KIB)} connections",
         "fid-large": f"Fid API, {fid_connections(MIB)} connections",
         "fid-range": f"Fid API, one connection, cold ranges of {size_label(NEEDLE_BYTES)}",
         "range": f"{ranges} from a single PUT",
         "range-multipart": f"{ranges} from parts of {size_label(PART_BYTES)}",
-        "metadata": "S3, a copy of an object onto itself that replaces its metadata",
         "single": "S3, one connection",
         "sse": "S3 with SSE-S3",
         "cold": "S3, cold objects",
-        "fresh": f"S3, one connection, first read after writing {size_label(FRESH_BYTES)}",
-        "memory": f"{UPLOADS} concurrent S3 uploads of {size_label(MEMORY_CASE.size_bytes)}, one round",
-        "link": f"Lone uploads to S3 (PUT) and /submit (POST) at one server of three, {LINK_MBIT_PER_S} Mbit/s",
-        "syncs": f"S3, three servers whose syncs are delayed by {DELAY_MS} ms",
         "lone": "S3, one connection, at each of three servers in turn",
         "tls": "S3, three servers, TLS for clients and between servers",
-        "signed": "S3 with signed payloads, three servers",
     }[workload]
 
 
