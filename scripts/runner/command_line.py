@@ -13,6 +13,7 @@ from .plans import Planner
 from .soak import run_soak
 from .suite import Plan, Skip, Step, print_result, run_suite
 from .table import CHECKS
+from .unoptimized import refuse_unoptimized
 
 SUITES = ("small", "release", "soak", "benchmarks")
 # After so many seconds a step hangs.
@@ -29,6 +30,8 @@ def run_named_suite(name: str, arguments: list[str]) -> int:
     for variable in ("DULSE", "RELEASED_DULSE", "S3_TESTS"):
         if path := os.environ.get(variable):
             os.environ[variable] = os.path.abspath(path)
+    if name == "benchmarks":
+        refuse_unoptimized()
     directory.mkdir(parents=True, exist_ok=True)
     print(f"logs and results: {directory}", flush=True)
     if name == "soak":

@@ -82,6 +82,7 @@ SOAK_ONCE = (
     "two-sites",
 )
 
+# A run with the name and the arguments of a benchmark below refuses an unoptimized binary.
 # These call `record_cost`, and run on the last release too.
 BENCHMARKS_COMPARED = (
     "catalog-expiry",
@@ -108,5 +109,6 @@ BENCHMARKS_REPORTED = (
     "codec",
     "erasure",
     "first-run",
+    "memory-limit",
     "peers",
 )

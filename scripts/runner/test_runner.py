@@ -18,6 +18,7 @@ from .plans import Planner
 from .soak import run_soak
 from .suite import Skip, Step, run_suite
 from .table import CHECKS
+from .unoptimized import measures, refuse_unoptimized
 
 
 def shell(script, is_alone=False):
@@ -130,6 +131,57 @@ class ComparisonTest(unittest.TestCase):
 
     def test_it_fails_if_nothing_was_compared(self):
         self.assertTrue(self.failure(Measurement(False, {}), self.costing(1)))
+
+
+class UnoptimizedTest(unittest.TestCase):
+    def setUp(self):
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.optimized, self.unoptimized = str(directory / "release"), str(directory / "debug")
+        for path, suffix in ((self.optimized, ""), (self.unoptimized, " unoptimized")):
+            Path(path).write_text(f"#!/bin/sh\necho 'dulse 0.2.0 (abcd1234){suffix}'\n")
+            os.chmod(path, 0o755)
+
+    def is_measured(self, line):
+        name, *arguments = line.split()
+        return measures(name, arguments)
+
+    def test_benchmarks_measure_with_any_arguments(self):
+        for line in ("start-time", "peers --rounds 1", "memory-limit", "s3-import --objects 9 benchmark"):
+            self.assertTrue(self.is_measured(line), line)
+        self.assertTrue(self.is_measured("side-by-side pages --only night"))
+
+    def test_fault_checks_saved_results_and_benchmarks_that_build_do_not(self):
+        for line in (
+            "operator",
+            "s3-import cut-over",
+            "peers --from-json=a",
+            "first-run --before HEAD",
+            "side-by-side",
+        ):
+            self.assertFalse(self.is_measured(line), line)
+
+    def test_no_small_form_measures(self):
+        for name, check in CHECKS.items():
+            if isinstance(check.small, Small):
+                self.assertFalse(self.is_measured(f"{name} {check.small.arguments}"), name)
+
+    def test_each_way_to_name_a_binary_is_refused_by_its_name(self):
+        for setting, arguments, environment in (
+            ("DULSE", [], {"DULSE": self.unoptimized}),
+            ("RELEASED_DULSE", [], {"DULSE": self.optimized, "RELEASED_DULSE": self.unoptimized}),
+            ("--before", ["--before", self.unoptimized], {}),
+            ("--before", [f"--before={self.unoptimized}"], {}),
+        ):
+            with self.assertRaisesRegex(SystemExit, f"^{setting} names an unoptimized .*cargo build --release"):
+                refuse_unoptimized(arguments, environment)
+        refuse_unoptimized(["--before", self.optimized], {"DULSE": self.optimized, "RELEASED_DULSE": "/absent"})
+
+    def test_the_command_refuses_before_it_starts_a_benchmark(self):
+        for line in ("start-time", "benchmarks start-time", "side-by-side start-time"):
+            command, environment = [SCRIPTS / "check", *line.split()], os.environ | {"DULSE": self.unoptimized}
+            done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+            self.assertEqual((done.returncode, done.stdout), (1, ""), line)
+            self.assertIn("DULSE names an unoptimized build", done.stderr)
 
 
 class InputsTest(unittest.TestCase):

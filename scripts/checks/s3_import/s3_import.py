@@ -1,13 +1,13 @@
 """Imports a MinIO that takes writes, compares the result through boto3, and races `mc mirror`.
 
-    scripts/check s3-import [--objects 100000] [--large-mib 5120] [PART...]
+    scripts/check s3-import [--objects 100000] [--large-mib 5120] PART...
 
     benchmark   an import of all versions is timed beside `mc mirror` of the current ones, each into an
                 empty dulse
     cut-over    the import is killed twice under writes, resumed, and repeated with `--delete --verify`
 
-Without a name, both parts run. No import may take 512 MiB of memory. The objects have up to 4 KiB; half are in
-versioned buckets, and a tenth each have tags or are in a bucket with object lock.
+No import may take 512 MiB of memory. The objects have up to 4 KiB; half are in versioned buckets, and a tenth each
+have tags or are in a bucket with object lock.
 
 Needs 15 GB of disk space, GNU time, iproute2, micromamba, and root or user namespaces: everything runs in a network
 namespace that has only loopback. MC and MINIO name binaries to use instead of pinned ones.
@@ -94,9 +94,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/check s3-import")
     parser.add_argument("--objects", type=int, default=100_000)
     parser.add_argument("--large-mib", type=int, default=5120)
-    parser.add_argument("names", nargs="*", metavar="PART")
+    parser.add_argument("names", nargs="+", metavar="PART")
     args = parser.parse_args()
-    names = args.names or PARTS
+    names = args.names
     if unknown := [name for name in names if name not in PARTS]:
         parser.error(f"unknown part {unknown[0]!r}: choose from {', '.join(PARTS)}")
     if args.objects < 3000 or args.large_mib < 200:
