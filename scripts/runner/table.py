@@ -109,7 +109,7 @@ GROUPS = {
         ),
         "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
         "iam-opentofu": Check("checks/iam_opentofu/iam_opentofu.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
-        "mc-admin": Check("checks/mc_admin/mc_admin.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        "mc-admin": Check("checks/minio_policies/mc_admin.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         "minio-directory": Check("checks/s3_import/minio_directory.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         "minio-policies": Check(
             "checks/minio_policies/minio_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
@@ -120,7 +120,7 @@ GROUPS = {
         ),
         "s3-import": Check("checks/s3_import/s3_import.py", DOWNLOAD, f"{WITH_MINIO} time", requirements=AWS_CLIENTS),
         "s3-model": Check("checks/s3_model/s3_model.py", Small("--quick")),
-        "s3-policies": Check("checks/s3_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
+        "s3-policies": Check("checks/minio_policies/s3_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         "s3-tests": Check("checks/s3_tests.sh", DOWNLOAD, "git"),
     },
     "The fid API": {
@@ -177,7 +177,7 @@ GROUPS = {
             Small("--small 2100 --large 2100 --deployments small --stages load,migrate"),
             f"root {WRK} {POSTGRES}",
         ),
-        "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo", needs_dulse=False),
+        "first-run": Check("bench/first_run.py", OWN_BUILD, f"{ISOLATED} cargo curl", needs_dulse=False),
         "full-scan": Check("checks/full_scan.py", OWN_BUILD, "root cargo", needs_dulse=False),
         "large-cluster": Check("bench/large_cluster.py", SPEED, WRK),
         "many-collections": Check("checks/many_collections.py", Small("--collections 20")),

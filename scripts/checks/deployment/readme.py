@@ -11,7 +11,7 @@ def block(containing: str) -> str:
     """The first `sh` block with this text."""
     for text in re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL):
         if containing in text:
-            return str(text).replace("cargo run --release --", "dulse")
+            return str(text).replace("cargo run --", "dulse")
     raise ScriptError(f"the README has no commands with {containing!r}")
 
 

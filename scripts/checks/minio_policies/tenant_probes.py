@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from tenant_connection import days_from_now
+from connection import days_from_now
 
 
 @dataclass(frozen=True, eq=False)

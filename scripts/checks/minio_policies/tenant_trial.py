@@ -2,14 +2,13 @@
 
 from collections.abc import Mapping
 
-from tenant_connection import ANONYMOUS, Connection, Response
+from connection import ALLOWED, ANONYMOUS, DENIED, ROOT, Connection, Response
 from tenant_probes import CONTENT, FIXTURES, Probe
 from tenants import PLACEHOLDER
 
+from aws_clients import Credentials
 from process import ScriptError
-from s3_server import ACCESS_KEY
 
-ALLOWED, DENIED = "allowed", "denied"
 REFUSALS = ("AccessDenied", "InvalidAccessKeyId", "BucketAlreadyExists")
 
 
@@ -20,22 +19,21 @@ class Trial:
         self.created: dict[str, Response] = {}
         self.first_parts: dict[str, Response] = {}
 
-    def decide(self, key: str, probe: Probe) -> str:
+    def decide(self, key: Credentials, probe: Probe) -> str:
         """ALLOWED, DENIED, or a description of any other response."""
         try:
             response = self._send(key, probe)
         except OSError as error:
             raise ScriptError(f"{probe.name} of {self.name} at {self.connection.address}: {error}") from None
-        # DeleteObjects reports errors with status 200, and the response to a HEAD has no body.
-        code = response.element("Code")
-        if response.status < 300 and not code:
+        decision = response.decision(REFUSALS)
+        if decision == ALLOWED:
             return ALLOWED if self._named(probe.shows) in " ".join([*response.headers, response.body]) else DENIED
-        if code in REFUSALS or (response.status == 403 and not code) or (response.status == 404 and key == ANONYMOUS):
+        if decision == DENIED or (response.status == 404 and key == ANONYMOUS):
             return DENIED
-        return ALLOWED if {str(response.status), code} & set(probe.errors.split()) else str(response)
+        return ALLOWED if {str(response.status), response.element("Code")} & set(probe.errors.split()) else decision
 
     def as_root(self, method: str, target: str, headers: Mapping[str, str] = {}, body: str = "") -> Response:
-        response = self.connection.send(ACCESS_KEY, method, self._named(target), headers, body.encode())
+        response = self.connection.send(ROOT, method, self._named(target), headers, body.encode())
         if response.status != 200:
             raise ScriptError(f"root's {method} {self._named(target)} at {self.connection.address}: {response}")
         return response
@@ -43,7 +41,7 @@ class Trial:
     def _named(self, text: str) -> str:
         return PLACEHOLDER.sub(self.name, text)
 
-    def _send(self, key: str, probe: Probe) -> Response:
+    def _send(self, key: Credentials, probe: Probe) -> Response:
         values = self._provide(probe.needs) if probe.needs else {}
 
         def filled(text: str) -> str:

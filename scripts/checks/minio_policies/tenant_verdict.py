@@ -4,9 +4,11 @@ import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
+from connection import ALLOWED, DENIED
 from tenant_probes import ANONYMOUS_PROBES, PROBES, Probe
-from tenant_trial import ALLOWED, DENIED
 from tenants import Tenant
+
+from expectations import Expectations
 
 SAME, NAMED, REFUSED = "the same", "lost and named", "lost with a key that was not copied or is disabled"
 GAINED, LOST = "gained", "lost and not named"
@@ -79,11 +81,11 @@ class Verdict:
             probe.name for probe in compared if not (self.of_minio[probe, ALLOWED] and self.of_minio[probe, DENIED])
         ]
 
-    def print(self) -> None:
+    def report(self, expect: Expectations) -> None:
         for (name, kind), tenants in sorted(self.violations.items()):
             tenants.sort(key=lambda tenant: len(str(tenant.statements)))
             numbers = " ".join(str(tenant.number) for tenant in tenants[:LISTED_POLICIES])
-            print(f"FAILED {name}: {kind}, for {len(tenants)} keys ({numbers})\n  the shortest is {tenants[0]}")
+            expect.fail(f"{name}: {kind}, for {len(tenants)} keys ({numbers})\n  the shortest is {tenants[0]}")
         print(f"keys that may do what MinIO does not implement: {_listed(self.only_in_dulse)}")
         print(f"{NAMED}: {_listed(self.named)}")
         allowed = sum(count for (_, decision), count in self.of_minio.items() if decision == ALLOWED)

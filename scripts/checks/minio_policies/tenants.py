@@ -16,6 +16,7 @@ from typing import Any
 
 from tenant_policies import EVERYTHING, Statement, random_policy, without_not_action
 
+from aws_clients import Credentials
 from s3_server import ACCESS_KEY, SECRET_KEY
 
 PLACEHOLDER = re.compile(r"\bann\b")
@@ -48,6 +49,10 @@ class Tenant:
     @property
     def access_key(self) -> str:
         return self.name if self.holder in (Holder.USER, Holder.GROUP, Holder.SPLIT) else f"{self.name}-key"
+
+    @property
+    def credentials(self) -> Credentials:
+        return Credentials(self.access_key, SECRET_KEY)
 
     def policies(self) -> tuple[list[Statement], list[Statement], list[Statement]]:
         """Of its user, its group and its service account."""

@@ -18,28 +18,24 @@ MC name MinIO's server and client; missing ones are installed with micromamba.
 import argparse
 import itertools
 import json
-import os
 import re
 from collections import Counter
 from collections.abc import Iterable
-from pathlib import Path
 from random import Random
 from urllib.parse import quote
 
 import mc_sequence
-from botocore.exceptions import ClientError
+from connection import ALLOWED, DENIED
 from mc_policies import BYSTANDER, REQUESTS, Request
 from mc_rules import Rule
 from mc_sequence import Step
-from mc_server import ALLOWED, DENIED, Server
+from mc_server import Server
+from policy_driver import Stores, drive, expect_both_decisions
 
 from aws_clients import Credentials, assume_role, client
 from dulse_process import Dulse
-from entry import positive, run_check
+from entry import positive
 from expectations import Expectations
-from isolation import isolate
-from programs import find_program, read_version
-from s3_endpoints import Minio
 
 # After each command: for each key that it names, and among all keys.
 SAMPLE = 8
@@ -49,8 +45,8 @@ LISTINGS = ("user ls root", "group ls root", "policy ls root", "policy entities 
 
 
 class Comparison:
-    def __init__(self, dulse: Server, minio: Server, random: Random) -> None:
-        self.dulse, self.minio, self.random, self.expect = dulse, minio, random, Expectations()
+    def __init__(self, dulse: Server, minio: Server, random: Random, expect: Expectations) -> None:
+        self.dulse, self.minio, self.random, self.expect = dulse, minio, random, expect
         # Replaced secrets and deleted keys stay.
         self.keys: list[Credentials] = []
         self.commands, self.decisions = 0, Counter[str]()
@@ -127,12 +123,12 @@ def run_sequence(comparison: Comparison, seed: int, changes: int) -> None:
     comparison.expect.equal("rules that were not observed", set(Rule) - comparison.rules, set())
 
 
-def import_users(comparison: Comparison, dulse: Dulse, destination: Server) -> str:
+def import_users(comparison: Comparison, stores: Stores, dulse: Dulse, destination: Server) -> str:
     """Returns what both imports printed."""
-    expect, source = comparison.expect, comparison.minio.endpoint
+    expect = comparison.expect
 
     def run_import() -> tuple[list[str], str]:
-        done = dulse.admin.attempt("s3", "import", source.url, "--users", *source.key_flags("source-"))
+        done = stores.import_into(dulse, "--users")
         if done.returncode:
             expect.fail(f"the import exited with {done.returncode}:\n{done.stdout}{done.stderr[-2000:]}")
         return re.findall(r"(?m)^(?:policy|group|user|service account) \S+: .*", done.stdout), done.stdout + done.stderr
@@ -161,8 +157,8 @@ def use_session(comparison: Comparison, server: Server) -> Credentials:
     return session
 
 
-def logging_dulse(directory: Path) -> Dulse:
-    return Dulse(directory, f"--s3-access-log={directory}.access", settings={"RUST_LOG": "debug"})
+def start_logging_dulse(stores: Stores, name: str) -> Dulse:
+    return stores.start_dulse(name, f"--s3-access-log={stores.scratch / name}.access", settings={"RUST_LOG": "debug"})
 
 
 def expect_no_secrets(expect: Expectations, texts: dict[str, str], keys: Iterable[Credentials]) -> None:
@@ -172,39 +168,37 @@ def expect_no_secrets(expect: Expectations, texts: dict[str, str], keys: Iterabl
         expect.equal(f"secrets in {name}", {it for it in secrets if it in text or quote(it, safe="") in text}, set())
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="scripts/check mc-admin")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--changes", type=positive(int), default=30)
-    options, scratch = parser.parse_args(), Path(os.environ["SCRATCH"])
-    minio_program, mc_program = find_program("minio"), find_program("mc")
-    isolate(scratch)
-    print(f"seed {options.seed}, MinIO {read_version('minio', minio_program)}")
-    with Minio(scratch / "minio", minio_program) as minio:
-        with logging_dulse(scratch / "dulse") as dulse:
-            comparison = Comparison(Server(dulse, mc_program), Server(minio, mc_program), Random(options.seed))
-            comparison.dulse.store_objects()
-            comparison.minio.store_objects()
-            run_sequence(comparison, options.seed, options.changes)
-            others = [Credentials(*dulse.key), comparison.generate_key(comparison.dulse)]
-            comparison.keys.append(comparison.generate_key(comparison.minio))
-            # It writes the rest of its access log.
-            dulse.stop()
-        with logging_dulse(scratch / "destination") as dulse:
-            destination = Server(dulse, mc_program)
-            texts = {"the import's output": import_users(comparison, dulse, destination)}
-            others.append(use_session(comparison, destination))
-            dulse.stop()
+def compare(options: argparse.Namespace, stores: Stores, expect: Expectations) -> None:
+    dulse = start_logging_dulse(stores, "dulse")
+    ours, theirs = Server(dulse, stores.mc_program), Server(stores.minio, stores.mc_program)
+    ours.store_objects()
+    theirs.store_objects()
+    comparison = Comparison(ours, theirs, Random(options.seed), expect)
+    run_sequence(comparison, options.seed, options.changes)
+    others = [Credentials(*dulse.key), comparison.generate_key(ours)]
+    comparison.keys.append(comparison.generate_key(theirs))
+    # It writes the rest of its access log.
+    dulse.stop()
+
+    dulse = start_logging_dulse(stores, "destination")
+    destination = Server(dulse, stores.mc_program)
+    texts = {"the import's output": import_users(comparison, stores, dulse, destination)}
+    others.append(use_session(comparison, destination))
+    dulse.stop()
+
     for name in ("dulse.log", "dulse.access", "destination.log", "destination.access"):
-        texts[name] = (scratch / name).read_text(errors="replace")
-    expect, decisions = comparison.expect, comparison.decisions
+        texts[name] = (stores.scratch / name).read_text(errors="replace")
     expect_no_secrets(expect, texts, comparison.keys + others)
-    rare = [decision for decision in (ALLOWED, DENIED) if decisions[decision] < MIN_SHARE * decisions.total()]
-    expect.equal("decisions that are rare", rare, [])
+    expect_both_decisions(expect, "requests", comparison.decisions, MIN_SHARE)
     print("differences that a rule explains:", *(rule for rule in Rule if rule in comparison.rules), sep="\n  ")
-    print(f"{comparison.commands} commands, {len(comparison.keys)} keys, {dict(decisions)}: {expect.violated} failures")
-    return 1 if expect.violated else 0
+    print(f"{comparison.commands} commands, {len(comparison.keys)} keys, {dict(comparison.decisions)}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/check mc-admin")
+    parser.add_argument("--changes", type=positive(int), default=30)
+    drive(parser, compare)
 
 
 if __name__ == "__main__":
-    run_check(main, ClientError)
+    main()

@@ -1,15 +1,9 @@
 """Where dulse follows a rule that AWS documents, and MinIO does not. Each names its page."""
 
-from enum import Enum
+from policy_driver import DocumentedDifference
 
 
-class Rule(Enum):
-    def __init__(self, minio: str, aws: str, source: str) -> None:
-        self.minio, self.aws, self.source = minio, aws, source
-
-    def __str__(self) -> str:
-        return f"{self.name.lower().replace('_', '-')}: on MinIO, {self.minio}; on AWS, {self.aws} ({self.source})"
-
+class Rule(DocumentedDifference):
     SELF_SERVICE = (
         "every user may create and list its own keys, and change its secret",
         "that takes a policy",

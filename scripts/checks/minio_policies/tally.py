@@ -2,12 +2,14 @@
 
 from collections import Counter
 
+from connection import ALLOWED, DENIED
 from differences import Difference
+from policy_driver import expect_both_decisions
 from reference import explain, is_allowed
 from scenario import Caller, Request, Scenario
-from wire import ALLOWED, DENIED
 
-# Agreement means little if nearly every request has the same outcome.
+from expectations import Expectations
+
 MIN_OUTCOME_SHARE = 0.2
 # Below this, the shares vary too much to be judged.
 MIN_JUDGED_REQUESTS = 1000
@@ -39,14 +41,10 @@ class Tally:
             self.differences.update(explain(scenario, request))
         return None
 
-    def rare_outcomes(self) -> list[str]:
-        return [
-            f"only {counts[outcome]} of {total} requests under a {caller} were {outcome}"
-            for caller, counts in self.by_caller.items()
-            if (total := counts[ALLOWED] + counts[DENIED]) >= MIN_JUDGED_REQUESTS
-            for outcome in (ALLOWED, DENIED)
-            if counts[outcome] < MIN_OUTCOME_SHARE * total
-        ]
+    def expect_varied(self, expect: Expectations) -> None:
+        for caller, counts in self.by_caller.items():
+            if counts[ALLOWED] + counts[DENIED] >= MIN_JUDGED_REQUESTS:
+                expect_both_decisions(expect, f"requests under a {caller}", counts, MIN_OUTCOME_SHARE)
 
     def print(self) -> None:
         for rows in self.by_caller, dict(sorted(self.by_operation.items())):
@@ -55,8 +53,7 @@ class Tally:
                 print(f"{name:28}{counts[ALLOWED]:15}{counts[DENIED]:15}{counts[DIFFERENT]:15}")
         print("\nRequests that each difference explains, alone or with others:")
         for difference in Difference:
-            print(f"{self.differences[difference]:6}  {difference.label}")
-            print(f"        MinIO: {difference.minio}\n        AWS: {difference.aws}\n        {difference.source}")
+            print(f"{self.differences[difference]:6}  {difference}")
         print(
             f"\n{self.requests} requests: {self.agreed} with the same decision, "
             f"{self.explained} with an explained difference, {self.violations} violations"

@@ -19,41 +19,30 @@ MC name MinIO's server and client; missing ones are installed with micromamba.
 """
 
 import argparse
-import os
-import sys
-from pathlib import Path
 from random import Random
 
 from botocore.exceptions import ClientError
 from generator import random_scenario
+from policy_driver import Stores, drive
 from scenario import Caller, Scenario
-from subjects import DulseSubject, MinioSubject, Subject
+from subjects import DulseSubject, MinioSubject
 from tally import Tally
 
 from aws_clients import policy_document
-from dulse_process import Dulse
-from entry import positive, run_check
-from isolation import isolate
+from entry import positive
+from expectations import Expectations
 from process import ScriptError
-from programs import find_program, read_version
-from s3_endpoints import Minio
 
 MAX_PRINTED_VIOLATIONS = 20
-
-
-def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/check s3-policies")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--scenarios", type=positive(int), default=300)
-    parser.add_argument("--only", type=int)
-    return parser.parse_args()
 
 
 def describe(number: int, scenario: Scenario) -> str:
     return "\n  ".join((f"scenario {number}, {scenario.caller}:", *map(policy_document, scenario.policies)))
 
 
-def compare(dulse: Subject, minio: Subject, options: argparse.Namespace) -> Tally:
+def compare(options: argparse.Namespace, stores: Stores, expect: Expectations) -> None:
+    dulse = DulseSubject(stores.start_dulse("dulse").s3.address)
+    minio = MinioSubject(stores.minio.s3.address, stores.mc_program, stores.scratch / "mc")
     tally, callers = Tally(), list(Caller)
     for number in range(options.scenarios) if options.only is None else [options.only]:
         scenario = random_scenario(Random(f"{options.seed}/{number}"), callers[number % len(callers)])
@@ -64,24 +53,17 @@ def compare(dulse: Subject, minio: Subject, options: argparse.Namespace) -> Tall
         may_print = tally.violations < MAX_PRINTED_VIOLATIONS
         violations = [violation for outcome in outcomes if (violation := tally.add(scenario, *outcome))]
         if violations and may_print:
-            print(f"FAILED {describe(number, scenario)}", *violations, sep="\n  ", flush=True)
-    return tally
+            expect.fail("\n  ".join([describe(number, scenario), *violations]))
+    tally.print()
+    tally.expect_varied(expect)
 
 
 def main() -> None:
-    options, scratch = parse_options(), Path(os.environ["SCRATCH"])
-    minio_program, mc_program = find_program("minio"), find_program("mc")
-    isolate(scratch)
-    print(f"seed {options.seed}, MinIO {read_version('minio', minio_program)}")
-    with Dulse(scratch / "dulse") as ours, Minio(scratch / "minio", minio_program) as theirs:
-        dulse = DulseSubject(ours.s3.address)
-        minio = MinioSubject(theirs.s3.address, mc_program, scratch / "mc")
-        tally = compare(dulse, minio, options)
-    tally.print()
-    if rare := tally.rare_outcomes():
-        raise ScriptError("; ".join(rare))
-    sys.exit(1 if tally.violations else 0)
+    parser = argparse.ArgumentParser(prog="scripts/check s3-policies")
+    parser.add_argument("--scenarios", type=positive(int), default=300)
+    parser.add_argument("--only", type=int)
+    drive(parser, compare)
 
 
 if __name__ == "__main__":
-    run_check(main, ClientError)
+    main()

@@ -5,15 +5,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlencode
 
+from connection import ANONYMOUS, DENIED, ROOT, Connection
 from if_exists import without_if_exists
 from scenario import BUCKET, COPY_SOURCES, OBJECTS, USER, WRITES, Caller, Scenario
-from wire import DENIED, send
+from wire import send
 
 from aws_clients import Credentials, Statement, assume_role, client, create_user, policy_document
 from minio_client import Alias, Mc
 from s3_server import ACCESS_KEY, SECRET_KEY
 
-ROOT = Credentials(ACCESS_KEY, SECRET_KEY)
 POLICY_NAME = "generated"
 ALLOW_ALL: list[Statement] = [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]
 SESSION_SECONDS = 900
@@ -21,7 +21,7 @@ SESSION_SECONDS = 900
 
 class Subject(ABC):
     def __init__(self, address: str, user: Credentials) -> None:
-        self.address, self.user = address, user
+        self.connection, self.user = Connection(address), user
         self.s3, self.sts = client("s3", address, ROOT), client("sts", address, user)
         self.s3.create_bucket(Bucket=BUCKET)
         self.s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
@@ -40,7 +40,7 @@ class Subject(ABC):
         """The outcome of each request."""
         credentials = self._install(scenario)
         outcomes = [
-            send(self.address, credentials, request, self.version_ids.get(request.key, ""))
+            send(self.connection, credentials, request, self.version_ids.get(request.key, ""))
             for request in scenario.requests
         ]
         if scenario.caller is Caller.ANONYMOUS:
@@ -50,11 +50,11 @@ class Subject(ABC):
                 self._store(request.key)
         return outcomes
 
-    def _install(self, scenario: Scenario) -> Credentials | None:
+    def _install(self, scenario: Scenario) -> Credentials:
         policies = [self.translate(policy) for policy in scenario.policies]
         if scenario.caller is Caller.ANONYMOUS:
             self.s3.put_bucket_policy(Bucket=BUCKET, Policy=policy_document(policies[0]))
-            return None
+            return ANONYMOUS
         credentials = self.user
         if scenario.caller is Caller.SESSION:
             # A Deny with NotAction would also cover sts:AssumeRole.

@@ -3,17 +3,10 @@
 A source is a page of AWS's documentation, as the public copies of the user guides and botocore's API reference have it.
 """
 
-from enum import Enum
+from policy_driver import DocumentedDifference
 
 
-class Difference(Enum):
-    def __init__(self, minio: str, aws: str, source: str) -> None:
-        self.minio, self.aws, self.source = minio, aws, source
-
-    @property
-    def label(self) -> str:
-        return self.name.lower().replace("_", "-")
-
+class Difference(DocumentedDifference):
     VERSION_READ = (
         "reading a version takes s3:GetObject",
         "it takes s3:GetObjectVersion, and not s3:GetObject",

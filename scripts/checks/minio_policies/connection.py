@@ -1,4 +1,4 @@
-"""One keep-alive connection for the requests of many access keys, which all have root's secret."""
+"""One keep-alive connection for the requests of many callers, and the decision that a response shows."""
 
 import base64
 import functools
@@ -8,15 +8,19 @@ import http.client
 import json
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 from urllib.parse import parse_qsl, quote, urlencode
 
+from aws_clients import Credentials
 from s3_client import REGION
-from s3_server import SECRET_KEY
+from s3_server import ACCESS_KEY, SECRET_KEY
 
 ALGORITHM, BOUNDARY = "AWS4-HMAC-SHA256", "form-boundary"
-ANONYMOUS = ""
+ALLOWED, DENIED = "allowed", "denied"
+ROOT, ANONYMOUS = Credentials(ACCESS_KEY, SECRET_KEY), Credentials("", "")
+# Well below the time after which a store closes an idle connection.
+MAX_IDLE_S = 1
 
 
 class Response(NamedTuple):
@@ -27,6 +31,16 @@ class Response(NamedTuple):
     def element(self, name: str) -> str:
         found = re.search(f"<{name}>(.*?)</{name}>", self.body)
         return found[1] if found else ""
+
+    def decision(self, refusals: Collection[str] = ("AccessDenied",)) -> str:
+        """ALLOWED, DENIED, or a description of any other response."""
+        # DeleteObjects reports errors with status 200, and the response to a HEAD has no body.
+        code = self.element("Code")
+        if self.status < 300 and not code:
+            return ALLOWED
+        if code in refusals or (self.status == 403 and not code):
+            return DENIED
+        return str(self)
 
     def __str__(self) -> str:
         return f"{self.status} {self.element('Code')} {self.element('Message') or self.body[:300]}"
@@ -40,15 +54,20 @@ class Connection:
     def __init__(self, address: str) -> None:
         self.address, self.http = address, http.client.HTTPConnection(address, timeout=300)
         self.was_refused = False
+        self.used_at = time.monotonic()
 
-    def send(self, key: str, method: str, target: str, headers: Mapping[str, str] = {}, body: bytes = b"") -> Response:
-        """`target` has no leading slash, and a path that needs no escapes. Header names are in lower case."""
+    def send(
+        self, key: Credentials, method: str, target: str, headers: Mapping[str, str] = {}, body: bytes = b""
+    ) -> Response:
+        """`target` has no leading slash, and a path that needs no escapes."""
         path, _, query = target.partition("?")
         query = urlencode(sorted(parse_qsl(query, keep_blank_values=True)), quote_via=quote)
-        sent = {**headers, "host": self.address}
+        sent = {name.lower(): value for name, value in headers.items()} | {"host": self.address}
         if key != ANONYMOUS:
             sent = _signed(key, f"{method}\n/{path}\n{query}", sent, body)
         target = f"/{path}?{query}".removesuffix("?")
+        if time.monotonic() - self.used_at > MAX_IDLE_S:
+            self.http.close()
         try:
             response = self._exchange(method, target, sent, body)
         except ConnectionError:
@@ -58,6 +77,7 @@ class Connection:
             self.http.close()
             response = self._exchange(method, target, sent, body)
         self.was_refused = response.status >= 400
+        self.used_at = time.monotonic()
         return response
 
     def _exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
@@ -66,14 +86,14 @@ class Connection:
         content = response.read().decode(errors="replace")
         return Response(response.status, {name.lower(): value for name, value in response.getheaders()}, content)
 
-    def post_upload(self, key: str, path: str, more_fields: Mapping[str, str]) -> Response:
+    def post_upload(self, key: Credentials, path: str, more_fields: Mapping[str, str]) -> Response:
         bucket, _, name = path.partition("/")
         stamp, scope = _stamp_and_scope()
-        fields = {"x-amz-algorithm": ALGORITHM, "x-amz-credential": f"{key}/{scope}", "x-amz-date": stamp}
+        fields = {"x-amz-algorithm": ALGORITHM, "x-amz-credential": f"{key.access_key}/{scope}", "x-amz-date": stamp}
         fields |= {"key": name, **more_fields}
         conditions = [{"bucket": bucket}, *({field: value} for field, value in fields.items())]
         policy = base64.b64encode(json.dumps({"expiration": days_from_now(1), "conditions": conditions}).encode())
-        fields |= {"policy": policy.decode(), "x-amz-signature": _signature(scope, policy.decode())}
+        fields |= {"policy": policy.decode(), "x-amz-signature": _signature(key, scope, policy.decode())}
         parts = [f'name="{field}"\r\n\r\n{value}' for field, value in fields.items()]
         parts.append('name="file"; filename="file"\r\n\r\ncontent')
         body = "".join(f"--{BOUNDARY}\r\nContent-Disposition: form-data; {part}\r\n" for part in parts)
@@ -81,15 +101,21 @@ class Connection:
         return self.send(ANONYMOUS, "POST", bucket, headers, f"{body}--{BOUNDARY}--\r\n".encode())
 
 
-def _signed(key: str, first_lines: str, headers: dict[str, str], body: bytes) -> dict[str, str]:
+def content_md5(body: bytes) -> dict[str, str]:
+    return {"content-md5": base64.b64encode(hashlib.md5(body).digest()).decode()} if body else {}
+
+
+def _signed(key: Credentials, first_lines: str, headers: dict[str, str], body: bytes) -> dict[str, str]:
     (stamp, scope), digest = _stamp_and_scope(), hashlib.sha256(body).hexdigest()
     headers = headers | {"x-amz-date": stamp, "x-amz-content-sha256": digest}
-    if body:
-        headers["content-md5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
+    headers |= content_md5(body)
+    if key.session_token:
+        headers["x-amz-security-token"] = key.session_token
     names, lines = ";".join(sorted(headers)), "".join(f"{name}:{headers[name]}\n" for name in sorted(headers))
     request = hashlib.sha256(f"{first_lines}\n{lines}\n{names}\n{digest}".encode()).hexdigest()
-    signature = _signature(scope, f"{ALGORITHM}\n{stamp}\n{scope}\n{request}")
-    headers["authorization"] = f"{ALGORITHM} Credential={key}/{scope}, SignedHeaders={names}, Signature={signature}"
+    signature = _signature(key, scope, f"{ALGORITHM}\n{stamp}\n{scope}\n{request}")
+    credential = f"{key.access_key}/{scope}"
+    headers["authorization"] = f"{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}"
     return headers
 
 
@@ -98,13 +124,13 @@ def _stamp_and_scope() -> tuple[str, str]:
     return stamp, f"{stamp[:8]}/{REGION}/s3/aws4_request"
 
 
-def _signature(scope: str, text: str) -> str:
-    return hmac.digest(_signing_key(scope), text.encode(), "sha256").hex()
+def _signature(key: Credentials, scope: str, text: str) -> str:
+    return hmac.digest(_signing_key(key.secret_key, scope), text.encode(), "sha256").hex()
 
 
 @functools.cache
-def _signing_key(scope: str) -> bytes:
-    key = f"AWS4{SECRET_KEY}".encode()
+def _signing_key(secret_key: str, scope: str) -> bytes:
+    key = f"AWS4{secret_key}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
     return key

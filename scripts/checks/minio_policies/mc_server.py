@@ -5,16 +5,15 @@ import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from connection import ALLOWED, DENIED, Connection
 from mc_policies import BUCKETS, FILES, OBJECTS, Request
 
 from aws_clients import Credentials
 from launcher import attempt
 from minio_client import COMMAND_LIMIT_S, Alias, Mc
 from process import ScriptError
-from s3_client import S3
 from s3_endpoints import Endpoint
 
-ALLOWED, DENIED = "allowed", "denied"
 CALLERS = ("admin", "alice")
 TIMES = ("CreateDate", "UpdateDate", "timestamp")
 # Only dulse has these policies.
@@ -52,6 +51,7 @@ def _normalized(value: Any) -> Any:
 class Server:
     def __init__(self, endpoint: Endpoint, mc_program: str) -> None:
         self.endpoint, address = endpoint, endpoint.s3.address
+        self.connection = Connection(address)
         aliases = {name: Alias(address, name, f"{name}-secret-0") for name in CALLERS}
         self.mc = Mc(mc_program, Path(f"{endpoint.directory}-mc"), aliases | {"root": Alias(address, *endpoint.key)})
         for name, text in FILES.items():
@@ -68,14 +68,12 @@ class Server:
         return Result(done.returncode == 0, (done.stdout + done.stderr).strip())
 
     def decide(self, key: Credentials, request: Request) -> str:
-        caller = S3(self.endpoint.s3.address, key.access_key, key.secret_key)
-        headers = {"x-amz-security-token": key.session_token} if key.session_token else {}
-        status, _, body = caller.call(request.method, request.path, headers=headers, query=request.query)
-        if status == 403:
+        response = self.connection.send(key, request.method, f"{request.path}?{request.query}")
+        if response.status == 403:
             return DENIED
-        if status >= 300:
-            raise ScriptError(f"{self.endpoint.name}: {request} by {key.access_key} returned {status} {body[:500]!r}")
+        if response.status >= 300:
+            raise ScriptError(f"{self.endpoint.name}: {request} by {key.access_key} returned {response}")
         if request.path:
             return ALLOWED
         # ListBuckets shows what the caller may use. If that is nothing, MinIO refuses it.
-        return " and ".join(name for name in BUCKETS if f">{name}<".encode() in body) or DENIED
+        return " and ".join(name for name in BUCKETS if f">{name}<" in response.body) or DENIED
