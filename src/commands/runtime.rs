@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use dulse_client::{ClientError, command::Outcome};
-use dulse_process::{Exit, Signals, one_line, run_command, until_signal};
+use dulse_process::{Exit, Signals, one_line};
 
 /// The signal that ends other programs when their output is closed.
 pub(super) const SIGPIPE: i32 = 13;
@@ -12,14 +12,26 @@ pub(super) const SIGPIPE: i32 = 13;
 pub(crate) fn run_interruptible(
     command: impl Future<Output = Result<(), Exit>>,
 ) -> Result<(), Exit> {
-    run_command(until_signal(Box::pin(command)))
+    run_with_signals(async |mut signals| {
+        tokio::select! {
+            outcome = command => outcome,
+            code = signals.next() => Err(Exit::Interrupted(code)),
+        }
+    })
 }
 
-/// Runs a command that handles signals itself.
+/// Runs a command that handles signals itself. A client needs only one thread.
 pub(crate) fn run_with_signals(
     command: impl AsyncFnOnce(Signals) -> Result<(), Exit>,
 ) -> Result<(), Exit> {
-    run_command(Box::pin(async { command(Signals::listen()?).await }))
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Exit::Failed(format!("cannot start the async I/O runtime: {error}")))?;
+    let outcome = runtime.block_on(async { command(Signals::listen()?).await });
+    // A read from a terminal may block its thread indefinitely.
+    runtime.shutdown_background();
+    outcome
 }
 
 pub(super) fn to_exit(outcome: Result<Outcome, ClientError>) -> Result<(), Exit> {

@@ -156,10 +156,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "platform",
         ],
     ),
-    (
-        "shared/process/src/",
-        &["allocator", "command_runtime", "error", "resources", "signals", "exit"],
-    ),
+    ("shared/process/src/", &["allocator", "error", "resources", "signals", "exit"]),
     (
         "shared/protocol/src/",
         &[

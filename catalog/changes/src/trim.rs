@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use dulse_catalog::{Catalog, Item, Problem, Scan};
-use futures_util::future::BoxFuture;
 
 use crate::{
     log,
@@ -14,11 +13,9 @@ use crate::{
 const PAGE_RECORDS: usize = if cfg!(test) { 3 } else { 128 };
 
 /// Drops the slots that are too far behind, and deletes the records that no slot keeps.
-pub fn trim(catalog: &dyn Catalog) -> BoxFuture<'_, Result<(), Problem>> {
-    Box::pin(async move {
-        enforce_limits(catalog).await?;
-        delete_unneeded(catalog).await
-    })
+pub async fn trim(catalog: &dyn Catalog) -> Result<(), Problem> {
+    enforce_limits(catalog).await?;
+    delete_unneeded(catalog).await
 }
 
 async fn enforce_limits(catalog: &dyn Catalog) -> Result<(), Problem> {

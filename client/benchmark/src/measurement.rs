@@ -44,7 +44,6 @@ pub fn measure_s3(
     measure(runtime, &Workload::new(target, plan), is_json)
 }
 
-/// Private, because a generic function is compiled by its caller, and the command line is not optimized.
 fn measure<T: Target>(
     runtime: Runtime,
     workload: &Arc<Workload<T>>,

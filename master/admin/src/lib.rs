@@ -1,6 +1,6 @@
 //! What operators ask of a master. Internal: it has no stable API.
 //!
-//! It is not optimized in a release build. The layers, top first. Each imports only those below it.
+//! The layers, top first. Each imports only those below it.
 //!
 //! - `http`: the pages, and the routes of the commands.
 //! - `recovery`: continues a cluster after its masters have lost their quorum.

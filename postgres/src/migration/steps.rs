@@ -8,7 +8,6 @@ use dulse_catalog::{
 };
 use dulse_catalog_changes::{log, trim};
 use dulse_shared::{id::ClusterId, wire::Code};
-use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use super::{
@@ -118,42 +117,40 @@ impl Migration {
         self.run(to, progress).await
     }
 
-    fn run<'a>(
-        &'a self,
+    async fn run(
+        &self,
         to: Backend,
-        progress: &'a (dyn Fn(Progress) + Sync),
-    ) -> BoxFuture<'a, Result<Option<Migrated>, Problem>> {
-        Box::pin(async move {
-            let Some((source, target)) = self.begin(to).await? else { return Ok(None) };
-            let mut transfer = Transfer::open(source, target, progress).await?;
-            if source.placement.state() != Some(State::Retired) {
-                copy_and_retire(&mut transfer, to).await?;
-            } else if transfer.verified().is_none()
-                && complete_at(source.catalog, target.catalog).await?
-                    != Some(transfer.cursor_revision())
-            {
-                // The target was restored to an earlier time. No back end serves meanwhile. A source that was pruned
-                // no longer counts as online.
-                transfer.restore(is_online(source.catalog).await?).await?;
-            }
-            progress(Progress::Retired);
-            activate(
-                source.catalog,
-                target.admitted(),
-                transfer.cursor_revision(),
-                to == Backend::Postgres,
-            )
-            .await?;
-            progress(Progress::Switched);
-            match transfer.verified() {
-                Some(migrated) => Ok(Some(migrated)),
-                None => digest(source.catalog).await.map(Some).map_err(|problem| {
-                    refused(&format!(
-                        "the migration is complete, but its digest cannot be computed: {problem}"
-                    ))
-                }),
-            }
-        })
+        progress: &(dyn Fn(Progress) + Sync),
+    ) -> Result<Option<Migrated>, Problem> {
+        let Some((source, target)) = self.begin(to).await? else { return Ok(None) };
+        let mut transfer = Transfer::open(source, target, progress).await?;
+        if source.placement.state() != Some(State::Retired) {
+            copy_and_retire(&mut transfer, to).await?;
+        } else if transfer.verified().is_none()
+            && complete_at(source.catalog, target.catalog).await?
+                != Some(transfer.cursor_revision())
+        {
+            // The target was restored to an earlier time. No back end serves meanwhile. A source that was pruned
+            // no longer counts as online.
+            transfer.restore(is_online(source.catalog).await?).await?;
+        }
+        progress(Progress::Retired);
+        activate(
+            source.catalog,
+            target.admitted(),
+            transfer.cursor_revision(),
+            to == Backend::Postgres,
+        )
+        .await?;
+        progress(Progress::Switched);
+        match transfer.verified() {
+            Some(migrated) => Ok(Some(migrated)),
+            None => digest(source.catalog).await.map(Some).map_err(|problem| {
+                refused(&format!(
+                    "the migration is complete, but its digest cannot be computed: {problem}"
+                ))
+            }),
+        }
     }
 
     /// The source and the target of a new or an interrupted migration. None if the catalog is at `to` already.

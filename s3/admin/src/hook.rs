@@ -4,7 +4,6 @@ use dulse_s3_gateway::api::admin_api::AdminApi;
 
 use super::{accounts, minio_admin};
 
-/// A static, because a constant's closures would be compiled in the crate that uses it.
 pub static ADMIN_API: AdminApi = AdminApi {
     serve_query: |gateway, head, body, origin, entry| {
         Box::pin(accounts::serve(gateway, head, body, origin, entry))

@@ -1,7 +1,5 @@
 //! The administration of S3's identities and targets. Internal: it has no stable API.
 //!
-//! It is not optimized in a release build.
-//!
 //! - `hook` serves `accounts` (IAM and STS) and `minio_admin` on the S3 port.
 //! - `access_admin`, `identity_admin` and `target_admin` serve the command line.
 //! - `provisioning` applies declarations at a gateway's start.

@@ -3,13 +3,11 @@
 //! Internal: it has no stable API.
 
 mod allocator;
-mod command_runtime;
 mod error;
 mod exit;
 mod resources;
 mod signals;
 
-pub use command_runtime::{run_command, until_signal};
 pub use error::{damaged, failed, request_failed};
 pub use exit::{Exit, one_line};
 pub use resources::{

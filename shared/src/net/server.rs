@@ -100,7 +100,7 @@ pub trait Answer: Send + Sync + 'static {
     /// The response to one request.
     ///
     /// An `async fn` is compiled again in each crate that awaits it. A large handler therefore returns a boxed
-    /// future, which is compiled once, with the optimization level of its own crate.
+    /// future, which is compiled once.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
 }
 

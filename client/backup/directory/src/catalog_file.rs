@@ -6,7 +6,7 @@ use std::{io, path::Path, sync::Arc};
 
 use dulse_catalog::Export;
 use dulse_shared::wire::FileDigest;
-use futures_util::{TryStreamExt, future::BoxFuture};
+use futures_util::TryStreamExt;
 use tokio::io::{AsyncWriteExt, BufWriter};
 
 use super::{
@@ -18,26 +18,24 @@ use super::{
 
 const FIRST_INCREMENT: &str = "catalog.1.jsonl";
 
-pub(crate) fn write(dir: &Path, mut export: Export) -> BoxFuture<'_, io::Result<CatalogEntry>> {
-    Box::pin(async move {
-        remove(&dir.join(CATALOG))?;
-        let mut options = tokio::fs::File::options();
-        let file =
-            options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
-        let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
-        let (mut written, mut rows) = (FileDigest::default(), 0);
-        let failed = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
-        while let Some((key, row)) = export.try_next().await.map_err(failed)? {
-            let mut line = serde_json::to_vec(&(key, row.value))?;
-            line.push(b'\n');
-            digest::append(&mut written, &line);
-            file.write_all(&line).await?;
-            rows += 1;
-        }
-        file.flush().await?;
-        file.into_inner().sync_all().await?;
-        Ok(CatalogEntry { file: written.into(), rows, references: 0, missing: 0 })
-    })
+pub(crate) async fn write(dir: &Path, mut export: Export) -> io::Result<CatalogEntry> {
+    remove(&dir.join(CATALOG))?;
+    let mut options = tokio::fs::File::options();
+    let file =
+        options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
+    let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let (mut written, mut rows) = (FileDigest::default(), 0);
+    let failed = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
+    while let Some((key, row)) = export.try_next().await.map_err(failed)? {
+        let mut line = serde_json::to_vec(&(key, row.value))?;
+        line.push(b'\n');
+        digest::append(&mut written, &line);
+        file.write_all(&line).await?;
+        rows += 1;
+    }
+    file.flush().await?;
+    file.into_inner().sync_all().await?;
+    Ok(CatalogEntry { file: written.into(), rows, references: 0, missing: 0 })
 }
 
 /// The keys and values of an export, with its increments applied.

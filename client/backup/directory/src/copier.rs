@@ -19,7 +19,7 @@ use dulse_shared::{
         mirror::{TailCursor, TailHeader, TailRequest},
     },
 };
-use futures_util::{StreamExt, future::BoxFuture, stream};
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -83,37 +83,32 @@ pub(crate) struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    pub(crate) fn update(
-        mut self,
-        specs: &'a [VolumeSpec],
-    ) -> BoxFuture<'a, BTreeMap<VolumeId, Transferred>> {
-        Box::pin(async move {
-            let this = &self;
-            let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
-            let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(PARALLEL_TAILS);
-            let mut tails: Vec<_> = tails.collect().await;
-            tails.sort_by_key(|(_, spec)| spec.id);
-            let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
-            for (tail, spec) in tails {
-                if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
-                    && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
-                {
-                    bloated.push((spec.clone(), *volume_bytes));
-                }
-                results.insert(spec.id, self.complete(&spec, tail).await);
+    pub(crate) async fn update(mut self, specs: &[VolumeSpec]) -> BTreeMap<VolumeId, Transferred> {
+        let this = &self;
+        let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
+        let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(PARALLEL_TAILS);
+        let mut tails: Vec<_> = tails.collect().await;
+        tails.sort_by_key(|(_, spec)| spec.id);
+        let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
+        for (tail, spec) in tails {
+            if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
+                && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
+            {
+                bloated.push((spec.clone(), *volume_bytes));
             }
-            for (spec, volume_bytes) in bloated {
-                let shed = self.shed_garbage(&spec, volume_bytes).await;
-                let appended = results.remove(&spec.id).and_then(Result::ok).unwrap_or_default();
-                results.insert(spec.id, shed.map(|whole| appended + whole));
+            results.insert(spec.id, self.complete(&spec, tail).await);
+        }
+        for (spec, volume_bytes) in bloated {
+            let shed = self.shed_garbage(&spec, volume_bytes).await;
+            let appended = results.remove(&spec.id).and_then(Result::ok).unwrap_or_default();
+            results.insert(spec.id, shed.map(|whole| appended + whole));
+        }
+        for spec in specs {
+            if let Some((entry, _)) = self.set.copies.get_mut(&spec.id) {
+                (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
             }
-            for spec in specs {
-                if let Some((entry, _)) = self.set.copies.get_mut(&spec.id) {
-                    (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
-                }
-            }
-            results
-        })
+        }
+        results
     }
 
     async fn complete(&mut self, spec: &VolumeSpec, tail: io::Result<Tail>) -> Transferred {

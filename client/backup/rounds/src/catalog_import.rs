@@ -14,7 +14,6 @@ use dulse_s3::backup::{
     restored_value,
 };
 use dulse_shared::{backoff::Backoff, clock::Clock};
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 /// Three quarters of what a commit may hold.
@@ -113,38 +112,35 @@ impl CatalogImport<'_> {
 
     /// Writes the remaining rows and releases the catalog. Returns how many of the cluster's own access
     /// keys were deleted.
-    pub fn complete(&self) -> BoxFuture<'_, Result<usize, Exit>> {
-        Box::pin(async move {
-            let ImportState::Running { position: done, .. } = self.state().await? else {
-                return Ok(0);
-            };
-            let (mut position, wall_ms) = (0, Clock::System.wall_ns() / 1_000_000);
-            for phase in [RestorePhase::Contents, RestorePhase::Buckets] {
-                let (mut batch, mut bytes) = (Vec::new(), 0);
-                for row in self.rows()? {
-                    let (key, value) = row?;
-                    position += 1;
-                    if position <= done || restore_phase(&key) != Some(phase) {
-                        continue;
-                    }
-                    let Some(value) = restored_value(&key, value, wall_ms).map_err(failed)? else {
-                        continue;
-                    };
-                    if bytes + key.len() + value.len() > BATCH_BYTES {
-                        self.write(&batch, phase).await?;
-                        (batch, bytes) = (Vec::new(), 0);
-                    }
-                    bytes += key.len() + value.len();
-                    batch.push(NumberedRow { position, key, value });
+    pub async fn complete(&self) -> Result<usize, Exit> {
+        let ImportState::Running { position: done, .. } = self.state().await? else {
+            return Ok(0);
+        };
+        let (mut position, wall_ms) = (0, Clock::System.wall_ns() / 1_000_000);
+        for phase in [RestorePhase::Contents, RestorePhase::Buckets] {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            for row in self.rows()? {
+                let (key, value) = row?;
+                position += 1;
+                if position <= done || restore_phase(&key) != Some(phase) {
+                    continue;
                 }
-                self.write(&batch, phase).await?;
+                let Some(value) = restored_value(&key, value, wall_ms).map_err(failed)? else {
+                    continue;
+                };
+                if bytes + key.len() + value.len() > BATCH_BYTES {
+                    self.write(&batch, phase).await?;
+                    (batch, bytes) = (Vec::new(), 0);
+                }
+                bytes += key.len() + value.len();
+                batch.push(NumberedRow { position, key, value });
             }
-            let deleted = self.delete_own_identities().await?;
-            let end =
-                [(RESTORE_KEY.to_owned(), None), (finished_key(), Some(self.encoded(position)?))];
-            self.advance(|state| fenced(state, end.to_vec())).await?;
-            Ok(deleted)
-        })
+            self.write(&batch, phase).await?;
+        }
+        let deleted = self.delete_own_identities().await?;
+        let end = [(RESTORE_KEY.to_owned(), None), (finished_key(), Some(self.encoded(position)?))];
+        self.advance(|state| fenced(state, end.to_vec())).await?;
+        Ok(deleted)
     }
 
     fn rows(&self) -> Result<impl Iterator<Item = Result<(String, Arc<str>), Exit>>, Exit> {

@@ -19,7 +19,7 @@ use dulse_s3::{
     backup::{continue_series, is_catalog_outdated},
 };
 use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
-use futures_util::{TryFutureExt, future::LocalBoxFuture};
+use futures_util::TryFutureExt;
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -135,22 +135,13 @@ impl Rounds {
     }
 
     /// Copies the volumes without a hold, so that little is left to copy with one.
-    pub fn prefetch<'a>(
-        &'a mut self,
-        writer: &'a mut BackupWriter,
-    ) -> LocalBoxFuture<'a, Result<(), Exit>> {
-        Box::pin(async move {
-            writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
-            // That may have taken days, and a rollback to any of them must be noticed.
-            self.continue_series(writer).await
-        })
+    pub async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+        // That may have taken days, and a rollback to any of them must be noticed.
+        self.continue_series(writer).await
     }
 
-    pub fn finish(&mut self, writer: BackupWriter) -> LocalBoxFuture<'_, Result<Published, Exit>> {
-        Box::pin(self.copy_and_publish(writer))
-    }
-
-    async fn copy_and_publish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
+    pub async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
         let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
         let reader = Reader { catalog, owner: self.series_id, random: &rand::random::<u64> };
         let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, reader)).await;

@@ -14,7 +14,6 @@ use dulse_shared::{
     disk::parent,
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
 };
-use futures_util::future::BoxFuture;
 use openraft::{LinearizerOption, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -123,23 +122,20 @@ impl Raft {
     /// Opens or creates the database, and starts the node. A single master leads before this
     /// returns, within milliseconds. One with peers must find them first. A later failure of the
     /// node stops `tasks`. A full disk is no failure: the node waits for space.
-    pub fn start(config: RaftConfig, tasks: &Tasks) -> BoxFuture<'_, Result<Self, RaftStartError>> {
-        Box::pin(async move {
-            let (is_lone, scrub_interval) =
-                (config.peers.is_empty(), config.options.scrub_interval);
-            let raft = bootstrap::open(config).await?;
-            if is_lone && let Err(error) = bootstrap::lead_alone(&raft).await {
-                raft.stop().await;
-                return Err(error);
-            }
-            raft.storage.full_disk.allow_waiting();
-            let dir = parent(&raft.path).to_owned();
-            raft.spawn("disk progress", tasks, raft.disk_progress().clone().watch(dir, || ()));
-            raft.spawn_watch(tasks);
-            raft.spawn_discovery(tasks);
-            raft.spawn_maintenance(scrub_interval, tasks);
-            Ok(raft)
-        })
+    pub async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
+        let (is_lone, scrub_interval) = (config.peers.is_empty(), config.options.scrub_interval);
+        let raft = bootstrap::open(config).await?;
+        if is_lone && let Err(error) = bootstrap::lead_alone(&raft).await {
+            raft.stop().await;
+            return Err(error);
+        }
+        raft.storage.full_disk.allow_waiting();
+        let dir = parent(&raft.path).to_owned();
+        raft.spawn("disk progress", tasks, raft.disk_progress().clone().watch(dir, || ()));
+        raft.spawn_watch(tasks);
+        raft.spawn_discovery(tasks);
+        raft.spawn_maintenance(scrub_interval, tasks);
+        Ok(raft)
     }
 
     /// The routes by which the other masters reach this node, for the cluster port.
@@ -149,13 +145,11 @@ impl Raft {
 
     /// Confirms that this master still leads and has applied every acknowledged entry, for a
     /// linearizable read.
-    pub fn confirm_leadership(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        Box::pin(async move {
-            // The followers are contacted only if no quorum has responded within the lease.
-            let heard_lately = LinearizerOption::new(Some(LEASE), true);
-            Box::pin(self.core.ensure_linearizable(heard_lately)).await?;
-            Ok(())
-        })
+    pub async fn confirm_leadership(&self) -> Result<(), ProposeError> {
+        // The followers are contacted only if no quorum has responded within the lease.
+        let heard_lately = LinearizerOption::new(Some(LEASE), true);
+        Box::pin(self.core.ensure_linearizable(heard_lately)).await?;
+        Ok(())
     }
 
     /// Every member and listed master, and whether it responds now.
@@ -183,26 +177,22 @@ impl Raft {
 
     /// Transfers leadership, if this master leads and has a successor. Call it before stopping,
     /// while the others can still reach this master.
-    pub fn leave(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.status.is_leaving.store(true, Ordering::Relaxed);
-            if self.members.hand_over(None).await {
-                self.proposals.await_outcomes().await;
-            }
-        })
+    pub async fn leave(&self) {
+        self.status.is_leaving.store(true, Ordering::Relaxed);
+        if self.members.hand_over(None).await {
+            self.proposals.await_outcomes().await;
+        }
     }
 
     /// Transfers leadership, shuts the node down and closes the database. Later calls fail.
-    pub fn stop(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.stopping.cancel();
-            self.leave().await;
-            self.storage.full_disk.stop_waiting();
-            if let Err(error) = self.core.shutdown().await {
-                tracing::warn!("the Raft node did not shut down cleanly: {error}");
-            }
-            self.storage.close().await;
-        })
+    pub async fn stop(&self) {
+        self.stopping.cancel();
+        self.leave().await;
+        self.storage.full_disk.stop_waiting();
+        if let Err(error) = self.core.shutdown().await {
+            tracing::warn!("the Raft node did not shut down cleanly: {error}");
+        }
+        self.storage.close().await;
     }
 
     /// Drives the timers, ends the process when the node fails, and names the cluster if this node comes

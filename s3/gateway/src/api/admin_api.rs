@@ -25,7 +25,7 @@ pub type AdminHandler = for<'a> fn(
     &'a mut Entry,
 ) -> BoxFuture<'a, S3Result<Response>>;
 
-/// Its functions are not optimized, so an S3 request calls none of them.
+/// The administrative APIs on the S3 port. A crate above this one implements them.
 pub struct AdminApi {
     /// AWS's IAM and STS.
     pub serve_query: AdminHandler,

@@ -8,7 +8,6 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{buckets, encryption::activation, identity::IdentityKind, outdated, restore},
 };
-use futures_util::future::LocalBoxFuture;
 
 use super::{
     bucket, destination,
@@ -49,37 +48,26 @@ impl Import {
 
     /// Imports these buckets, or all if none is named. An error means that it stopped early.
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
-        self.run_with_upkeep(buckets).await
+        self.check_cluster().await.map_err(|error| error.to_string())?;
+        let outcome = tokio::select! {
+            outcome = self.import(buckets) => outcome,
+            never = self.keep_up() => match never {},
+        };
+        if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
+            tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
+        }
+        outcome.map_err(|failure| failure.to_string())
     }
 
     /// Lets the source's quotas and lifecycle rules take effect here. No further run may follow.
     #[doc(hidden)]
-    pub fn cut_over<'a>(&'a self, buckets: &'a [String]) -> LocalBoxFuture<'a, Result<(), String>> {
-        Box::pin(async move {
-            for name in buckets {
-                let job = self.job(name, 0);
-                let enabled = job.retry(async |_| minio_settings::cut_over(&job).await).await;
-                enabled.map_err(|cause| format!("{name}: {cause}"))?;
-            }
-            Ok(())
-        })
-    }
-
-    fn run_with_upkeep<'a>(
-        &'a self,
-        buckets: &'a [String],
-    ) -> LocalBoxFuture<'a, Result<(), String>> {
-        Box::pin(async move {
-            self.check_cluster().await.map_err(|error| error.to_string())?;
-            let outcome = tokio::select! {
-                outcome = self.import(buckets) => outcome,
-                never = self.keep_up() => match never {},
-            };
-            if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
-                tracing::warn!("cannot return the unused fids, which expire in two days: {error}");
-            }
-            outcome.map_err(|failure| failure.to_string())
-        })
+    pub async fn cut_over(&self, buckets: &[String]) -> Result<(), String> {
+        for name in buckets {
+            let job = self.job(name, 0);
+            let enabled = job.retry(async |_| minio_settings::cut_over(&job).await).await;
+            enabled.map_err(|cause| format!("{name}: {cause}"))?;
+        }
+        Ok(())
     }
 
     async fn check_cluster(&self) -> Result<()> {

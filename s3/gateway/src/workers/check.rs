@@ -18,7 +18,6 @@ use dulse_s3_store::{
         uploads,
     },
 };
-use futures_util::future::BoxFuture;
 
 use super::references::filter_map;
 
@@ -116,20 +115,18 @@ async fn without_garbage(store: &Store, mut parts: Vec<Finding>) -> Result<Vec<F
     filter_map(parts, with_row).await
 }
 
-fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> BoxFuture<'_, Result<Option<Finding>>> {
-    Box::pin(async move {
-        let faults = match Table::Parts.contains(&key) {
-            true => part_faults(storage, &key, &row).await,
-            false => object_faults(storage, &key, &row).await,
-        };
-        let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
-        if faults.is_empty() {
-            return Ok(None);
-        }
-        // It may have been replaced and collected meanwhile.
-        let [again] = codec::lookup(storage.store.catalog(), [key.to_string()]).await?;
-        Ok((again.row == Some(row)).then(|| (key, faults.join(", "))))
-    })
+async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<Finding>> {
+    let faults = match Table::Parts.contains(&key) {
+        true => part_faults(storage, &key, &row).await,
+        false => object_faults(storage, &key, &row).await,
+    };
+    let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
+    if faults.is_empty() {
+        return Ok(None);
+    }
+    // It may have been replaced and collected meanwhile.
+    let [again] = codec::lookup(storage.store.catalog(), [key.to_string()]).await?;
+    Ok((again.row == Some(row)).then(|| (key, faults.join(", "))))
 }
 
 async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {

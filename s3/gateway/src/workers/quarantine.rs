@@ -23,7 +23,6 @@ use dulse_s3_store::{
     },
 };
 use dulse_shared::id::Fid;
-use futures_util::future::BoxFuture;
 
 use super::{
     references::{self, NEEDLES_PER_SCAN, PAGE_NEEDLES, Suspects, filter_map},
@@ -45,24 +44,22 @@ fn key_of(needle: &Needle) -> String {
 }
 
 /// Adds those of `needles` that may be unreferenced for good, and are not yet in quarantine.
-pub(crate) fn add_suspects<'a>(
-    storage: &'a Storage,
-    suspects: &'a mut Suspects,
+pub(crate) async fn add_suspects(
+    storage: &Storage,
+    suspects: &mut Suspects,
     needles: Vec<Needle>,
     in_progress: InProgress,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let outside = async |needle: Needle| {
-            let [found] = codec::lookup(storage.store.catalog(), [key_of(&needle)]).await?;
-            Ok(found.row.is_none().then_some(needle))
-        };
-        let needles = filter_map(references::without_row(storage, needles).await?, outside).await?;
-        if needles.is_empty() {
-            return Ok(());
-        }
-        // This looks for their rows again, because an upload may have committed before its batch ended.
-        suspects.add(storage, outside_uploads(storage, needles, in_progress).await?).await
-    })
+) -> Result<()> {
+    let outside = async |needle: Needle| {
+        let [found] = codec::lookup(storage.store.catalog(), [key_of(&needle)]).await?;
+        Ok(found.row.is_none().then_some(needle))
+    };
+    let needles = filter_map(references::without_row(storage, needles).await?, outside).await?;
+    if needles.is_empty() {
+        return Ok(());
+    }
+    // This looks for their rows again, because an upload may have committed before its batch ended.
+    suspects.add(storage, outside_uploads(storage, needles, in_progress).await?).await
 }
 
 /// Those of `needles` that no upload can commit any more.
@@ -225,39 +222,36 @@ pub struct PurgeReport {
 }
 
 /// Releases the quarantined needles to the garbage collector.
-pub(crate) fn purge(storage: &Storage) -> BoxFuture<'_, Result<PurgeReport>> {
-    Box::pin(async move {
-        let store = &storage.store;
-        restore::require_finished(&mut store.begin()).await?;
-        if outdated::marker(store.catalog()).await?.is_some() {
-            return Err(Error::InvalidRequest(outdated::MESSAGE));
-        }
-        let now = store.now().await?;
-        if !store.has_level(FeatureLevel::PROTECTED_S3) {
-            return Err(Error::InvalidRequest(
-                "older gateways may still use these needles: run `dulse cluster finalize-upgrade` first",
-            ));
-        }
-        let release = async |row: Quarantined| {
-            let mut txn = store.begin();
-            txn.claim(&row);
-            Garbage::of_needles(vec![row.value.fid])
-                .enqueue(&mut txn.writes, now.garbage_due_ms)?;
-            Ok(txn.commit().await?.then_some(()))
-        };
-        let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
-        add_aborted_parts(storage).await?;
-        purge_retained(storage, &mut locks, &mut report).await?;
-        let mut confirmed = Confirmed::new(storage);
-        while let Some(rows) = confirmed.next_page().await? {
-            rows.iter().for_each(|row| locks.note(&row.value));
-            let (locked, unlocked): (Vec<_>, _) =
-                rows.into_iter().partition(|row| locks.covers(&row.value));
-            report.locked += locked.len() as u64;
-            report.released += filter_map(unlocked, release).await?.len() as u64;
-        }
-        Ok(report)
-    })
+pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
+    let store = &storage.store;
+    restore::require_finished(&mut store.begin()).await?;
+    if outdated::marker(store.catalog()).await?.is_some() {
+        return Err(Error::InvalidRequest(outdated::MESSAGE));
+    }
+    let now = store.now().await?;
+    if !store.has_level(FeatureLevel::PROTECTED_S3) {
+        return Err(Error::InvalidRequest(
+            "older gateways may still use these needles: run `dulse cluster finalize-upgrade` first",
+        ));
+    }
+    let release = async |row: Quarantined| {
+        let mut txn = store.begin();
+        txn.claim(&row);
+        Garbage::of_needles(vec![row.value.fid]).enqueue(&mut txn.writes, now.garbage_due_ms)?;
+        Ok(txn.commit().await?.then_some(()))
+    };
+    let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
+    add_aborted_parts(storage).await?;
+    purge_retained(storage, &mut locks, &mut report).await?;
+    let mut confirmed = Confirmed::new(storage);
+    while let Some(rows) = confirmed.next_page().await? {
+        rows.iter().for_each(|row| locks.note(&row.value));
+        let (locked, unlocked): (Vec<_>, _) =
+            rows.into_iter().partition(|row| locks.covers(&row.value));
+        report.locked += locked.len() as u64;
+        report.released += filter_map(unlocked, release).await?.len() as u64;
+    }
+    Ok(report)
 }
 
 /// Releases the retained entries to the garbage collector, except those under object lock.

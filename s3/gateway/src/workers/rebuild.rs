@@ -19,7 +19,6 @@ use dulse_s3_store::{
         store::Store,
     },
 };
-use futures_util::future::LocalBoxFuture;
 
 pub use super::rebuild_adoption::OnConflict;
 use super::{
@@ -140,58 +139,56 @@ impl RebuildRun {
     }
 
     #[doc(hidden)]
-    pub fn finish<'a>(&'a self, storage: &'a Storage) -> LocalBoxFuture<'a, Result<RebuildReport>> {
-        Box::pin(async move {
-            let store = &storage.store;
-            restore::require_finished(&mut store.begin()).await?;
-            let mut report = RebuildReport {
-                created_buckets: rebuild_buckets::restore_lost(store).await?,
-                skipped_open_batches: self.skips_open_batches,
-                was_outdated: self.marker.is_some(),
-                ..RebuildReport::default()
-            };
-            let rescued = match &self.marker {
-                Some(marker) => rebuild_outdated::rescue_parts(storage, marker).await,
-                None => quarantine::add_aborted_parts(storage).await,
-            };
-            match rescued {
-                // Garbage may lie on the missing volumes. A pause goes on, and the next run repeats this.
-                Err(error @ Error::Cluster(_)) if self.is_partial => {
-                    report.failures.push(format!("parts of multipart uploads: {error}"))
+    pub async fn finish(&self, storage: &Storage) -> Result<RebuildReport> {
+        let store = &storage.store;
+        restore::require_finished(&mut store.begin()).await?;
+        let mut report = RebuildReport {
+            created_buckets: rebuild_buckets::restore_lost(store).await?,
+            skipped_open_batches: self.skips_open_batches,
+            was_outdated: self.marker.is_some(),
+            ..RebuildReport::default()
+        };
+        let rescued = match &self.marker {
+            Some(marker) => rebuild_outdated::rescue_parts(storage, marker).await,
+            None => quarantine::add_aborted_parts(storage).await,
+        };
+        match rescued {
+            // Garbage may lie on the missing volumes. A pause goes on, and the next run repeats this.
+            Err(error @ Error::Cluster(_)) if self.is_partial => {
+                report.failures.push(format!("parts of multipart uploads: {error}"))
+            }
+            result => result?,
+        }
+        report.undeleted = self.undelete(storage).await?;
+        let mut confirmed = Confirmed::new(storage);
+        while let Some(rows) = confirmed.next_page().await? {
+            self.decide_page(storage, rows, &mut report).await?;
+        }
+        if let Some(marker) = &self.marker {
+            report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
+            if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
+                #[cfg(test)]
+                if dulse_s3_store::flaw::Flaw::RestorableGarbage.is_active() {
+                    rebuild_outdated::rescue_garbage(
+                        storage,
+                        &QUEUES.map(Table::prefix),
+                        |_, _| true,
+                    )
+                    .await?;
                 }
-                result => result?,
+                report.quarantined_garbage = retained::retain_queued(storage).await?;
+                rebuild_outdated::remove_marker(store, marker).await?;
             }
-            report.undeleted = self.undelete(storage).await?;
-            let mut confirmed = Confirmed::new(storage);
-            while let Some(rows) = confirmed.next_page().await? {
-                self.decide_page(storage, rows, &mut report).await?;
-            }
-            if let Some(marker) = &self.marker {
-                report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
-                if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
-                    #[cfg(test)]
-                    if dulse_s3_store::flaw::Flaw::RestorableGarbage.is_active() {
-                        rebuild_outdated::rescue_garbage(
-                            storage,
-                            &QUEUES.map(Table::prefix),
-                            |_, _| true,
-                        )
-                        .await?;
-                    }
-                    report.quarantined_garbage = retained::retain_queued(storage).await?;
-                    rebuild_outdated::remove_marker(store, marker).await?;
-                }
-            }
-            // A salvage may have dropped rows that the counters include.
-            recount::mark(store, |_| true).await?;
-            report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
-            #[cfg(test)]
-            if dulse_s3_store::flaw::Flaw::RebuildBypassesReplication.is_active() {
-                return Ok(report);
-            }
-            targets::restart_scans(store).await?;
-            Ok(report)
-        })
+        }
+        // A salvage may have dropped rows that the counters include.
+        recount::mark(store, |_| true).await?;
+        report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
+        #[cfg(test)]
+        if dulse_s3_store::flaw::Flaw::RebuildBypassesReplication.is_active() {
+            return Ok(report);
+        }
+        targets::restart_scans(store).await?;
+        Ok(report)
     }
 
     fn choices(&self) -> Choices<'_> {

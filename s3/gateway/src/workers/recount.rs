@@ -17,7 +17,7 @@ use dulse_s3_store::{
         usage::Usage,
     },
 };
-use futures_util::{TryStreamExt, future::BoxFuture};
+use futures_util::TryStreamExt;
 
 /// Counts the buckets that have no exact counter.
 pub(crate) async fn start_metering(store: &Store) -> Result<()> {
@@ -58,26 +58,24 @@ async fn names(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<Vec<Strin
 
 /// Corrects the counters of the marked buckets. One whose settings change meanwhile stays marked, and so
 /// does one with an invalid row, which is reported after the others are done.
-pub fn finish(store: &Store) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
-            return Ok(());
-        }
-        let (mut count, mut result) = (Count::default(), Ok(()));
-        let mut export = store.catalog().export().await?;
-        while let Some((key, row)) = export.try_next().await? {
-            result = count.add(&key, &row).and(result);
-        }
-        for (name, (stored, missing)) in count.marked {
-            let mut txn = store.begin();
-            txn.require(&stored);
-            let bucket = Bucket { metering: Metering::Exact, ..stored.value };
-            missing.record(&mut txn.writes, &name, &bucket);
-            txn.writes.put(stored.key, &bucket)?;
-            txn.commit().await?;
-        }
-        result
-    })
+pub async fn finish(store: &Store) -> Result<()> {
+    if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
+        return Ok(());
+    }
+    let (mut count, mut result) = (Count::default(), Ok(()));
+    let mut export = store.catalog().export().await?;
+    while let Some((key, row)) = export.try_next().await? {
+        result = count.add(&key, &row).and(result);
+    }
+    for (name, (stored, missing)) in count.marked {
+        let mut txn = store.begin();
+        txn.require(&stored);
+        let bucket = Bucket { metering: Metering::Exact, ..stored.value };
+        missing.record(&mut txn.writes, &name, &bucket);
+        txn.writes.put(stored.key, &bucket)?;
+        txn.commit().await?;
+    }
+    result
 }
 
 #[derive(Default)]

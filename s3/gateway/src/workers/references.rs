@@ -23,7 +23,7 @@ use dulse_s3_store::{
     },
 };
 use dulse_shared::id::Fid;
-use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 pub(crate) const CONCURRENT_LOOKUPS: usize = 32;
 
@@ -99,29 +99,22 @@ impl Suspects {
     }
 
     /// Takes out the next unreferenced needles. None once all that were added are decided.
-    pub(crate) fn next_page<'a>(
-        &'a mut self,
-        storage: &'a Storage,
-    ) -> BoxFuture<'a, Result<Option<Vec<Needle>>>> {
-        Box::pin(async move {
-            let fids = self.without_row.iter().map(|suspect| suspect.fid).collect();
-            let unqueued = unqueued(&storage.store, fids).await?;
-            let suspects = mem::take(&mut self.without_row).into_iter();
-            self.unqueued.extend(suspects.filter(|suspect| unqueued.contains(&suspect.fid)));
-            let page: Vec<_> =
-                self.unqueued.drain(..self.unqueued.len().min(PAGE_NEEDLES)).collect();
-            if page.is_empty() {
-                return Ok(None);
+    pub(crate) async fn next_page(&mut self, storage: &Storage) -> Result<Option<Vec<Needle>>> {
+        let fids = self.without_row.iter().map(|suspect| suspect.fid).collect();
+        let unqueued = unqueued(&storage.store, fids).await?;
+        let suspects = mem::take(&mut self.without_row).into_iter();
+        self.unqueued.extend(suspects.filter(|suspect| unqueued.contains(&suspect.fid)));
+        let page: Vec<_> = self.unqueued.drain(..self.unqueued.len().min(PAGE_NEEDLES)).collect();
+        if page.is_empty() {
+            return Ok(None);
+        }
+        let existing = async |suspect: Suspect| match storage.needles.describe(suspect.fid).await {
+            Err(error) if error.is_corruption() => {
+                suspect.unreadable.map(|needle| Some(*needle)).ok_or(error)
             }
-            let existing =
-                async |suspect: Suspect| match storage.needles.describe(suspect.fid).await {
-                    Err(error) if error.is_corruption() => {
-                        suspect.unreadable.map(|needle| Some(*needle)).ok_or(error)
-                    }
-                    found => found,
-                };
-            filter_map(page, existing).await.map(Some)
-        })
+            found => found,
+        };
+        filter_map(page, existing).await.map(Some)
     }
 }
 
