@@ -13,9 +13,9 @@
 )]
 
 mod borders;
+mod builds;
 mod crates;
 mod documents;
-mod exhaustive;
 mod layers;
 mod layout;
 mod licences;
@@ -23,9 +23,9 @@ mod methods;
 mod modules;
 mod paths;
 mod platforms;
-mod profiles;
 mod s3_cycles;
 mod source;
+mod tiers;
 
 /// Fails with every violation, one a line.
 #[track_caller]

@@ -32,7 +32,6 @@ pub mod placement;
 pub mod plan;
 #[cfg(test)]
 mod simulation;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod topology;
 pub mod volume_layout;

@@ -19,5 +19,4 @@ pub mod finding;
 pub mod key_range;
 pub mod raft;
 mod storage;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;

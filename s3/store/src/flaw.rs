@@ -1,4 +1,7 @@
 //! Defects that tests switch on, to show that the simulation finds them.
+//!
+//! Each defect is behind `cfg(test)`, or behind `cfg(debug_assertions)` if another crate's test needs it, so a
+//! release build contains none.
 
 use std::cell::Cell;
 

@@ -12,7 +12,6 @@
 pub mod auth;
 pub mod data;
 pub mod error;
-#[cfg(any(test, feature = "testing"))]
 pub mod flaw;
 pub mod metadata;
 pub mod protocol;

@@ -493,7 +493,7 @@ impl Provisioner {
             && work.failed.get(&what).is_none_or(|failed| now.since(*failed) >= RETRY_AFTER)
     }
 
-    #[cfg(any(test, feature = "testing"))]
+    /// Whether volumes are being created. Only tests ask.
     pub fn is_growing(&self) -> bool {
         !self.work.lock().growing.is_empty()
     }

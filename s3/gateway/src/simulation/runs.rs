@@ -118,6 +118,7 @@ fn exhaustive_a_commit_that_does_not_depend_on_all_it_read_is_found() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "a release build lacks this flaw")]
 fn expiring_objects_without_the_tag_is_found() {
     assert_found(Flaw::EmptyTagMatchesAbsentTag, "no rule turns");
 }
@@ -139,6 +140,7 @@ fn garbage_that_a_second_rebuild_restores_is_found() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "a release build lacks this flaw")]
 fn a_rejection_that_a_rollback_undoes_is_found() {
     assert_found_by(with_rebuilds, Flaw::RejectedUploadStaysWhole, "the rejected upload");
 }

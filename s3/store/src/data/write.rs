@@ -193,7 +193,7 @@ pub(super) async fn release_on_error<T>(
     if matches!(result, Ok(_) | Err(Error::Cluster(_) | Error::OutcomeUnknown(_))) {
         return result;
     }
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(debug_assertions)]
     if crate::flaw::Flaw::RejectedUploadStaysWhole.is_active() {
         object.clear();
     }

@@ -164,7 +164,7 @@ impl Rule {
 
 fn has_tag(object: &Object, name: &str, value: &str) -> bool {
     let found = object.metadata.tags.get(name);
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(debug_assertions)]
     if value.is_empty() && crate::flaw::Flaw::EmptyTagMatchesAbsentTag.is_active() {
         return found.is_none();
     }

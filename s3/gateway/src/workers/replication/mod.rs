@@ -5,7 +5,6 @@ mod comparison;
 pub mod copier;
 pub mod destination;
 mod listing_check;
-#[cfg(any(test, feature = "testing"))]
 pub mod memory_bucket;
 mod reconcile;
 pub mod remote_bucket;

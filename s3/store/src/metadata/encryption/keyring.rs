@@ -77,10 +77,10 @@ impl Keyring {
     }
 }
 
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 impl Keyring {
-    /// Each key repeats one byte. The first of each name is active, whatever the catalog says.
+    /// Installs keys for a test. Each repeats one byte. The first of each name is active, whatever the catalog says.
+    #[doc(hidden)]
     pub fn use_keys(&self, keys: &[(&str, u8)]) {
         let key = |&(name, byte): &(&str, u8)| {
             let secret = Secret([byte; 32]);
