@@ -1,4 +1,5 @@
-//! Puts the commit into the program's version: that of `DULSE_COMMIT`, or else of git, or else none.
+//! Puts the commit into the program's version: that of `DULSE_COMMIT`, or else of git, or else none. Tells the
+//! program whether it is optimized.
 //!
 //! Only this package has a build script, so that a commit recompiles no library.
 
@@ -8,6 +9,10 @@ use std::{env, path::Path, process::Command};
 const MAX_COMMIT_BYTES: usize = 64;
 
 fn main() {
+    println!("cargo::rustc-check-cfg=cfg(unoptimized)");
+    if env::var("OPT_LEVEL").is_ok_and(|level| level == "0") {
+        println!("cargo::rustc-cfg=unoptimized");
+    }
     println!("cargo::rerun-if-env-changed=DULSE_COMMIT");
     let given = env::var("DULSE_COMMIT").ok().filter(|commit| !commit.is_empty());
     let suffix = match given.or_else(checked_out) {

@@ -24,11 +24,18 @@ use crate::{
     flags::{DEFAULTS_VARIABLE, MasterArgs, ServerArgs, expand_in},
 };
 
+/// What `--version` prints after the name. The benchmarks refuse a binary that says `unoptimized`.
+const VERSION: &str = if cfg!(unoptimized) {
+    concat!(env!("BUILD_VERSION"), " unoptimized")
+} else {
+    env!("BUILD_VERSION")
+};
+
 /// A volume-based distributed object store.
 #[derive(Debug, Parser)]
 #[command(
     name = "dulse",
-    version = env!("BUILD_VERSION"),
+    version = VERSION,
     before_help = "Examples:\n  \
         dulse server                            run a single-node store\n  \
         dulse put README.md                     upload a file, print its fid\n  \

@@ -7,6 +7,9 @@ use dulse_shared::{id::ReplicaPlacement, size::ByteSize, wire::DirReport};
 
 use super::s3_listener::GatewayPorts;
 
+const UNOPTIMIZED_NOTICE: &str =
+    "unoptimized, and slow. To install a fast one: cargo install --locked --path .";
+
 /// The lines, in the order they were added.
 #[derive(Default)]
 pub(crate) struct ReadyText {
@@ -63,6 +66,9 @@ impl ReadyText {
     /// Prints everything and the last line.
     pub(crate) fn print(mut self) {
         use std::io::Write as _;
+        if cfg!(unoptimized) {
+            self.line("build", UNOPTIMIZED_NOTICE);
+        }
         self.text.push_str("ready\n");
         let mut stdout = std::io::stdout().lock();
         // A closed stdout must not stop the server.

@@ -22,11 +22,11 @@ use crate::{
 };
 
 /// How a reader runs the program without installing it.
-const CARGO_RUN: &str = "cargo run --release -- ";
+const CARGO_RUN: &str = "cargo run -- ";
 /// Stands for cargo, which would build the program a second time.
 const CARGO_STUB: &str = r#"#!/bin/sh
-[ "$1 $2 $3" = "run --release --" ] || { echo "unexpected: cargo $*" >&2; exit 1; }
-shift 3
+[ "$1 $2" = "run --" ] || { echo "unexpected: cargo $*" >&2; exit 1; }
+shift 2
 exec "$(dirname "$0")/../built" "$@"
 "#;
 /// Hides a `dulse` that the developer has installed.
@@ -206,10 +206,10 @@ fn the_first_screen_shows_the_fid_api_before_s3() {
     assert!(screen.lines().count() <= FIRST_SCREEN_LINES);
     let mut rest = screen.as_str();
     for part in [
-        "cargo run --release -- server",
+        "cargo run -- server",
         ":9333/submit",
         "fileUrl",
-        "cargo run --release -- volume",
+        "cargo run -- volume",
         ":9333/ui",
         "aws s3 cp",
         "```sh\ncargo test --workspace\n```",
@@ -221,6 +221,20 @@ fn the_first_screen_shows_the_fid_api_before_s3() {
 #[test]
 fn the_first_screen_works_without_an_installation() {
     assert_eq!(Reader::follow(&first_screen(), Checkout::new()).servers.len(), 2);
+}
+
+#[test]
+fn only_an_unoptimized_server_names_the_command_that_installs_a_fast_one() {
+    let install = "cargo install --locked --path .";
+    assert!(first_screen().contains(install));
+    let server = Server::builder().start();
+    let volume_server = server.volume_server().start();
+    for stdout in [server.stdout(), volume_server.stdout()] {
+        let notices = stdout.lines().filter(|line| line.contains("unoptimized"));
+        let notices: Vec<&str> = notices.collect();
+        assert_eq!(notices.len(), usize::from(cfg!(unoptimized)), "{stdout}");
+        assert!(notices.iter().all(|notice| notice.ends_with(install)), "{stdout}");
+    }
 }
 
 #[test]

@@ -26,7 +26,8 @@ fn every_master_lists_all_versions_and_records_a_dead_master() {
     for server in &mut servers {
         server.await_ready();
     }
-    assert_eq!(command(&servers[0], "--version"), format!("dulse {version}\n"));
+    let build = if cfg!(unoptimized) { " unoptimized" } else { "" };
+    assert_eq!(command(&servers[0], "--version"), format!("dulse {version}{build}\n"));
     for server in &servers {
         eventually("the versions of nine roles", LIMIT, || {
             let on_page =

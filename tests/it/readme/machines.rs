@@ -162,7 +162,7 @@ fn the_cluster_recipe_works_as_printed() {
 fn the_server_of_the_first_screen_grows_into_the_cluster() {
     let Some(mut machines) = network::<3>() else { return };
     machines[0].follow(&first_screen());
-    let fid = machines[0].run_script("cargo run --release -- put README.md | cut -f 1");
+    let fid = machines[0].run_script("cargo run -- put README.md | cut -f 1");
     for mut server in machines[0].servers.drain(..) {
         assert!(server.terminate().success());
     }
