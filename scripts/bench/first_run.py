@@ -1,27 +1,27 @@
-"""Times the README's two commands from cold, for the last release and for HEAD.
+"""Times the README's two commands from cold and in order, for the last release and for HEAD.
 
-    scripts/check first-run [--before COMMIT] [--only before|head] [--command run|test]
+    scripts/check first-run [--before COMMIT] [--only before|head]
 
-Each command runs in a fresh export of its commit, with an empty target directory and with the crates already
-downloaded. `cargo run --release -- server` is timed until the server listens, and `cargo test --workspace` until
-it ends. The release binaries, the logs and Cargo's timing reports stay in target/checks/first-run.
+Each commit runs the commands of its own README in a fresh clone, with the crates already downloaded. The server's
+command is timed until the server is ready, and the README's curl lines must then work. `cargo test --workspace` follows
+in the same target directory, and is timed until it ends. The servers' binaries, the logs and Cargo's timing reports stay
+in target/checks/first-run.
 
 It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --before replaces the last
-release. --only measures one commit, and compares it with the saved result of the other. --command measures one
-command. Where the machine's speed drifts, start both `--only` runs at once, and compare their CPU times.
+release. --only measures one commit, and compares it with the saved result of the other. Where the machine's speed
+drifts, start both `--only` runs at once, and compare their CPU times.
 """
 
 import argparse
 import json
 import os
+import re
 import resource
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -30,11 +30,6 @@ from process import ScriptError
 from release import RELEASE
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMANDS = {
-    "run": ["cargo", "run", "--timings", "--release", "--", "server"],
-    "test": ["cargo", "test", "--timings", "--workspace", "--no-fail-fast"],
-}
-MASTER_PORT = 9333
 TIME_LIMIT_S = 7200
 POLL_INTERVAL_S = 0.2
 
@@ -44,6 +39,9 @@ class Cost:
     wall_s: float
     cpu_s: float
     succeeded: bool
+
+    def __add__(self, other: "Cost") -> "Cost":
+        return Cost(self.wall_s + other.wall_s, self.cpu_s + other.cpu_s, self.succeeded and other.succeeded)
 
 
 def resolve(revision: str) -> str:
@@ -57,9 +55,22 @@ def export(commit: str, tree: Path) -> None:
     subprocess.run(["cargo", "fetch", "--quiet", "--locked"], cwd=tree, check=True)
 
 
-def is_listening() -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", MASTER_PORT)) == 0
+def readme_block(tree: Path, containing: str) -> str:
+    """The first `sh` block of the README with this text."""
+    for block in re.findall(r"```sh\n(.*?)```", (tree / "README.md").read_text(), re.DOTALL):
+        if containing in block:
+            return str(block)
+    raise ScriptError(f"the README of {tree.name} has no commands with {containing!r}")
+
+
+def readme_cargo_command(tree: Path, subcommand: str, *flags: str) -> list[str]:
+    arguments = readme_block(tree, f"cargo {subcommand}").split()[2:]
+    return ["cargo", subcommand, "--timings", *flags, *arguments]
+
+
+def curl_lines_work(tree: Path) -> bool:
+    script = readme_block(tree, "/submit")
+    return subprocess.run(["sh", "-euc", script], cwd=tree, stdout=subprocess.DEVNULL, check=False).returncode == 0
 
 
 def children_cpu_s() -> float:
@@ -67,9 +78,8 @@ def children_cpu_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def measure(command: list[str], tree: Path, log: Path, is_ready: Callable[[], bool] | None = None) -> Cost:
-    """Runs `command` from an empty target directory until it ends, or until `is_ready`."""
-    shutil.rmtree(tree / "target", ignore_errors=True)
+def measure(command: list[str], tree: Path, log: Path, is_server: bool = False) -> Cost:
+    """Runs `command` until it ends. A server runs until it is ready, and has served the README's curl lines."""
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
     environment |= {"CARGO_NET_OFFLINE": "true", "XDG_DATA_HOME": str(tree.with_suffix(".data"))}
     started, cpu_before = time.monotonic(), children_cpu_s()
@@ -78,12 +88,12 @@ def measure(command: list[str], tree: Path, log: Path, is_ready: Callable[[], bo
             command, cwd=tree, env=environment, stdout=output, stderr=output, start_new_session=True
         )
     try:
-        while child.poll() is None and not (is_ready and is_ready()):
+        while child.poll() is None and not (is_server and "ready" in log.read_text().splitlines()):
             if time.monotonic() - started > TIME_LIMIT_S:
                 raise ScriptError(f"{' '.join(command)} took over {TIME_LIMIT_S} s: see {log}")
             time.sleep(POLL_INTERVAL_S)
         wall_s = time.monotonic() - started
-        succeeded = child.poll() is None if is_ready else child.returncode == 0
+        succeeded = child.poll() is None and curl_lines_work(tree) if is_server else child.returncode == 0
     finally:
         if child.poll() is None:
             os.killpg(child.pid, signal.SIGTERM)
@@ -92,12 +102,15 @@ def measure(command: list[str], tree: Path, log: Path, is_ready: Callable[[], bo
     return Cost(wall_s, children_cpu_s() - cpu_before, succeeded)
 
 
-def measure_command(command: str, tree: Path, results: Path) -> None:
+def measure_commit(tree: Path, results: Path) -> None:
     results.mkdir(exist_ok=True)
-    cost = measure(COMMANDS[command], tree, results / f"{command}.log", is_listening if command == "run" else None)
-    if command == "run":
-        shutil.copy(tree / "target/release/dulse", results / "dulse")
-    (results / f"{command}.json").write_text(json.dumps(asdict(cost)))
+    run = readme_cargo_command(tree, "run")
+    costs = {"run": measure(run, tree, results / "run.log", is_server=True)}
+    shutil.copy(tree / "target" / ("release" if "--release" in run else "debug") / "dulse", results / "dulse")
+    costs["test"] = measure(readme_cargo_command(tree, "test", "--no-fail-fast"), tree, results / "test.log")
+    costs["both"] = costs["run"] + costs["test"]
+    for command, cost in costs.items():
+        (results / f"{command}.json").write_text(json.dumps(asdict(cost)))
 
 
 def report(cache: Path, commits: dict[str, str], command: str) -> bool:
@@ -105,7 +118,7 @@ def report(cache: Path, commits: dict[str, str], command: str) -> bool:
     saved = {name: cache / commit / f"{command}.json" for name, commit in commits.items()}
     costs = {name: Cost(**json.loads(path.read_text())) for name, path in saved.items() if path.exists()}
     for name, cost in costs.items():
-        outcome = "" if cost.succeeded else f"  FAILED: see {cache / commits[name] / command}.log"
+        outcome = "" if cost.succeeded else f"  FAILED: see the logs in {cache / commits[name]}"
         print(f"{command:5}{commits[name]:9}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
     if costs.keys() == commits.keys():
         head, before = costs["head"], costs["before"]
@@ -116,23 +129,19 @@ def report(cache: Path, commits: dict[str, str], command: str) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--before", default=RELEASE)
-    # `release` is an older name of `before`.
-    parser.add_argument("--only", choices=("before", "release", "head"))
-    parser.add_argument("--command", choices=COMMANDS)
+    parser.add_argument("--only", choices=("before", "head"))
     options = parser.parse_args()
     commits = {"before": resolve(options.before), "head": resolve("HEAD")}
-    measured = [commits.get(options.only, commits["before"])] if options.only else list(dict.fromkeys(commits.values()))
-    commands = [options.command] if options.command else list(COMMANDS)
+    measured = [commits[options.only]] if options.only else list(dict.fromkeys(commits.values()))
     scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
     for commit in measured:
         export(commit, scratch / commit)
     # The server takes its default ports.
     isolate(scratch)
     for commit in measured:
-        for command in commands:
-            measure_command(command, scratch / commit, cache / commit)
+        measure_commit(scratch / commit, cache / commit)
         shutil.rmtree(scratch / commit)
-    succeeded = [report(cache, commits, command) for command in commands]
+    succeeded = [report(cache, commits, command) for command in ("run", "test", "both")]
     sys.exit(0 if all(succeeded) else 1)
 
 
