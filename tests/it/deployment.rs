@@ -3,8 +3,8 @@
 mod addresses;
 mod declarations;
 mod defaults;
-mod minio;
-mod minio_data;
+pub mod minio;
+pub mod minio_data;
 mod rolling_restart;
 mod settings;
 mod uploads;

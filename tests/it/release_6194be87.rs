@@ -3,7 +3,6 @@
 //!
 //! `tests/fixtures/write_clusters.py` packs each store with the responses of the release.
 
-mod identities;
 #[cfg(target_os = "linux")]
 mod rival;
 
@@ -11,11 +10,11 @@ use std::fs;
 
 use serde_json::Value;
 
-use self::identities::Identities;
 use crate::{
-    harness::{Server, ServerBuilder, eventually},
-    release_stores::{Expected, LIMIT, Unpacked, ask, upgrade::verify_upgrade},
-    s3_postgres::{NO_URL, URL},
+    harness::Server,
+    release_stores::{
+        Expected, Unpacked, await_finding, identities::Identities, upgrade::verify_upgrade,
+    },
 };
 
 const RELEASE: &str = "6194be87";
@@ -65,32 +64,16 @@ fn a_mirror_is_restored_and_promoted_without_its_deleted_volumes() {
         unpacked.expected::<Identities>().verify(&unpacked, &server);
     };
 
-    let server = new_server(&unpacked).start();
+    let server = unpacked.new_server().start();
     let restore = ["cluster", "restore", "mirror", "--replication=000"];
     let restored = unpacked.admin(&server.master_address(), &restore);
     assert!(restored.status.success(), "{restored:?}");
     verify(server);
-    verify(new_server(&unpacked).dir(unpacked.path().join("mirror")).start());
+    verify(unpacked.new_server().dir(unpacked.path().join("mirror")).start());
 }
 
 fn upgrade(name: &str) {
     let unpacked = Unpacked::new(RELEASE, name);
     let identities: Identities = unpacked.expected();
     verify_upgrade(&unpacked, RELEASE_LEVEL, |server| identities.verify(&unpacked, server));
-}
-
-/// The server of a new cluster, with the store's secrets.
-fn new_server(unpacked: &Unpacked) -> ServerBuilder {
-    let root = unpacked.path().display();
-    Server::builder()
-        .env(URL, NO_URL)
-        .flag(format!("--s3-key-file={root}/master.keys"))
-        .flag(format!("--cluster-secret-file={root}/cluster.secret"))
-}
-
-fn await_finding(master: &Server, code: &str, host: &str) {
-    let is_it = |it: &Value| it["code"] == code && it["sentence"].to_string().contains(host);
-    eventually(&format!("{code} names {host}"), LIMIT, || {
-        ask(master, "/cluster/health")["findings"].as_array()?.iter().any(is_it).then_some(())
-    });
 }

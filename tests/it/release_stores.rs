@@ -1,6 +1,7 @@
 //! Runs a store that `tests/fixtures/write_clusters.py` packed, and compares it with the responses of the
 //! release that wrote it.
 
+pub mod identities;
 pub mod upgrade;
 
 use std::{
@@ -8,7 +9,8 @@ use std::{
     fs,
     path::Path,
     process::{Command, Output},
-    thread::sleep,
+    sync::{LazyLock, OnceLock},
+    thread::{available_parallelism, sleep},
     time::Duration,
 };
 
@@ -17,11 +19,12 @@ use reqwest::Method;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
-    http::{Answer, attempt, get, send},
-    masters::{ready, submit},
+    http::{Answer, attempt, get, runtime, send},
+    masters::submit,
     s3_client::{Caller, xml_content},
     s3_postgres::{NO_URL, URL},
     test_database::{new_schema, sql},
@@ -32,6 +35,12 @@ pub const LIMIT: Duration = Duration::from_secs(90);
 pub const WATCH: Duration = Duration::from_secs(3);
 /// On a busy machine, a server that starts late must not count as lost.
 const REPAIR_DELAY: &str = "--repair-delay=10m";
+
+/// The tests of all releases begin together. If too many stores run at once, their heartbeats time out.
+static RUNNING_STORES: LazyLock<Semaphore> = LazyLock::new(|| {
+    let cores = available_parallelism().map_or(1, usize::from);
+    Semaphore::new((cores / 2).max(2))
+});
 
 #[derive(Deserialize)]
 pub struct Expected {
@@ -49,7 +58,7 @@ pub struct Expected {
 
 /// An S3 request without a body, and its response.
 #[derive(Deserialize)]
-struct Exchange {
+pub struct Exchange {
     /// None for an anonymous request.
     user: Option<String>,
     method: String,
@@ -76,6 +85,8 @@ pub struct Unpacked {
     catalog_url: String,
     /// The masters have stored their addresses, so only one copy of a store can run on a machine.
     _lock: fs::File,
+    /// Of [`RUNNING_STORES`], from the store's first start.
+    permit: OnceLock<SemaphorePermit<'static>>,
 }
 
 impl Unpacked {
@@ -98,7 +109,7 @@ impl Unpacked {
             catalog_url = new_schema();
             sql(&catalog_url, &format!("\\include '{}'", dump.display()));
         }
-        Self { dir, catalog_url, _lock: lock }
+        Self { dir, catalog_url, _lock: lock, permit: OnceLock::new() }
     }
 
     pub fn path(&self) -> &Path {
@@ -111,9 +122,10 @@ impl Unpacked {
 
     /// Starts the store's processes with the arguments that they had under the release.
     pub fn start(&self, commands: &[Vec<String>]) -> Vec<Server> {
+        self.permit.get_or_init(|| runtime().block_on(RUNNING_STORES.acquire()).unwrap());
         let spawn =
             |arguments: &Vec<String>| self.builder(arguments).env(URL, &self.catalog_url).spawn();
-        ready(commands.iter().map(spawn).collect())
+        all_ready(commands.iter().map(spawn).collect())
     }
 
     /// A process whose paths are relative to the archive's root.
@@ -126,6 +138,15 @@ impl Unpacked {
         let in_root = ["env", "-C", self.path().to_str().unwrap()];
         let server = server.no_dir().default_ports().run_by(&in_root);
         arguments[1..].iter().fold(server, ServerBuilder::flag)
+    }
+
+    /// The server of a new cluster, with the store's secrets.
+    pub fn new_server(&self) -> ServerBuilder {
+        let root = self.path().display();
+        Server::builder()
+            .env(URL, NO_URL)
+            .flag(format!("--s3-key-file={root}/master.keys"))
+            .flag(format!("--cluster-secret-file={root}/cluster.secret"))
     }
 
     /// Runs a command in the archive's root.
@@ -148,12 +169,18 @@ impl Unpacked {
         assert_eq!(feature_level(master), u64::from(FeatureLevel::HIGHEST.0));
     }
 
-    /// The output of a command that has to succeed.
+    /// Runs a command that has to succeed, and returns its output.
     #[track_caller]
-    pub fn json_lines(&self, master: &str, words: &[&str]) -> Vec<Value> {
+    pub fn succeed(&self, master: &str, words: &[&str]) -> String {
         let output = self.admin(master, words);
         assert!(output.status.success(), "{words:?}: {output:?}");
-        let text = String::from_utf8(output.stdout).unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The rows that a command prints with `--json`.
+    #[track_caller]
+    pub fn json_lines(&self, master: &str, words: &[&str]) -> Vec<Value> {
+        let text = self.succeed(master, words);
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 }
@@ -183,7 +210,14 @@ pub fn assert_same_rows(found: &[Value], stored: &[Value]) {
 pub fn crash(mut servers: Vec<Server>) -> Vec<Server> {
     servers.iter_mut().for_each(|server| server.kill9());
     servers.iter_mut().for_each(|server| server.spawn());
-    ready(servers)
+    all_ready(servers)
+}
+
+/// On a busy machine, a store with many volumes and masters takes longer than the harness allows a new server.
+fn all_ready(servers: Vec<Server>) -> Vec<Server> {
+    let is_ready = |server: &Server| server.stdout().lines().any(|line| line == "ready");
+    eventually("the servers are ready", LIMIT, || servers.iter().all(is_ready).then_some(()));
+    servers
 }
 
 pub fn ask(server: &Server, path: &str) -> Value {
@@ -192,6 +226,14 @@ pub fn ask(server: &Server, path: &str) -> Value {
 
 pub fn feature_level(server: &Server) -> u64 {
     ask(server, "/cluster/health")["feature_level"].as_u64().unwrap()
+}
+
+/// Waits for a finding that has this code, and whose sentence contains `text`.
+pub fn await_finding(master: &Server, code: &str, text: &str) {
+    let is_it = |it: &Value| it["code"] == code && it["sentence"].to_string().contains(text);
+    eventually(&format!("{code} says {text}"), LIMIT, || {
+        ask(master, "/cluster/health")["findings"].as_array()?.iter().any(is_it).then_some(())
+    });
 }
 
 /// Sends a request to a volume server that has the fid, until the response is definite.
@@ -259,13 +301,18 @@ pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
 
 impl Expected {
     pub fn verify(&self, server: &Server) {
-        let found = placements(server);
-        for (id, placement) in &self.volumes {
-            // The masters delete a coded volume without live files.
-            if placement.code.is_none() || !self.is_emptied(*id) {
-                assert_eq!(found.get(id), Some(placement), "volume {id}");
+        // The masters delete a coded volume without live files.
+        let mut kept: Vec<_> = self.volumes.iter().collect();
+        kept.retain(|(id, placement)| placement.code.is_none() || !self.is_emptied(**id));
+        // A lookup omits a server whose heartbeat is late, but a volume that has moved stays different.
+        eventually("every volume is in its place", LIMIT, || {
+            let found = placements(server);
+            let moved = kept.iter().find(|(id, placement)| found.get(*id) != Some(*placement));
+            if let Some((id, placement)) = moved {
+                println!("volume {id} should be {placement:?}, and is {:?}", found.get(*id));
             }
-        }
+            moved.is_none().then_some(())
+        });
         self.verify_data(server);
     }
 
@@ -274,7 +321,8 @@ impl Expected {
             let answer = send_to_fid(server, &Method::GET, fid);
             assert_eq!(&(answer.status != 404).then(|| answer.text()), content, "{fid}");
         }
-        self.exchanges.iter().for_each(|exchange| exchange.verify(server, &self.keys));
+        let s3_url = server.s3_url();
+        self.exchanges.iter().for_each(|exchange| exchange.verify(&s3_url, &self.keys));
     }
 
     /// Whether the volume had files by fid, and all of them are deleted.
@@ -325,7 +373,7 @@ impl Expected {
 }
 
 impl Exchange {
-    fn verify(&self, server: &Server, keys: &BTreeMap<String, Value>) {
+    pub fn verify(&self, s3_url: &str, keys: &BTreeMap<String, Value>) {
         let Self { user, method, target, .. } = self;
         let what = format!("{method} {target} by {user:?}");
         let method: Method = method.parse().unwrap();
@@ -334,9 +382,9 @@ impl Exchange {
         let answer = eventually(&what, LIMIT, || {
             let answer = match user {
                 Some(user) => {
-                    Caller::new(server, &keys[user]).send(method.clone(), target, &headers, vec![])
+                    Caller::at(s3_url, &keys[user]).send(method.clone(), target, &headers, vec![])
                 }
-                None => send(method.clone(), &(server.s3_url() + target), &headers, vec![]),
+                None => send(method.clone(), &format!("{s3_url}{target}"), &headers, vec![]),
             };
             (answer.status != 503).then_some(answer)
         });

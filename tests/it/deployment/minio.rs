@@ -40,7 +40,7 @@ pub(super) fn refusal(words: &[&str], variables: &[(&str, &str)]) -> String {
     minio.stderr()
 }
 
-pub(super) fn url(minio: &Process, name: &str) -> String {
+pub fn url(minio: &Process, name: &str) -> String {
     let stdout = minio.stdout();
     let line = stdout.lines().find(|line| line.starts_with(name)).unwrap();
     line.split_whitespace().find(|word| word.contains("://")).unwrap().to_owned()

@@ -26,7 +26,7 @@ use crate::{
 };
 
 const VARIABLE: &str = "DULSE_IMPORT_MINIO";
-const ALLOWED: (&str, &str) = (VARIABLE, "true");
+pub const ALLOWED: (&str, &str) = (VARIABLE, "true");
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 fn fixture(name: &str) -> PathBuf {
@@ -89,11 +89,11 @@ fn minio(words: &[&str], variables: &[(&str, &str)]) -> Process {
     minio::minio(words, &with_webhook(variables))
 }
 
-fn started(words: &[&str], variables: &[(&str, &str)]) -> Process {
+pub fn started(words: &[&str], variables: &[(&str, &str)]) -> Process {
     minio::started(words, &with_webhook(variables))
 }
 
-fn root(server: &Process) -> Caller {
+pub fn root(server: &Process) -> Caller {
     caller(server, "minioadmin", "minioadmin")
 }
 
@@ -109,7 +109,7 @@ fn acceptance(log: &str) -> &str {
     log.rsplit_once(&format!("{VARIABLE}=")).unwrap().1.lines().next().unwrap()
 }
 
-fn assert_serves_what_minio_did(caller: &Caller) {
+pub fn assert_serves_what_minio_did(caller: &Caller) {
     let served: Value =
         serde_json::from_slice(&fs::read(fixture("minio-1.json")).unwrap()).unwrap();
     assert_eq!(json!(elements(&caller.get("/").text(), "Name")), served["buckets"]);

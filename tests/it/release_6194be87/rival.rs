@@ -8,12 +8,13 @@ use std::{collections::BTreeMap, fs, path::PathBuf, thread::sleep};
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::{RELEASE, RELEASE_LEVEL, await_finding};
+use super::{RELEASE, RELEASE_LEVEL};
 use crate::{
     harness::{Server, ServerBuilder, eventually},
     http::get,
     release_stores::{
-        LIMIT, Unpacked, WATCH, ask, feature_level, is_healthy_for_its_age, send_to_fid,
+        LIMIT, Unpacked, WATCH, ask, await_finding, feature_level, is_healthy_for_its_age,
+        send_to_fid,
     },
     s3_postgres::{NO_URL, URL},
 };

@@ -20,6 +20,9 @@ use crate::{
 /// Fields of `dulse s3 target list --json` that depend on the time.
 const VOLATILE_FIELDS: [&str; 4] = ["last_scan_age_secs", "lag_secs", "failures", "last_error"];
 
+/// The objects that are stored before and after the upgrade is finalized.
+pub const WRITES: [&str; 2] = ["before", "after"];
+
 /// What `expected.json` has beside the fields of [`Expected`].
 #[derive(Deserialize)]
 struct Features {
@@ -36,8 +39,13 @@ struct Features {
 
 /// Verifies a store before the upgrade is finalized, afterwards, and after a crash. Then resumes its work.
 ///
-/// `verify_more` checks what only this release has stored, at the first level and at the last.
-pub fn verify_upgrade(unpacked: &Unpacked, release_level: u64, verify_more: impl Fn(&Server)) {
+/// `verify_more` checks what only this release has stored, at the first level and at the last. Returns what
+/// the store's mirror then has, which includes the objects in [`WRITES`].
+pub fn verify_upgrade(
+    unpacked: &Unpacked,
+    release_level: u64,
+    verify_more: impl Fn(&Server),
+) -> Expected {
     let (mut expected, features): (Expected, Features) = (unpacked.expected(), unpacked.expected());
     let remote = unpacked.builder(&features.remote_command).env(URL, NO_URL).start();
     let servers = unpacked.start(&expected.commands);
@@ -53,10 +61,10 @@ pub fn verify_upgrade(unpacked: &Unpacked, release_level: u64, verify_more: impl
     assert_eq!(ask(&servers[0], "/cluster/health")["mirrors"][0]["name"], "standby");
     assert_eq!(feature_level(&servers[0]), release_level);
     verify_more(&servers[0]);
-    expected.write(&servers[0], "before");
+    expected.write(&servers[0], WRITES[0]);
 
     unpacked.finalize(&servers[0]);
-    expected.write(&servers[0], "after");
+    expected.write(&servers[0], WRITES[1]);
     succeeds(&["cluster", "mirror", "mirror", "--name=standby", "--once"]);
     succeeds(&["cluster", "verify-backup", "mirror"]);
     sleep(WATCH);
@@ -64,7 +72,7 @@ pub fn verify_upgrade(unpacked: &Unpacked, release_level: u64, verify_more: impl
 
     let servers = crash(servers);
     expected.verify(&servers[0]);
-    expected.verify_writes(&servers[0], &["before", "after"]);
+    expected.verify_writes(&servers[0], &WRITES);
     expected.verify_catalog(unpacked, &master);
     features.verify_targets(unpacked, &master);
     verify_more(&servers[0]);
@@ -77,6 +85,7 @@ pub fn verify_upgrade(unpacked: &Unpacked, release_level: u64, verify_more: impl
     features.await_replication(&remote);
     succeeds(&["s3", "replication", "check", "replicated"]);
     features.read_beside_a_corrupt_block(unpacked, &servers[0], &expected);
+    expected
 }
 
 impl Features {

@@ -7,10 +7,10 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::{Unpacked, assert_same_rows};
 use crate::{
     harness::Server,
     http::{Answer, send},
-    release_stores::{Unpacked, assert_same_rows},
     s3_client::{Caller, element},
 };
 
@@ -20,18 +20,20 @@ const OBJECTS: [&str; 3] =
     ["/photos/replicated/sse-s3", "/photos/replicated/sse-kms", "/encrypted/coded"];
 
 #[derive(Deserialize)]
-pub(super) struct Identities {
+pub struct Identities {
     /// The lines of `dulse s3 KIND list --json`, by kind.
     #[serde(rename = "identities")]
     listings: BTreeMap<String, Vec<Value>>,
-    /// From the stored provider. Its claims name the group `viewers`.
+    /// From the stored provider. Its claims lead to the group `viewers`.
     identity_token: String,
+    /// From the same provider, since level 5. Its claims name the policy `read-photos`.
+    policy_token: Option<String>,
     /// By user.
     keys: BTreeMap<String, Value>,
 }
 
 impl Identities {
-    pub(super) fn verify(&self, unpacked: &Unpacked, server: &Server) {
+    pub fn verify(&self, unpacked: &Unpacked, server: &Server) {
         for (kind, stored) in &self.listings {
             let list = ["s3", kind, "list", "--json"];
             assert_same_rows(&unpacked.json_lines(&server.master_address(), &list), stored);
@@ -44,13 +46,17 @@ impl Identities {
         assert_eq!(read_statuses(server, &assume_as("member")), [200; 3]);
         assert_eq!(assume_as("app").status, 403);
 
-        let sign_in_to = |role: &str| {
+        let sign_in_to = |role: &str, token: &str| {
             let form = sts_form("AssumeRoleWithWebIdentity", role);
-            let form = format!("{form}&WebIdentityToken={}", self.identity_token);
+            let form = format!("{form}&WebIdentityToken={token}");
             send(Method::POST, &server.s3_url(), &FORM, form.into())
         };
-        assert_eq!(read_statuses(server, &sign_in_to("staff")), [200, 403, 403]);
-        assert_eq!(sign_in_to("auditor").status, 403);
+        let staff = sign_in_to("staff", &self.identity_token);
+        assert_eq!(read_statuses(server, &staff), [200, 403, 403]);
+        assert_eq!(sign_in_to("auditor", &self.identity_token).status, 403);
+        if let Some(token) = &self.policy_token {
+            assert_eq!(read_statuses(server, &sign_in_to("by-claim", token)), [200, 200, 403]);
+        }
     }
 }
 

@@ -1,0 +1,76 @@
+//! Data that the release 26a5cf9d wrote at feature level 5 opens whole, and no upgrade step moves a volume.
+//!
+//! `tests/fixtures/write_clusters.py` packs each store with the responses of the release. Its mirror has backup
+//! format 5, with two increments of the catalog.
+
+mod imported;
+#[cfg(target_os = "linux")]
+mod marks;
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::release_stores::{
+    Expected, Unpacked,
+    identities::Identities,
+    upgrade::{WRITES, verify_upgrade},
+};
+
+const RELEASE: &str = "26a5cf9d";
+const RELEASE_LEVEL: u64 = 5;
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_server_with_several_disks_opens_whole_and_continues_its_mirror() {
+    upgrade(&Unpacked::new(RELEASE, "several-disks"));
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
+fn a_cluster_opens_whole_and_continues_its_mirror() {
+    upgrade(&Unpacked::new(RELEASE, "cluster"));
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn an_s3_catalog_of_schema_3_opens_whole_and_continues_its_mirror() {
+    let unpacked = Unpacked::new(RELEASE, "postgres");
+    let dump = fs::read_to_string(unpacked.path().join("catalog.sql")).unwrap();
+    assert!(dump.contains("INSERT INTO dulse_schema VALUES (3);"));
+    upgrade(&unpacked);
+}
+
+#[test]
+fn a_mirror_is_intact_and_is_restored_with_its_increments() {
+    let unpacked = Unpacked::new(RELEASE, "several-disks");
+    let manifest = mirror_manifest(&unpacked);
+    assert_eq!(manifest["format"], 5);
+    assert_eq!(manifest["backup"]["increments"]["catalog"].as_array().unwrap().len(), 2);
+    unpacked.succeed("", &["cluster", "verify-backup", "mirror"]);
+
+    let server = unpacked.new_server().start();
+    let restore = ["cluster", "restore", "mirror", "--replication=000"];
+    unpacked.succeed(&server.master_address(), &restore);
+    unpacked.expected::<Expected>().verify_data(&server);
+    unpacked.expected::<Identities>().verify(&unpacked, &server);
+}
+
+/// The upgrade includes a round of the mirror, which is promoted afterwards.
+fn upgrade(unpacked: &Unpacked) {
+    let identities: Identities = unpacked.expected();
+    let before = mirror_manifest(unpacked)["backup"].take();
+    let mirrored =
+        verify_upgrade(unpacked, RELEASE_LEVEL, |server| identities.verify(unpacked, server));
+
+    let after = mirror_manifest(unpacked)["backup"].take();
+    assert_ne!(after["increments"]["catalog"], before["increments"]["catalog"]);
+    assert_eq!(after["catalog"]["file"], before["catalog"]["file"], "the catalog was copied anew");
+    let promoted = unpacked.new_server().dir(unpacked.path().join("mirror")).start();
+    mirrored.verify_data(&promoted);
+    mirrored.verify_writes(&promoted, &WRITES);
+}
+
+fn mirror_manifest(unpacked: &Unpacked) -> Value {
+    serde_json::from_slice(&fs::read(unpacked.path().join("mirror/backup.json")).unwrap()).unwrap()
+}
