@@ -9,10 +9,10 @@ made once. The first two scenarios are the default:
     spread          Three servers and a volume server, each on its own machine.
     mixed           Three servers, three volume servers and two standalone gateways, with --objects and a sample of all
                     S3 features. Some volumes have a single replica, some a narrower erasure code than six servers
-                    allow, and one server is empty. An old binary of a lower feature level must be refused
-                    afterwards.
+                    allow, and one server is empty. Afterwards, an old binary of a lower feature level must be refused.
+                    One of the same level must still work: as a gateway, and on a server that is rolled back.
     shared-machine  The old binary has put both replicas of some volumes on the first machine. The final verdict and
-                    findings are only printed. It needs a release before 0.1.1, since later ones move them apart.
+                    findings are only printed. It needs a release before 6194be87, since later ones move them apart.
 
 Exit 1 if anything acknowledged is lost or changed, if the cluster is not healthy after a step, or if a volume moves or
 changes its replication or code, until --watch seconds after the last step.

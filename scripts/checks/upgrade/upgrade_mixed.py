@@ -187,6 +187,19 @@ class MixedUpgrade(Upgrade):
         if self.raises_level:
             require_gateway_refused(self.cluster, self.forgotten)
             require_servers_refused(self.cluster, self.cluster.first_binary)
+        else:
+            compare(self.forgotten, self.sample, self.expected)
+            self._roll_back_and_forward(self.cluster.servers[0])
+
+    def _roll_back_and_forward(self, server: Dulse) -> None:
+        """A released level is frozen, so the old binary must read all that the new one has written at it."""
+        for name, binary in (("rollback", self.cluster.first_binary), ("second upgrade", self.new)):
+            self.begin(f"with the {name} of {server.name}")
+            server.binary = binary
+            self.restart(server)
+            self.cluster.make_leader(server)
+            compare(server, self.sample, self.expected)
+            s3_bulk.verify(server.s3, "bulk", self.options.objects, self.listing)
 
     def verify_placement(self) -> None:
         super().verify_placement()

@@ -53,17 +53,17 @@ class Upgrade:
     def _take_steps(self) -> None:
         old_level = self._health()["feature_level"]
         for host in self.upgraded_hosts():
-            self._begin(f"with the upgrade of {host.name}")
+            self.begin(f"with the upgrade of {host.name}")
             self.upgrade(host)
-        self._begin("after finalize-upgrade")
+        self.begin("after finalize-upgrade")
         self.finalize()
         if self._health()["feature_level"] > old_level:
             # Replicas and stubs that the old binary wrote must also pass a start at the new level.
             for host in self.volume_hosts():
-                self._begin(f"with the restart of {host.name} at the new level")
-                self._restart(host)
+                self.begin(f"with the restart of {host.name} at the new level")
+                self.restart(host)
         self.watch()
-        self._begin("after the load")
+        self.begin("after the load")
 
     def start(self) -> None:
         self.cluster.add("volume", "v1").launch()
@@ -82,7 +82,7 @@ class Upgrade:
 
     def upgrade(self, host: Dulse) -> None:
         host.binary = self.new
-        self._restart(host)
+        self.restart(host)
 
     def finalize(self) -> None:
         self.cluster.binary = self.new
@@ -120,13 +120,13 @@ class Upgrade:
 
         wait_until(f"requests succeed {self.disks.step}", has_progressed)
 
-    def _begin(self, step: str) -> None:
+    def begin(self, step: str) -> None:
         """Ends the previous step, once each load has made progress in the state that it left."""
         self.wait_for_progress()
         self.verify_placement()
         self.disks.step = step
 
-    def _restart(self, host: Dulse) -> None:
+    def restart(self, host: Dulse) -> None:
         with self.cluster.stopped(host):
             host.launch()
             if host.role != "s3":
