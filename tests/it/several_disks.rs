@@ -1,5 +1,5 @@
-//! `dulse server` with several directories. Renaming one stands for the loss of its disk; `scripts/check
-//! several-disks` destroys real file systems.
+//! `dulse server` with several directories. Renaming one stands for the loss of its disk; `disk_faults`
+//! destroys real file systems.
 
 use std::{
     fs,

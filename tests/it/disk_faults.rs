@@ -1,0 +1,7 @@
+//! Whole servers on real disks that are destroyed, fill up or are slow. No acknowledged file is lost.
+
+mod destroyed;
+mod ext4;
+mod files;
+mod full;
+mod slow;
