@@ -10,7 +10,7 @@ import sys
 from cargo_bench import build_bench
 from costs import record_cost
 from entry import run_check
-from launcher import attempt, output_of
+from launcher import run
 
 LIMIT_S = 3600
 COST_COLUMNS = ("Bytes a needle", "Lookup p50, ns", "Out of order, mean, ns", "Opened in, s", "Bytes a needle then")
@@ -18,10 +18,8 @@ RATE_COLUMN = "Inserts in order, M/s"
 
 
 def main() -> None:
-    done = attempt(build_bench("needle_map"), *sys.argv[1:], limit_s=LIMIT_S)
-    # The benchmark of 0.1.1 exits with 1 after a complete table, if a figure misses a fixed goal.
-    table, has_missed, _ = done.stdout.partition("\nMissed:")
-    print(table if has_missed else output_of(done))
+    table = run(build_bench("needle_map"), *sys.argv[1:], limit_s=LIMIT_S)
+    print(table)
     headings, *rows = (line.strip("| ").split(" | ") for line in table.splitlines() if line.startswith("| "))
     for row in rows:
         cells = dict(zip(headings, row, strict=True))

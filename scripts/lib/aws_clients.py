@@ -61,10 +61,6 @@ def policy_document(statements: Sequence[Statement]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"))
 
 
-def user_arn(name: str) -> str:
-    return f"arn:aws:iam::{ACCOUNT_ID}:user/{name}"
-
-
 def create_user(iam: Any, name: str) -> Credentials:
     """Creates a user without permissions, and an access key for it."""
     iam.create_user(UserName=name)

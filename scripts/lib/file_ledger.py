@@ -179,16 +179,9 @@ class Ledger:
     def stored(self) -> list[File]:
         return [file for file in self.files.copy() if file.state is State.STORED]
 
-    def stored_bytes(self) -> int:
-        return sum(file.size_bytes for file in self.stored())
-
     def upload(self, api: Api, size_bytes: int) -> File:
         body = random.randbytes(size_bytes)
-        return self.record(api, api.upload(body), body)
-
-    def record(self, api: Api, name: str, body: bytes) -> File:
-        """Notes an acknowledged upload."""
-        file = File(api, name, len(body), hashlib.sha256(body).digest())
+        file = File(api, api.upload(body), size_bytes, hashlib.sha256(body).digest())
         self.files.append(file)
         return file
 
@@ -229,9 +222,6 @@ class Ledger:
     def store(self, api: Api, sizes: Iterable[int]) -> None:
         """Uploads a file of each size, with retries."""
         _with_retries(partial(self.upload, api), sizes)
-
-    def delete_all(self, files: Iterable[File]) -> None:
-        _with_retries(self.delete, files)
 
 
 def _with_retries(action: Callable[[T], object], items: Iterable[T]) -> None:

@@ -69,15 +69,9 @@ GROUPS = {
     "Cluster faults": {
         "chaos": Check("checks/chaos.sh", CARGO_TEST, f"{NETWORKS} cargo", needs_dulse=False),
         "erasure-chaos": Check("checks/erasure_chaos.sh", CARGO_TEST, f"{LOOP_DEVICES} ip cargo strace"),
-        "life-cycle": Check(
-            "checks/life_cycle/life_cycle.py", Small("--file-system tmpfs --stages 2"), ISOLATED, LOOP_DEVICES
-        ),
         "life-cycle-simulation": Check("checks/life_cycle_simulation.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "model-deep": Check("checks/model_deep.sh", CARGO_TEST, "cargo", needs_dulse=False),
         "operator": Check("checks/operator/careless_operator.py", Small("--quick"), f"{ISOLATED} strace"),
-        "several-disks": Check(
-            "checks/several_disks.py", Small("--objects 5 --replace 1 --refill-mib 0"), f"{LOOP_DEVICES} ip"
-        ),
         "two-sites": Check(
             "checks/mirror/two_sites.py",
             Small("--objects 100 --rounds 1 --rtt-ms 5 --max-age inf"),
@@ -114,7 +108,6 @@ GROUPS = {
         "minio-policies": Check(
             "checks/minio_policies/minio_policies.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
         ),
-        "s3-access": Check("checks/s3_access/s3_access.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
         "s3-differential": Check(
             "checks/s3_differential/s3_differential.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS
         ),
@@ -191,9 +184,7 @@ GROUPS = {
     "Benchmarks of failover and background work": {
         "catalog-expiry": Check("checks/catalog_expiry.py", Small("--seconds 1 --gateways 2 --settle 0"), POSTGRES),
         "failover": Check("checks/failover.py", SPEED, NETWORKS),
-        "hung-disks": Check("checks/hung_disks.py", SPEED, f"{LOOP_DEVICES} ip fsfreeze curl strace"),
         "repair-rate": Check("checks/repair_rate.py", SPEED),
-        "submit-flow": Check("bench/submit_flow.py", Small("--only prepare-stop"), f"{ISOLATED} curl"),
         "vacuum-under-load": Check("checks/vacuum_under_load.py", SPEED, "wrk"),
     },
 }

@@ -63,12 +63,11 @@ class Series:
         if objects != (expected := self.objects + len(self._added) - deleted):
             raise ScriptError(f"the backup has {objects} objects, not {expected}")
 
-    def require_increments(self, are_expected: bool, when: str) -> None:
-        names = [path.name for path in backup_catalog.increments(self.directory)]
-        if bool(names) != are_expected:
-            raise ScriptError(f"{when}, the backup has {names or 'no increments'}")
+    def require_increments(self, when: str) -> None:
+        if not backup_catalog.increments(self.directory):
+            raise ScriptError(f"{when}, the backup has no increments")
         version = json.loads((self.directory / "backup.json").read_text())["format"]
-        if names and version != FORMAT_WITH_INCREMENTS:
+        if version != FORMAT_WITH_INCREMENTS:
             raise ScriptError(f"{when}, the backup has increments and format {version}")
 
     def require_restored(self, s3: S3) -> None:

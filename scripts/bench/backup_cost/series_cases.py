@@ -16,12 +16,11 @@ def check_upgrade(stores: FilledStores, backend: str) -> None:
         series.run("backup")
         # Only commands use it until the restart, at which a single server finalizes the upgrade by itself.
         store.server.binary = binary_of("current")
-        _continue(series, "while the server is of the last release", has_increments=False)
+        _continue(series, "while the server is of the last release")
         store.start_on(backend)
         store.finalize_upgrade()
-        _continue(series, "after the first run at the new level", has_increments=False)
-        _continue(series, "after the second run at the new level", has_increments=True)
-    print(f"{backend}: a series of the last release goes on, with a full copy and then an increment")
+        _continue(series, "after the upgrade")
+    print(f"{backend}: a series of the last release goes on with increments")
 
 
 def check_restore(stores: FilledStores, backend: str) -> None:
@@ -31,7 +30,7 @@ def check_restore(stores: FilledStores, backend: str) -> None:
         for command in COMMANDS:
             series.change()
             series.run(command)
-        series.require_increments(True, "after three runs")
+        series.require_increments("after three runs")
         series.verify()
         for destination in BACKENDS:
             with stores.temporary("current") as restored:
@@ -44,8 +43,8 @@ def check_restore(stores: FilledStores, backend: str) -> None:
             print(f"{backend}: a backup with increments restores into {destination}")
 
 
-def _continue(series: Series, when: str, has_increments: bool) -> None:
+def _continue(series: Series, when: str) -> None:
     series.change()
     series.run("backup")
-    series.require_increments(has_increments, when)
+    series.require_increments(when)
     series.verify()
