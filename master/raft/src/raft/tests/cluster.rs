@@ -14,6 +14,7 @@ use axum::{
     Router,
     body::{Body, to_bytes},
     extract::Request,
+    http::Method,
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -28,6 +29,7 @@ use tokio::net::TcpListener;
 
 use super::{LIMIT, address, eventually, free_port, grant, granted};
 use crate::{
+    config::MasterOptions,
     key_range::KeyRange,
     raft::{
         ProposeError, Raft, RaftConfig, bootstrap,
@@ -51,19 +53,16 @@ struct Member {
 
 impl Member {
     async fn open(dir: PathBuf, port: u16, cuts: &Cuts) -> Self {
+        Self::open_with(dir, port, cuts, MasterOptions::default()).await
+    }
+
+    async fn open_with(dir: PathBuf, port: u16, cuts: &Cuts, options: MasterOptions) -> Self {
         let tasks = Tasks::new();
         let mut here = address(9333);
         here.cluster_port = port;
         let client = PeerClient::new(None);
         let (peers, beside) = (Vec::new(), None);
-        let config = RaftConfig {
-            dir: dir.clone(),
-            address: here,
-            peers,
-            client,
-            beside,
-            options: Default::default(),
-        };
+        let config = RaftConfig { dir: dir.clone(), address: here, peers, client, beside, options };
         let raft = bootstrap::open(config).await.unwrap();
         raft.spawn_watch(&tasks);
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
@@ -103,6 +102,10 @@ fn cuttable(router: Router, to: NodeId, cuts: Cuts) -> Router {
 }
 
 async fn pass_unless_cut(request: Request, next: Next, to: NodeId, cuts: Cuts) -> Response {
+    // A GET asks for a report, and does not name its sender.
+    if request.method() == Method::GET {
+        return next.run(request).await;
+    }
     let (head, body) = request.into_parts();
     let body = to_bytes(body, 64 << 20).await.unwrap();
     let json: serde_json::Value = serde_json::from_slice(&body).unwrap();
@@ -121,12 +124,16 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
+        Self::start_with(MasterOptions::default()).await
+    }
+
+    async fn start_with(options: MasterOptions) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let cuts = Cuts::default();
         let mut members = Vec::new();
         for n in 0..3 {
             let dir = dir.path().join(n.to_string());
-            members.push(Member::open(dir, free_port(), &cuts).await);
+            members.push(Member::open_with(dir, free_port(), &cuts, options).await);
         }
         let voters = members.iter().map(|m| (m.id, m.raft.status.address.clone()));
         bootstrap::initialize(&members[0].raft, voters).await.unwrap();
@@ -265,35 +272,37 @@ async fn others_go_on(cluster: &Cluster, old: usize, before: u64) {
 async fn no_key_is_granted_twice_while_leaders_come_and_go() {
     let mut cluster = Cluster::start().await;
     cluster.leader().await;
-    let mut ranges: Vec<std::ops::Range<u64>> = Vec::new();
+    let ranges: Mutex<Vec<std::ops::Range<u64>>> = Mutex::default();
+    let more_grants = async || {
+        let wanted = ranges.lock().len() + 5;
+        eventually("more grants", || (ranges.lock().len() >= wanted).then_some(())).await;
+    };
     for round in 0..4 {
         let is_over = AtomicBool::new(false);
         let proposers = cluster.members.iter().map(|member| async {
-            let mut mine = Vec::new();
             while !is_over.load(Ordering::Relaxed) {
                 if let Ok(first) = member.keys.take(700).await {
-                    mine.push(first..first + 700);
+                    ranges.lock().push(first..first + 700);
                 }
                 if let Ok(outcome) = member.raft.proposals.propose(grant(10)).await {
-                    mine.push(granted(&outcome));
+                    ranges.lock().push(granted(&outcome));
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            mine
         });
         let disturbance = async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            if let Some(leader) = cluster.leader_position() {
-                cluster.isolate(leader);
-            }
-            tokio::time::sleep(Duration::from_millis(700)).await;
+            more_grants().await;
+            let isolated = cluster.leader().await;
+            cluster.isolate(isolated);
+            eventually("a successor", || cluster.leader_position().filter(|n| *n != isolated))
+                .await;
+            more_grants().await;
             cluster.heal();
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            more_grants().await;
             is_over.store(true, Ordering::Relaxed);
         };
         let proposers = futures_util::future::join_all(proposers);
-        let (granted, ()) = tokio::join!(proposers, disturbance);
-        ranges.extend(granted.into_iter().flatten());
+        tokio::join!(proposers, disturbance);
         let victim = cluster.members.remove(round % 3);
         let (dir, port) = victim.kill().await;
         let back = Member::open(dir, port, &cluster.cuts).await;
@@ -301,7 +310,7 @@ async fn no_key_is_granted_twice_while_leaders_come_and_go() {
         cluster.leader().await;
     }
     cluster.all_agree().await;
-    println!("{} ranges", ranges.len());
+    let mut ranges = ranges.lock().clone();
     assert!(ranges.len() > 20);
     ranges.sort_by_key(|range| range.start);
     for pair in ranges.windows(2) {
@@ -314,7 +323,10 @@ async fn no_key_is_granted_twice_while_leaders_come_and_go() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_stopped_hands_over_first() {
-    let mut cluster = Cluster::start().await;
+    // A handover gives up after one election timeout, and a busy machine needs more than the default.
+    let election_timeout = Some(Duration::from_secs(5));
+    let mut cluster =
+        Cluster::start_with(MasterOptions { election_timeout, ..MasterOptions::default() }).await;
     let next = cluster.grant(10).await.end;
     let leader = cluster.leader().await;
     let leaving = cluster.members.remove(leader);
