@@ -4,8 +4,8 @@
 
 Each commit runs the commands of its own README in a fresh clone, with the crates already downloaded. The server's
 command is timed until the server is ready, and the README's curl lines must then work. `cargo test --workspace` follows
-in the same target directory, and is timed until it ends. The servers' binaries, the logs and Cargo's timing reports stay
-in target/checks/first-run.
+in the same target directory, and is timed until it ends. The servers' binaries, the logs and Cargo's timing reports
+stay in target/checks/first-run.
 
 It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --before replaces the last
 release. --only measures one commit, and compares it with the saved result of the other. Where the machine's speed
