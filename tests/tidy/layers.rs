@@ -67,6 +67,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "master/core/src/",
         &[
+            "testing",
             "assembly",
             "gauges",
             "graphs",
@@ -87,6 +88,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "master/raft/src/",
         &[
+            "testing",
             "key_range",
             "cluster_log",
             "raft",
@@ -132,7 +134,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "error",
         ],
     ),
-    ("s3/store/src/", &["remote", "auth", "data", "metadata", "protocol", "error"]),
+    ("s3/store/src/", &["remote", "auth", "data", "metadata", "protocol", "error", "flaw"]),
     (
         "shared/src/",
         &[

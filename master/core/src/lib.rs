@@ -2,6 +2,7 @@
 //!
 //! The layers, top first. Each imports only those below it.
 //!
+//! - `testing`: fixtures for the tests, also those of the crates above.
 //! - `assembly`: builds the layers below, and starts their loops.
 //! - `gauges` and `graphs`: the metrics, and the history for the pages.
 //! - `http`: the routes for clients and servers, and the status as JSON.

@@ -2,6 +2,7 @@
 //!
 //! The layers, top first. Each imports only those below it.
 //!
+//! - `testing`: fixtures for the tests, also those of the crates above.
 //! - `key_range`: allocates needle keys from ranges that the log grants.
 //! - `cluster_log`: the log as the crates above see it.
 //! - `raft`: the replicated log, elections and membership.

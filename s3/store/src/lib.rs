@@ -8,6 +8,7 @@
 //! - `metadata`: objects as rows of the catalog, and their transactions.
 //! - `protocol`: the encodings that the server and the client share.
 //! - `error`: the errors of all layers.
+//! - `flaw`: defects that tests switch on.
 
 pub mod auth;
 pub mod data;
