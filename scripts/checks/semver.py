@@ -1,6 +1,6 @@
 """Compares the public Rust API of the library crates with that of the last release, using cargo-semver-checks.
 
-    scripts/check semver
+    scripts/check semver [--build-dir DIR]
 
 Additions pass. Exit 1 for a removed item, a new field or variant of an exhaustive type, or any other change that the
 tool rejects in a minor release. Version numbers have no effect: a step such as 0.1 to 0.2 permits no break either.
@@ -8,6 +8,7 @@ It does not compare the types of fields and parameters. Internal crates promise 
 where a released crate re-exports them.
 
 Needs the release's commit in the clone. Unless the pinned version of the tool is on PATH, the first run builds it.
+--build-dir names a target directory whose dependencies clippy has already checked. Its workspace crates are removed.
 """
 
 import argparse
@@ -64,7 +65,11 @@ def document(source: Path, build: Path, output: Path) -> None:
 
     The tool could do that itself, but would ignore Cargo.lock and [patch], and build each crate separately.
     """
-    env = os.environ | {"CARGO_INCREMENTAL": "0", "RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": RUSTDOC_FLAGS}
+    # Only rustdoc gets the variable that unlocks its JSON: build scripts watch it, so cargo would rebuild everything.
+    rustdoc = Path(os.environ["SCRATCH"], "rustdoc")
+    rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n')
+    rustdoc.chmod(0o755)
+    env = os.environ | {"CARGO_INCREMENTAL": "0", "RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": RUSTDOC_FLAGS}
     workspace = ["--quiet", "--locked", "--workspace", f"--manifest-path={source}/Cargo.toml", f"--target-dir={build}"]
     # Both trees share the dependencies' build. Cargo goes by modification times, and would take one tree's crates for
     # the other's.
@@ -81,7 +86,7 @@ def is_internal(crate: str) -> bool:
     return crate.startswith("dulse_") and crate not in RELEASED_CRATES
 
 
-def released_api(cache: Path, scratch: Path) -> Path:
+def released_api(cache: Path, scratch: Path, build: Path) -> Path:
     """The directory with the release's rustdoc JSON, whose format depends on the compiler."""
     settings = subprocess.check_output(["rustdoc", "--version"], cwd=ROOT) + RUSTDOC_FLAGS.encode()
     output = cache / f"{RELEASE}-{hashlib.sha256(settings).hexdigest()[:8]}"
@@ -91,7 +96,7 @@ def released_api(cache: Path, scratch: Path) -> Path:
         if subprocess.run(["git", "archive", f"--output={archive}", RELEASE], cwd=ROOT, check=False).returncode:
             raise ScriptError(f"cannot read commit {RELEASE}: run this in a clone with its full history")
         shutil.unpack_archive(archive, source)
-        document(source, cache / "build", output)
+        document(source, build, output)
     return output
 
 
@@ -106,14 +111,16 @@ def is_compatible(tool: str | Path, released: Path, current: Path) -> bool:
 
 
 def main() -> None:
-    argparse.ArgumentParser(description=__doc__).parse_args()
     cache, scratch = Path(os.environ["CHECK_CACHE"]), Path(os.environ["SCRATCH"])
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--build-dir", type=Path, default=cache / "build")
+    build = parser.parse_args().build_dir.resolve()
     tool = find_tool(cache, scratch)
-    released = released_api(cache, scratch)
+    released = released_api(cache, scratch, build)
     crates = [released / f"{crate}.json" for crate in RELEASED_CRATES]
     say("documenting the working tree")
     current = scratch / "current"
-    document(ROOT, cache / "build", current)
+    document(ROOT, build, current)
     broken = [crate.stem for crate in crates if not is_compatible(tool, crate, current / crate.name)]
     print(f"\n{len(crates)} crates compared with {RELEASE}; incompatible: {', '.join(broken) or 'none'}")
     sys.exit(1 if broken else 0)

@@ -88,7 +88,8 @@ fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_a
 }
 
 #[test]
-fn a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
+#[ignore = "scenario"]
+fn scenario_a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
     let server = Server::builder().start();
     let (mut needles, data) = (Needles::default(), body(1, 5000));
     let rotten = needles.put(&server, &data);

@@ -50,7 +50,8 @@ fn a_malformed_fid_is_a_400_that_says_so_for_every_verb() {
 }
 
 #[test]
-fn a_volume_that_does_not_exist_is_a_404_that_names_it() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_does_not_exist_is_a_404_that_names_it() {
     let (server, needles) = server_with_needle();
     for verb in [Method::GET, Method::PUT, Method::DELETE] {
         let url = format!("{}/4711,01637037d6", server.volume_url());
@@ -118,7 +119,8 @@ fn exhaustive_a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
 }
 
 #[test]
-fn a_body_of_unknown_length_is_cut_off_at_the_largest_needle() {
+#[ignore = "scenario"]
+fn scenario_a_body_of_unknown_length_is_cut_off_at_the_largest_needle() {
     let (server, needles) = server_with_needle();
     let target = assign(&server);
     let head = format!(

@@ -104,7 +104,8 @@ fn no_master() -> String {
 }
 
 #[test]
-fn the_fid_api_is_measured_and_only_existing_data_remains() {
+#[ignore = "scenario"]
+fn scenario_the_fid_api_is_measured_and_only_existing_data_remains() {
     let server = Server::builder().start();
     let mut existing = Needles::default();
     existing.put(&server, b"the only copy");
@@ -204,7 +205,8 @@ fn kept_objects_can_be_found_and_deleted() {
 }
 
 #[test]
-fn an_interrupted_run_deletes_what_it_wrote() {
+#[ignore = "scenario"]
+fn scenario_an_interrupted_run_deletes_what_it_wrote() {
     let server = Server::builder().start();
     let interrupt = |flags| {
         let mut process = start_long_run(&server, flags);

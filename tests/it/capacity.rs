@@ -198,7 +198,8 @@ fn exhaustive_full_disks_take_uploads_again_after_deletes_below_the_garbage_thre
 }
 
 #[test]
-fn a_full_volume_in_the_last_slot_takes_uploads_again_after_deletes() {
+#[ignore = "scenario"]
+fn scenario_a_full_volume_in_the_last_slot_takes_uploads_again_after_deletes() {
     let server = Server::builder().flag("--max-volumes=1").flag("--volume-size-limit=4MB").start();
     assert_deletes_make_space(&server, &mut Needles::default());
 }
@@ -230,7 +231,8 @@ fn exhaustive_a_full_disk_takes_s3_objects_again_after_some_were_deleted() {
 }
 
 #[test]
-fn uploads_to_assigned_fids_leave_the_reserve_of_every_replica() {
+#[ignore = "scenario"]
+fn scenario_uploads_to_assigned_fids_leave_the_reserve_of_every_replica() {
     let Some(cluster) = SmallDisks::start(&[32, 32], "30MB", "8MB") else { return };
     grow(&cluster.master, 1);
     let fid = try_assign(&cluster.master, "count=1000").ok().unwrap().fid;

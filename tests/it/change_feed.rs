@@ -209,7 +209,8 @@ fn a_directory_that_was_put_back_refuses_a_later_cursor() {
 }
 
 #[test]
-fn a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
+#[ignore = "scenario"]
+fn scenario_a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
     let (mut consumer, master) = (Consumer::new(), Server::builder().role(Role::Master).start());
     let servers = [(); 3].map(|()| master.volume_server().flag(consumer.token_flag()).start());
     let upload = |server: &Server, collection: usize| {
@@ -238,7 +239,8 @@ fn a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
 
 /// `DULSE_FEED_ROUNDS` makes it longer. Each round has a vacuum, and kills one of three volume servers.
 #[test]
-fn a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_fids() {
+#[ignore = "scenario"]
+fn scenario_a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_fids() {
     let rounds = std::env::var("DULSE_FEED_ROUNDS").map_or(3, |it| it.parse().unwrap());
     let (mut consumer, mut random) = (Consumer::new(), StdRng::seed_from_u64(rounds as u64));
     let master = Server::builder().role(Role::Master).flag("--default-replication=001");

@@ -65,7 +65,8 @@ fn logged(server: &Server, parts: &[&str]) {
 }
 
 #[test]
-fn members_of_a_cluster_with_a_secret_work_together() {
+#[ignore = "scenario"]
+fn scenario_members_of_a_cluster_with_a_secret_work_together() {
     let secrets = Secrets::new();
     let master = member(Role::Master, &secrets.ours).start();
     let mut volume = member(Role::Volume, &secrets.ours).master_of(&master).start();

@@ -77,7 +77,8 @@ fn noise(len: u32) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_put_is_got_and_gone_after_a_delete() {
+#[ignore = "scenario"]
+fn scenario_what_is_put_is_got_and_gone_after_a_delete() {
     let desk = Desk::new();
     for (name, content) in
         [("empty", vec![]), ("größe.txt", b"hello\n".to_vec()), ("big.bin", noise(3_000_000))]
@@ -111,7 +112,8 @@ fn put_prints_a_line_for_each_file_that_works_and_names_those_that_do_not() {
 }
 
 #[test]
-fn a_directory_is_put_whole_and_several_files_are_got_into_one() {
+#[ignore = "scenario"]
+fn scenario_a_directory_is_put_whole_and_several_files_are_got_into_one() {
     let desk = Desk::new();
     std::fs::create_dir_all(desk.scratch.path().join("tree/below")).unwrap();
     for n in 0..50 {
@@ -157,7 +159,8 @@ fn live_needles(server: &Server) -> i64 {
 }
 
 #[test]
-fn a_long_file_is_stored_in_chunks_and_leaves_none_of_them_behind() {
+#[ignore = "scenario"]
+fn scenario_a_long_file_is_stored_in_chunks_and_leaves_none_of_them_behind() {
     let desk = Desk::new();
     let content = noise(40_000_003);
     let fid = desk.put("long", &content);
@@ -172,7 +175,8 @@ fn a_long_file_is_stored_in_chunks_and_leaves_none_of_them_behind() {
 }
 
 #[test]
-fn an_upload_that_a_signal_ends_leaves_no_chunks() {
+#[ignore = "scenario"]
+fn scenario_an_upload_that_a_signal_ends_leaves_no_chunks() {
     let desk = Desk::new();
     let long = desk.scratch.path().join("long");
     std::fs::File::create(&long).unwrap().set_len(1 << 30).unwrap();
@@ -192,7 +196,8 @@ fn an_upload_that_a_signal_ends_leaves_no_chunks() {
 }
 
 #[test]
-fn with_keys_nobody_reads_or_writes_without_a_token_and_commands_have_theirs() {
+#[ignore = "scenario"]
+fn scenario_with_keys_nobody_reads_or_writes_without_a_token_and_commands_have_theirs() {
     let scratch = tempfile::tempdir().unwrap();
     let key = |name: &str| {
         let path = scratch.path().join(name);
@@ -265,7 +270,8 @@ fn collections_have_volumes_of_their_own_and_other_replications_are_refused() {
 }
 
 #[test]
-fn lookup_names_the_servers_of_a_volume() {
+#[ignore = "scenario"]
+fn scenario_lookup_names_the_servers_of_a_volume() {
     let desk = Desk::new();
     let fid = desk.put("a", b"x");
     let volume = fid.split(',').next().unwrap();

@@ -100,7 +100,8 @@ fn a_lost_copy_is_made_again_and_the_old_one_brings_nothing_back() {
 }
 
 #[test]
-fn a_server_that_was_away_for_a_moment_is_whole_again_at_once() {
+#[ignore = "scenario"]
+fn scenario_a_server_that_was_away_for_a_moment_is_whole_again_at_once() {
     let (master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     (0..40).for_each(|n| drop(needles.put(&master, format!("needle {n}").as_bytes())));
@@ -116,7 +117,8 @@ fn a_server_that_was_away_for_a_moment_is_whole_again_at_once() {
 }
 
 #[test]
-fn without_masters_known_needles_are_read_and_written() {
+#[ignore = "scenario"]
+fn scenario_without_masters_known_needles_are_read_and_written() {
     let (mut master, _servers) = cluster(2);
     let mut needles = Needles::default();
     let fid = needles.put(&master, b"first").fid;

@@ -55,7 +55,8 @@ fn a_killed_volume_server_is_noticed_at_once() {
 }
 
 #[test]
-fn a_volume_server_that_hangs_is_given_up_after_two_seconds_of_silence() {
+#[ignore = "scenario"]
+fn scenario_a_volume_server_that_hangs_is_given_up_after_two_seconds_of_silence() {
     let (_master, volume, lookup) = cluster();
     let took = noticed(&lookup, || volume.signal(Signal::STOP));
     println!("a volume server was stopped; its volumes were out of use after {took:?}");

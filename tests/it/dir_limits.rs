@@ -75,7 +75,8 @@ fn fill(master: &Server) -> Needles {
 }
 
 #[test]
-fn one_directory_fills_its_slots_and_the_other_goes_on() {
+#[ignore = "scenario"]
+fn scenario_one_directory_fills_its_slots_and_the_other_goes_on() {
     let scratch = tempfile::tempdir().unwrap();
     let master = master();
     let volume = on_two(&master, scratch.path()).flag("--max-volumes=5,1").start();
@@ -97,7 +98,8 @@ fn one_directory_fills_its_slots_and_the_other_goes_on() {
 }
 
 #[test]
-fn a_directory_that_has_to_leave_more_free_gets_nothing_and_the_other_everything() {
+#[ignore = "scenario"]
+fn scenario_a_directory_that_has_to_leave_more_free_gets_nothing_and_the_other_everything() {
     let scratch = tempfile::tempdir().unwrap();
     let master = master();
     let flags = ["--max-volumes=2", "--min-free-space=100%,0"];

@@ -39,7 +39,8 @@ fn has_state_set_aside(dir: &Path) -> bool {
 }
 
 #[test]
-fn disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_nor_its_roster() {
+#[ignore = "scenario"]
+fn scenario_disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_nor_its_roster() {
     let [dead, host, third] = [(); 3].map(|()| Disks::choose());
     let peers = [&dead, &host, &third].map(Disks::master_address).join(",");
     let machine =
@@ -86,7 +87,8 @@ fn disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_nor_its_ro
 }
 
 #[test]
-fn the_roster_keeps_its_released_format_until_the_upgrade_is_finalized() {
+#[ignore = "scenario"]
+fn scenario_the_roster_keeps_its_released_format_until_the_upgrade_is_finalized() {
     let disks = Disks::choose();
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/level-2.tar.gz");
     fs::create_dir(disks.dir(1)).unwrap();
@@ -140,7 +142,8 @@ fn exhaustive_a_server_waits_for_disks_that_are_all_mounted_late() {
 }
 
 #[test]
-fn every_role_waits_for_its_one_disk_but_not_for_a_directory_that_was_deleted() {
+#[ignore = "scenario"]
+fn scenario_every_role_waits_for_its_one_disk_but_not_for_a_directory_that_was_deleted() {
     let (disks, home) = (Disks::choose(), tempfile::tempdir().unwrap());
     let Some(mount) = Mount::new(&disks.dir(1)) else { return };
     let master = Server::builder().role(Role::Master).start();
@@ -173,7 +176,8 @@ fn every_role_waits_for_its_one_disk_but_not_for_a_directory_that_was_deleted() 
 }
 
 #[test]
-fn an_added_directory_is_used_only_once_its_disk_is_mounted() {
+#[ignore = "scenario"]
+fn scenario_an_added_directory_is_used_only_once_its_disk_is_mounted() {
     let disks = Disks::choose();
     let Some(_mounts) = Mount::several(&disks, 3) else { return };
     let mut server = disks.server(&[1]).start();

@@ -56,7 +56,8 @@ fn files(server: &Server, end: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn everything_that_was_answered_is_there_after_kill_9() {
+#[ignore = "scenario"]
+fn scenario_everything_that_was_answered_is_there_after_kill_9() {
     kill_repeatedly(NEEDLES_EACH);
 }
 
@@ -85,7 +86,8 @@ fn kill_repeatedly(needles_each: u64) {
 }
 
 #[test]
-fn a_torn_tail_is_cut_off_and_nothing_else() {
+#[ignore = "scenario"]
+fn scenario_a_torn_tail_is_cut_off_and_nothing_else() {
     tear_tails(NEEDLES_EACH);
 }
 
@@ -103,7 +105,8 @@ fn tear_tails(needles_each: u64) {
 }
 
 #[test]
-fn the_index_is_rebuilt_when_it_is_lost() {
+#[ignore = "scenario"]
+fn scenario_the_index_is_rebuilt_when_it_is_lost() {
     lose_indexes(NEEDLES_EACH);
 }
 
@@ -134,7 +137,8 @@ fn accept_until_all_served(server: &Server) {
 }
 
 #[test]
-fn a_volume_that_lost_its_sidecar_is_served_again_once_it_is_accepted() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_lost_its_sidecar_is_served_again_once_it_is_accepted() {
     lose_sidecars(NEEDLES_EACH);
 }
 
@@ -205,7 +209,8 @@ fn exhaustive_a_kill_during_the_first_assign_of_a_collection_leaves_no_volume_mi
 }
 
 #[test]
-fn fids_are_never_handed_out_twice_over_kills() {
+#[ignore = "scenario"]
+fn scenario_fids_are_never_handed_out_twice_over_kills() {
     let mut server = Server::builder().start();
     let mut keys = std::collections::BTreeSet::new();
     for _ in 0..4 {

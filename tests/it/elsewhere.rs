@@ -36,7 +36,8 @@ fn any_volume_server_answers_for_all_or_says_who_does() {
 }
 
 #[test]
-fn a_master_that_has_not_joined_reports_no_volume_as_absent() {
+#[ignore = "scenario"]
+fn scenario_a_master_that_has_not_joined_reports_no_volume_as_absent() {
     let addresses = Addresses::choose();
     let _waiting_for_its_peers = addresses.master(1);
     for path in ["1,01637037d6", "dir/lookup?volumeId=1"] {

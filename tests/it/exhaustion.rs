@@ -28,7 +28,8 @@ fn connections_to_one_port_leave_descriptors_for_the_others() {
 }
 
 #[test]
-fn a_volume_at_rest_has_one_file_open() {
+#[ignore = "scenario"]
+fn scenario_a_volume_at_rest_has_one_file_open() {
     let few = ["sh", "-c", "ulimit -n 150; exec \"$@\"", "sh"];
     let mut server = Server::builder().run_by(&few).start();
     grow(&server, 80);

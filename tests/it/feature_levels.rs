@@ -145,12 +145,14 @@ fn a_lone_server_raises_the_level_by_itself() {
 }
 
 #[test]
-fn recovery_keeps_the_highest_level_of_the_volume_servers() {
+#[ignore = "scenario"]
+fn scenario_recovery_keeps_the_highest_level_of_the_volume_servers() {
     assert_eq!(level(&pair_at([1, 2])[0]), 2);
 }
 
 #[test]
-fn finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
+#[ignore = "scenario"]
+fn scenario_finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
     let [server, _volume] = pair_at([1, 1]);
     let master = server.master_address();
     command(&master, &["cluster", "wait", "--healthy"]).unwrap();
@@ -172,7 +174,8 @@ fn finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
 }
 
 #[test]
-fn finalizing_is_refused_while_a_server_is_unreachable_or_old() {
+#[ignore = "scenario"]
+fn scenario_finalizing_is_refused_while_a_server_is_unreachable_or_old() {
     let addresses = Addresses::choose();
     let mut servers = ready((0..3).map(|n| addresses.both(n, &[])).collect());
     assert_eq!(level(&servers[0]), HIGHEST);

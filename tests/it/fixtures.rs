@@ -2,7 +2,7 @@
 //!
 //! `tests/fixtures/write.py` packs each directory with the responses of the build that wrote it.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
+use std::{collections::BTreeMap, fs, path::Path, process::Command, thread, time::Duration};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
@@ -64,10 +64,13 @@ fn every_stored_data_directory_opens_whole_and_takes_writes() {
     let archives: Vec<_> =
         paths.filter(|path| path.to_string_lossy().ends_with(".tar.gz")).collect();
     assert!(archives.len() >= 2, "fixtures are missing: {archives:?}");
-    for archive in archives {
-        println!("opening {}", archive.display());
-        open(&archive);
-    }
+    // Each mostly waits for garbage collection. A panic names its thread.
+    thread::scope(|scope| {
+        for archive in &archives {
+            let name = archive.file_name().unwrap().to_string_lossy().into_owned();
+            thread::Builder::new().name(name).spawn_scoped(scope, || open(archive)).unwrap();
+        }
+    });
 }
 
 /// Buckets from before there were counters get theirs in the background.
@@ -169,7 +172,7 @@ impl ExpectedS3 {
         let (is_confirmed, output) = s3(server, &["confirm-clock", "--yes"]);
         assert!(is_confirmed, "{output}");
         eventually("the pending garbage is collected", LIMIT, || {
-            std::thread::sleep(Duration::from_millis(50));
+            thread::sleep(Duration::from_millis(50));
             let metrics = get(&format!("{}/metrics", server.volume_url())).text();
             let bytes = metrics.lines().find_map(|line| line.strip_prefix("dulse_garbage_bytes "));
             (bytes?.parse::<f64>().unwrap() >= self.garbage_bytes).then_some(())

@@ -89,7 +89,8 @@ fn a_master_whose_disk_is_full_answers_lookups_and_resumes_without_a_restart() {
 }
 
 #[test]
-fn a_catalog_that_could_not_grow_keeps_every_acknowledged_commit() {
+#[ignore = "scenario"]
+fn scenario_a_catalog_that_could_not_grow_keeps_every_acknowledged_commit() {
     const FILE_LIMIT: u64 = 6 << 20;
     let mut master = limitable_master().flag("--raft-snapshot-entries=10").start();
     let catalog: S3Catalog = Client::new(&[master.master_address()]).unwrap().into();

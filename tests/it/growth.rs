@@ -48,7 +48,8 @@ fn a_grown_cluster_is_healthy_only_once_it_survives_its_first_server() {
 }
 
 #[test]
-fn replication_that_was_chosen_is_raised_only_by_the_printed_command() {
+#[ignore = "scenario"]
+fn scenario_replication_that_was_chosen_is_raised_only_by_the_printed_command() {
     let dir = tempfile::tempdir().unwrap();
     let (addresses, servers, _) = grown(&dir, &["--default-replication=000"]);
     let health = await_healthy(&servers[0]);

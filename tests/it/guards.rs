@@ -63,7 +63,8 @@ fn send_slowly(mut uploads: Vec<ChunkedUpload>, data: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn twelve_slow_uploads_of_unknown_length_are_all_stored() {
+#[ignore = "scenario"]
+fn scenario_twelve_slow_uploads_of_unknown_length_are_all_stored() {
     let (server, data) = (Server::builder().start(), body(1, 1_330 << 10));
     let urls: Vec<String> = (0..12).map(|_| assign(&server).url).collect();
     let submit = format!("{}/submit", server.master_url());
@@ -76,7 +77,8 @@ fn twelve_slow_uploads_of_unknown_length_are_all_stored() {
 }
 
 #[test]
-fn twelve_slow_post_uploads_of_unknown_length_are_all_stored() {
+#[ignore = "scenario"]
+fn scenario_twelve_slow_post_uploads_of_unknown_length_are_all_stored() {
     let (server, data) = (Server::builder().start(), body(1, 100 << 10));
     let root = Caller::of(&server);
     root.put("/bucket", Vec::new());

@@ -68,7 +68,8 @@ fn page(master: &Server) -> String {
 }
 
 #[test]
-fn uploads_that_lack_a_slot_are_a_finding_whose_remedy_works() {
+#[ignore = "scenario"]
+fn scenario_uploads_that_lack_a_slot_are_a_finding_whose_remedy_works() {
     let dir = tempfile::tempdir().unwrap();
     let start =
         |slots| Server::builder().dir(dir.path()).flag(format!("--max-volumes={slots}")).start();
@@ -112,7 +113,8 @@ fn data_with_one_replica_is_healthy_but_not_called_replicated() {
 }
 
 #[test]
-fn followers_report_a_dead_master_as_the_leader_does() {
+#[ignore = "scenario"]
+fn scenario_followers_report_a_dead_master_as_the_leader_does() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let _volume = addresses.volume_server();
@@ -133,7 +135,8 @@ fn followers_report_a_dead_master_as_the_leader_does() {
 }
 
 #[test]
-fn the_last_server_of_three_gives_one_account_and_says_what_it_does_not_know() {
+#[ignore = "scenario"]
+fn scenario_the_last_server_of_three_gives_one_account_and_says_what_it_does_not_know() {
     let addresses = Addresses::choose();
     let mut servers =
         ready((0..3).map(|n| addresses.both(n, &["--default-replication=002"])).collect());

@@ -131,7 +131,8 @@ fn copy_files(from: &Path, to: &Path) {
 }
 
 #[test]
-fn one_server_grows_to_three_masters_and_is_never_healthy_before() {
+#[ignore = "scenario"]
+fn scenario_one_server_grows_to_three_masters_and_is_never_healthy_before() {
     let machines = Machines::new(3);
     let old = machines.run_alone(0);
     let mut servers = machines.spawn_all(3);

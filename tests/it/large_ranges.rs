@@ -82,7 +82,9 @@ fn a_download_continues_from_another_replica_where_its_own_is_corrupt() {
 }
 
 #[test]
-fn a_corrupt_gzip_file_is_decompressed_from_another_replica_even_if_its_magic_number_is_hit() {
+#[ignore = "scenario"]
+fn scenario_a_corrupt_gzip_file_is_decompressed_from_another_replica_even_if_its_magic_number_is_hit()
+ {
     let (data, mut zipped) = (body(1, LEN), Vec::new());
     GzEncoder::new(&data[..], Compression::none()).read_to_end(&mut zipped).unwrap();
     for at in [0, 2_000_000] {

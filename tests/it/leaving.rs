@@ -114,7 +114,8 @@ fn exhaustive_only_copies_move_to_other_servers_and_back() {
 }
 
 #[test]
-fn what_is_lost_with_a_server_is_named_before_it_is_given_up() {
+#[ignore = "scenario"]
+fn scenario_what_is_lost_with_a_server_is_named_before_it_is_given_up() {
     let master = Server::builder().role(Role::Master).start();
     let volume = || Server::builder().role(Role::Volume).master_of(&master).start();
     let mut servers = [volume(), volume()];
@@ -151,7 +152,8 @@ fn what_was_lost_with_two_servers_is_given_up_with_the_second() {
 }
 
 #[test]
-fn a_collection_is_deleted_when_that_is_sure_and_others_stay() {
+#[ignore = "scenario"]
+fn scenario_a_collection_is_deleted_when_that_is_sure_and_others_stay() {
     let (master, _servers) = cluster(2);
     let mut needles = Needles::default();
     needles.put(&master, b"kept");

@@ -15,7 +15,9 @@ use crate::{
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
-fn losing_the_directory_of_the_master_beside_the_volumes_loses_no_data_and_founds_nothing() {
+#[ignore = "scenario"]
+fn scenario_losing_the_directory_of_the_master_beside_the_volumes_loses_no_data_and_founds_nothing()
+{
     let (master_port, volume_port) = (free_port(), free_port());
     let mut server =
         Server::builder().port("master-port", master_port).port("volume-port", volume_port).start();

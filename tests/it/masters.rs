@@ -167,7 +167,8 @@ fn any_master_assigns_and_finds_and_another_one_leads_when_the_leader_dies() {
 }
 
 #[test]
-fn a_master_that_lost_its_directory_is_taken_in_again() {
+#[ignore = "scenario"]
+fn scenario_a_master_that_lost_its_directory_is_taken_in_again() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let _volume = addresses.volume_server();
@@ -319,7 +320,8 @@ fn exhaustive_three_servers_that_are_both_go_on_without_any_one_of_them() {
 }
 
 #[test]
-fn masters_that_are_restarted_in_turn_are_not_missed() {
+#[ignore = "scenario"]
+fn scenario_masters_that_are_restarted_in_turn_are_not_missed() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let _volume = addresses.volume_server();

@@ -149,7 +149,8 @@ fn files_below(dir: &Path) -> usize {
 }
 
 #[test]
-fn without_a_directory_the_other_is_served_and_with_it_again_both_are() {
+#[ignore = "scenario"]
+fn scenario_without_a_directory_the_other_is_served_and_with_it_again_both_are() {
     let mut site = Site::new();
     let (in_a, in_b) = (site.ids_in("a"), site.ids_in("b"));
     // Gone with its mount point, the mount point without its disk, and something that cannot be read.
@@ -253,7 +254,8 @@ fn a_volume_that_cannot_be_opened_takes_only_itself() {
 }
 
 #[test]
-fn a_volume_whose_file_lies_in_two_directories_is_not_served_until_one_is_moved_away() {
+#[ignore = "scenario"]
+fn scenario_a_volume_whose_file_lies_in_two_directories_is_not_served_until_one_is_moved_away() {
     let mut site = Site::new();
     let (mut served, in_b) = (site.ids_in("a"), site.ids_in("b"));
     let id = in_b[0];

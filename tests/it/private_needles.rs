@@ -61,7 +61,8 @@ fn the_collection_s3_cannot_be_deleted() {
 }
 
 #[test]
-fn no_public_route_reads_replaces_or_deletes_an_s3_needle() {
+#[ignore = "scenario"]
+fn scenario_no_public_route_reads_replaces_or_deletes_an_s3_needle() {
     let server = Server::builder().flag("--default-replication=001").start();
     let replica = server.volume_server().start();
     let first = batch(&server);
@@ -213,7 +214,8 @@ fn a_gateway_reads_data_and_record_in_every_read_mode() {
 }
 
 #[test]
-fn embedded_and_standalone_gateways_share_objects_behind_tokens_and_s3_only() {
+#[ignore = "scenario"]
+fn scenario_embedded_and_standalone_gateways_share_objects_behind_tokens_and_s3_only() {
     let dir = tempfile::tempdir().unwrap();
     let [write, read] = ["jwt-signing-key-file", "jwt-read-signing-key-file"].map(|flag| {
         let path = dir.path().join(flag);

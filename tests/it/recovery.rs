@@ -189,7 +189,9 @@ fn a_server_that_is_both_recovers_from_its_own_volumes() {
 }
 
 #[test]
-fn a_volume_that_was_not_written_since_its_server_restarted_is_writable_after_a_recovery() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_was_not_written_since_its_server_restarted_is_writable_after_a_recovery()
+{
     let mut master = Server::builder().role(Role::Master).start();
     let mut volume = master.volume_server().start();
     let fid = submit(&master.master_url(), "kept");
@@ -215,7 +217,8 @@ fn a_volume_that_was_not_written_since_its_server_restarted_is_writable_after_a_
 }
 
 #[test]
-fn a_lone_master_that_founded_anew_takes_its_old_cluster_back() {
+#[ignore = "scenario"]
+fn scenario_a_lone_master_that_founded_anew_takes_its_old_cluster_back() {
     let mut master = Server::builder().role(Role::Master).start();
     let volume = master.volume_server().start();
     let mut keys = HashSet::new();
@@ -264,7 +267,8 @@ fn nobody_is_recovered_beside_masters_that_live() {
 
 /// Each volume server is started before its masters, so that these know in time.
 #[test]
-fn a_foreign_volume_does_not_take_the_number_of_one_that_is_recovered() {
+#[ignore = "scenario"]
+fn scenario_a_foreign_volume_does_not_take_the_number_of_one_that_is_recovered() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let volume = addresses.volume_server();

@@ -36,8 +36,9 @@ fn an_s3_catalog_in_postgres_opens_whole() {
 
 /// Volumes follow a raised default only if the masters have recorded that the previous one was implicit.
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn the_recorded_default_replication_still_lets_volumes_follow_a_raise() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_the_recorded_default_replication_still_lets_volumes_follow_a_raise() {
     let unpacked = Unpacked::new(RELEASE, "cluster");
     let mut expected: Expected = unpacked.expected();
     let masters = expected.commands.iter_mut().filter(|arguments| arguments[0] == "server");

@@ -40,8 +40,9 @@ fn an_s3_catalog_in_postgres_opens_whole() {
 
 /// Only the stored roster knows the address of a server that has not reported.
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn the_roster_names_a_server_that_does_not_return() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_the_roster_names_a_server_that_does_not_return() {
     let unpacked = Unpacked::new(RELEASE, "cluster");
     let expected: Expected = unpacked.expected();
     let (absent, others) = expected.commands.split_last().unwrap();

@@ -69,7 +69,8 @@ fn what_a_disk_spoils_is_mended_from_the_other_copy() {
 }
 
 #[test]
-fn a_replica_that_lost_its_sidecar_repairs_the_one_that_replaces_it() {
+#[ignore = "scenario"]
+fn scenario_a_replica_that_lost_its_sidecar_repairs_the_one_that_replaces_it() {
     for is_rebuilt_elsewhere in [false, true] {
         let (master, mut servers) = cluster(2);
         let data = body(1, 5_000);
@@ -98,7 +99,8 @@ fn a_replica_that_lost_its_sidecar_repairs_the_one_that_replaces_it() {
 }
 
 #[test]
-fn copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named() {
+#[ignore = "scenario"]
+fn scenario_copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named() {
     let (master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     let mut lost = None;
@@ -146,7 +148,8 @@ fn copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named
 }
 
 #[test]
-fn a_volume_of_which_only_an_older_copy_is_left_goes_on_with_it_when_told() {
+#[ignore = "scenario"]
+fn scenario_a_volume_of_which_only_an_older_copy_is_left_goes_on_with_it_when_told() {
     let (master, mut servers) = cluster(3);
     let mut needles = Needles::default();
     let fid = needles.put(&master, b"the only one").fid;

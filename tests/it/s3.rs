@@ -65,7 +65,8 @@ fn a_body_that_is_not_as_announced_is_refused() {
 }
 
 #[test]
-fn who_may_not_is_refused() {
+#[ignore = "scenario"]
+fn scenario_who_may_not_is_refused() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/private", Vec::new());
@@ -242,7 +243,8 @@ fn exhaustive_a_lost_catalog_is_made_anew_from_the_volumes() {
 }
 
 #[test]
-fn what_was_answered_before_kill_9_is_there_and_whole() {
+#[ignore = "scenario"]
+fn scenario_what_was_answered_before_kill_9_is_there_and_whole() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
@@ -296,7 +298,8 @@ fn what_was_answered_before_kill_9_is_there_and_whole() {
 }
 
 #[test]
-fn removing_two_delete_markers_at_once_makes_the_object_current() {
+#[ignore = "scenario"]
+fn scenario_removing_two_delete_markers_at_once_makes_the_object_current() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());

@@ -24,7 +24,8 @@ fn new_key(server: &Server, words: &[&str]) -> Caller {
 }
 
 #[test]
-fn the_command_line_confines_a_user_explains_decisions_and_rotates_keys() {
+#[ignore = "scenario"]
+fn scenario_the_command_line_confines_a_user_explains_decisions_and_rotates_keys() {
     let (server, scratch) = (Server::builder().start(), tempfile::tempdir().unwrap());
     let (root, file) = (Caller::of(&server), scratch.path().join("app.json"));
     root.put("/photos", Vec::new());

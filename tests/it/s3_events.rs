@@ -65,7 +65,8 @@ fn an_empty_trust_store_is_reported() {
 }
 
 #[test]
-fn a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() {
+#[ignore = "scenario"]
+fn scenario_a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() {
     let dir = tempfile::tempdir().unwrap();
     let [keys, token, ca] =
         ["keys", "token", "ca"].map(|name| format!("{}/{name}", dir.path().display()));
@@ -117,7 +118,8 @@ fn a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() {
 }
 
 #[test]
-fn a_rejected_event_delays_only_its_key_and_survives_a_crash() {
+#[ignore = "scenario"]
+fn scenario_a_rejected_event_delays_only_its_key_and_survives_a_crash() {
     let (mut store, hook) = (Store::start(), Hook::start());
     subscribe(&store, &format!("--webhook {}", hook.url));
     hook.redirect(Some("stuck"));
@@ -138,7 +140,8 @@ fn a_rejected_event_delays_only_its_key_and_survives_a_crash() {
 }
 
 #[test]
-fn a_dead_target_stops_no_upload_and_operators_see_it() {
+#[ignore = "scenario"]
+fn scenario_a_dead_target_stops_no_upload_and_operators_see_it() {
     let (store, hook) = (Store::with(Server::builder().flag(SHORT_TICKS)), Hook::start());
     let server = &store.server;
     subscribe(&store, &format!("--webhook {} --max-backlog 40", hook.url));
@@ -190,7 +193,8 @@ fn an_invalid_target_gets_a_clear_error() {
 }
 
 #[test]
-fn a_full_queue_shows_that_it_refuses_and_the_drops_of_a_pause_outlast_it() {
+#[ignore = "scenario"]
+fn scenario_a_full_queue_shows_that_it_refuses_and_the_drops_of_a_pause_outlast_it() {
     let (store, hook) = (Store::with(Server::builder().flag(SHORT_TICKS)), Hook::start());
     let server = &store.server;
     hook.redirect(Some(""));

@@ -107,7 +107,8 @@ fn start_with_team() -> (Server, Team) {
 }
 
 #[test]
-fn commands_revoke_what_a_declaration_gave() {
+#[ignore = "scenario"]
+fn scenario_commands_revoke_what_a_declaration_gave() {
     let (server, team) = start_with_team();
     let (is_success, output) = s3(&server, &["policy", "delete", "read-photos"]);
     assert!(!is_success && output.contains("attached"), "{output}");

@@ -148,7 +148,8 @@ fn put_parts(store: &Store, key: &str, headers: &[(&str, &str)], parts: [(u32, u
 }
 
 #[test]
-fn histories_arrive_whole_and_follow_their_source() {
+#[ignore = "scenario"]
+fn scenario_histories_arrive_whole_and_follow_their_source() {
     let stores = Stores::start();
     let source = &stores.source;
     for key in
@@ -197,7 +198,8 @@ fn histories_arrive_whole_and_follow_their_source() {
 }
 
 #[test]
-fn multipart_objects_keep_their_etags_and_checksums_unless_their_boundaries_are_unknown() {
+#[ignore = "scenario"]
+fn scenario_multipart_objects_keep_their_etags_and_checksums_unless_their_boundaries_are_unknown() {
     let stores = Stores::start();
     let summed = |algorithm| [("x-amz-checksum-algorithm", algorithm)];
     put_parts(&stores.source, "composite", &summed("CRC32"), [(1, PART_BYTES + 7), (2, 3)]);

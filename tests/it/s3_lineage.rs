@@ -51,7 +51,8 @@ fn assert_rule_is_harmless(server: &Server, url: &str, caller: &Caller) {
 }
 
 #[test]
-fn an_old_master_directory_is_detected_although_it_lacks_only_the_removal_of_a_rule() {
+#[ignore = "scenario"]
+fn scenario_an_old_master_directory_is_detected_although_it_lacks_only_the_removal_of_a_rule() {
     let mut server = server(NO_URL).start();
     let caller = caller(&server, NO_URL);
     caller.put("/bucket", Vec::new());
@@ -67,7 +68,8 @@ fn an_old_master_directory_is_detected_although_it_lacks_only_the_removal_of_a_r
 }
 
 #[test]
-fn volumes_on_a_snapshot_are_detected_although_the_masters_are_current() {
+#[ignore = "scenario"]
+fn scenario_volumes_on_a_snapshot_are_detected_although_the_masters_are_current() {
     let (mut server, caller) = with_object(NO_URL);
     caller.put("/bucket/key?tagging", TAGS.into());
     server.terminate();
@@ -113,7 +115,8 @@ fn a_running_leader_that_lacks_an_epoch_is_detected() {
 }
 
 #[test]
-fn crashes_and_a_damaged_record_pause_nothing() {
+#[ignore = "scenario"]
+fn scenario_crashes_and_a_damaged_record_pause_nothing() {
     let mut server = server(NO_URL).start();
     let caller = caller(&server, NO_URL);
     caller.put("/bucket", Vec::new());

@@ -64,7 +64,8 @@ pub fn needles(server: &Server) -> u64 {
 }
 
 #[test]
-fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
+#[ignore = "scenario"]
+fn scenario_small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
     let (servers, callers) = three_gateways(&["--default-replication=000"]);
     grow_everywhere(&servers, "s3");
     callers[0].put("/bucket", Vec::new());
@@ -123,7 +124,8 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
 }
 
 #[test]
-fn large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
+#[ignore = "scenario"]
+fn scenario_large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
     let flags = ["--default-replication=000", "--volume-size-limit=2MB"];
     let ((servers, callers), data) = (three_gateways(&flags), body(1, 1 << 20));
     callers[0].put("/bucket", Vec::new());
@@ -150,7 +152,8 @@ fn assert_even(servers: &[Server]) {
 }
 
 #[test]
-fn uploads_at_one_master_fill_the_servers_evenly() {
+#[ignore = "scenario"]
+fn scenario_uploads_at_one_master_fill_the_servers_evenly() {
     let (servers, _) = three_gateways(&["--default-replication=000"]);
     grow_everywhere(&servers, "");
     for _ in 0..90 {
@@ -160,7 +163,8 @@ fn uploads_at_one_master_fill_the_servers_evenly() {
 }
 
 #[test]
-fn uploads_that_are_spread_over_the_masters_stay_on_their_servers() {
+#[ignore = "scenario"]
+fn scenario_uploads_that_are_spread_over_the_masters_stay_on_their_servers() {
     let (servers, _) = three_gateways(&["--default-replication=000"]);
     grow_everywhere(&servers, "");
     for round in 1..=5 {
@@ -198,7 +202,8 @@ fn requests(server: &Server, listener: &str, verb: &str) -> u64 {
 }
 
 #[test]
-fn a_standalone_gateway_sends_needles_to_their_primary() {
+#[ignore = "scenario"]
+fn scenario_a_standalone_gateway_sends_needles_to_their_primary() {
     let (servers, callers) = three_gateways(&["--default-replication=000"]);
     grow_everywhere(&servers, "s3");
     callers[0].put("/bucket", Vec::new());
@@ -219,7 +224,8 @@ fn a_standalone_gateway_sends_needles_to_their_primary() {
 }
 
 #[test]
-fn a_volume_server_that_joins_gets_s3_objects() {
+#[ignore = "scenario"]
+fn scenario_a_volume_server_that_joins_gets_s3_objects() {
     let first = Server::builder().start();
     let (caller, data) = (Caller::of(&first), body(1, 8 << 20));
     caller.put("/bucket", Vec::new());

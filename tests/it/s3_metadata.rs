@@ -32,7 +32,8 @@ fn rewrites(store: &Store, path: &str, headers: Pairs) -> bool {
 }
 
 #[test]
-fn replaced_metadata_costs_no_rewrite_and_survives_the_loss_of_the_catalog() {
+#[ignore = "scenario"]
+fn scenario_replaced_metadata_costs_no_rewrite_and_survives_the_loss_of_the_catalog() {
     let builder = Server::builder().env("DULSE_S3_GC_GRACE", "1s");
     let mut store = Store::with(builder.env("DULSE_RAFT_SNAPSHOT_ENTRIES", "20"));
     let parts = [body(1, PART_BYTES), body(2, 100)];
@@ -95,7 +96,8 @@ fn conditions_and_directives_apply_as_to_any_copy() {
 }
 
 #[test]
-fn a_new_checksum_encryption_or_version_rewrites_the_object() {
+#[ignore = "scenario"]
+fn scenario_a_new_checksum_encryption_or_version_rewrites_the_object() {
     let store = Store::start();
     for path in ["/bucket/a", "/bucket/b"] {
         store.caller.put(path, body(1, SIZE));

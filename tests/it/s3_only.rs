@@ -10,7 +10,8 @@ use crate::{
 };
 
 #[test]
-fn the_fid_api_is_closed_while_s3_and_administration_work() {
+#[ignore = "scenario"]
+fn scenario_the_fid_api_is_closed_while_s3_and_administration_work() {
     let mut open = Server::builder().start();
     let fid = Needles::default().put(&open, b"plain").fid;
     assert!(open.terminate().success());

@@ -76,7 +76,8 @@ fn an_invalid_url_is_a_usage_error_that_does_not_repeat_the_password() {
 }
 
 #[test]
-fn an_unreachable_database_gives_503_and_a_finding_while_files_are_served() {
+#[ignore = "scenario"]
+fn scenario_an_unreachable_database_gives_503_and_a_finding_while_files_are_served() {
     let url = format!("postgres://me:hunter2@127.0.0.1:{}/db", free_port());
     let server = server(&url).env("RUST_LOG", "debug,openraft=error").start();
     let response = get(&format!("{}/bucket/key", server.s3_url()));

@@ -47,7 +47,8 @@ fn assert_present(server: &Server, keys: Range<u64>) {
 }
 
 #[test]
-fn every_object_returns_after_the_catalog_file_is_removed() {
+#[ignore = "scenario"]
+fn scenario_every_object_returns_after_the_catalog_file_is_removed() {
     let (mut server, caller) = start();
     put(&caller, 20..100);
     caller.send(Method::PUT, "/bucket/once-public", &[("x-amz-acl", "public-read")], Vec::new());

@@ -121,7 +121,8 @@ fn existing_and_new_versions_arrive_with_their_parts_tags_and_locks() {
 }
 
 #[test]
-fn an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_says_so() {
+#[ignore = "scenario"]
+fn scenario_an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_says_so() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);
     source.ok("PUT /bucket/key", &[], "wanted");
@@ -136,7 +137,8 @@ fn an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_say
 }
 
 #[test]
-fn a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_copy() {
+#[ignore = "scenario"]
+fn scenario_a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_copy() {
     let (source, destination) = (versioned(), versioned());
     let id_of = |request, body| source.ok(request, &[], body).header("x-amz-version-id").unwrap();
     replicate(&source, &destination);
@@ -152,7 +154,8 @@ fn a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_
 }
 
 #[test]
-fn an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_version() {
+#[ignore = "scenario"]
+fn scenario_an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_version() {
     let (source, destination) = (versioned(), versioned());
     for store in [&source, &destination] {
         store.ok("PUT /bucket?object-lock", &[], LOCK);
@@ -174,7 +177,8 @@ fn an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_version() {
 }
 
 #[test]
-fn a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
+#[ignore = "scenario"]
+fn scenario_a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
     let (source, destination) = (versioned(), versioned());
     let like_minio = |_: &str, response: String| response.replace("<Key>/", " <Key>");
     let url = rewriting_proxy::start(&destination.caller.host, like_minio);
@@ -217,7 +221,8 @@ fn exhaustive_a_key_that_fails_does_not_move_the_target_to_another_gateway() {
 }
 
 #[test]
-fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
+#[ignore = "scenario"]
+fn scenario_the_check_finds_and_repairs_what_was_changed_at_the_destination() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);
     for key in ["equal", "missing", "overwritten", "revived", "tagged"] {
@@ -241,7 +246,8 @@ fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
 }
 
 #[test]
-fn an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
+#[ignore = "scenario"]
+fn scenario_an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
     let (mut source, destination) = (versioned(), Store::start());
     destination.ok("PUT /bucket/theirs", &[], "only copy");
     source.ok("DELETE /bucket/theirs", &[], "");
@@ -278,7 +284,8 @@ fn an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
 }
 
 #[test]
-fn imported_versions_and_markers_are_replicated() {
+#[ignore = "scenario"]
+fn scenario_imported_versions_and_markers_are_replicated() {
     let (origin, source, destination) = (versioned(), versioned(), versioned());
     for (request, body) in [("PUT", "1"), ("DELETE", ""), ("PUT", "22")] {
         origin.ok(&format!("{request} /bucket/key"), &[], body);

@@ -62,7 +62,8 @@ fn status_of(server: &Server, volume: &str) -> Value {
 }
 
 #[test]
-fn a_flipped_byte_is_found_named_and_kept_from_readers() {
+#[ignore = "scenario"]
+fn scenario_a_flipped_byte_is_found_named_and_kept_from_readers() {
     let server = Server::builder().start();
     grow(&server, 4);
     let (mut others, mut one) = (Needles::default(), Needles::default());
@@ -145,7 +146,9 @@ fn what_a_scrub_found_is_known_after_a_restart() {
 }
 
 #[test]
-fn corruption_that_a_read_finds_in_the_only_replica_is_reported_until_the_file_is_replaced() {
+#[ignore = "scenario"]
+fn scenario_corruption_that_a_read_finds_in_the_only_replica_is_reported_until_the_file_is_replaced()
+ {
     for bytes in [5_000, 2 << 20] {
         let (mut server, data) = (Server::builder().start(), body(1, bytes));
         let bad = Needles::default().put(&server, &data);

@@ -227,7 +227,8 @@ fn exhaustive_a_server_starts_without_a_disk_moves_its_master_and_takes_the_disk
 }
 
 #[test]
-fn masters_whose_disks_return_regain_their_quorum() {
+#[ignore = "scenario"]
+fn scenario_masters_whose_disks_return_regain_their_quorum() {
     let disks = Disks::choose();
     let mut server = disks.server(&[1, 2, 3, 4, 5]).start();
     let stored = Stored::on(&server);
@@ -261,7 +262,8 @@ fn a_server_with_one_directory_grows_to_several_and_then_survives_losing_it() {
 }
 
 #[test]
-fn a_command_names_one_disk_and_metrics_tell_them_apart() {
+#[ignore = "scenario"]
+fn scenario_a_command_names_one_disk_and_metrics_tell_them_apart() {
     let disks = Disks::choose();
     let list = [1, 2, 3].map(|disk| disks.dir(disk).display().to_string()).join(",");
     let server = disks.server(&[]).env("DULSE_DIR", &list).start();
@@ -353,7 +355,8 @@ fn exhaustive_a_drain_moves_the_one_master_of_a_machine_or_names_the_command_tha
 }
 
 #[test]
-fn a_drained_disk_can_be_forgotten_after_the_restart_that_removed_it() {
+#[ignore = "scenario"]
+fn scenario_a_drained_disk_can_be_forgotten_after_the_restart_that_removed_it() {
     let disks = Disks::choose();
     let mut server = disks.server(&[1, 2, 3, 4]).start();
     let stored = Stored::on(&server);

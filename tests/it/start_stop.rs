@@ -98,7 +98,8 @@ fn settings_that_cannot_work_are_refused_at_once() {
 }
 
 #[test]
-fn a_taken_port_is_named_with_a_flag_that_the_command_has() {
+#[ignore = "scenario"]
+fn scenario_a_taken_port_is_named_with_a_flag_that_the_command_has() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     for (role, flag) in [

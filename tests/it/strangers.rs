@@ -30,7 +30,8 @@ fn pages_do_not_reach_cluster_ports_and_change_nothing_by_get() {
 
 /// Keys that nobody assigned: one far above all others, and the next ones.
 #[test]
-fn invented_keys_keep_nobody_from_storing() {
+#[ignore = "scenario"]
+fn scenario_invented_keys_keep_nobody_from_storing() {
     let server = Server::builder().start();
     let first = assign(&server);
     let (volume, rest) = first.fid.split_once(',').unwrap();

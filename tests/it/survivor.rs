@@ -41,7 +41,8 @@ fn masters_cannot_be_named_beside_the_survivor() {
 }
 
 #[test]
-fn a_machine_that_lost_two_masters_disks_continues_with_the_catalog_of_the_third() {
+#[ignore = "scenario"]
+fn scenario_a_machine_that_lost_two_masters_disks_continues_with_the_catalog_of_the_third() {
     let disks = Disks::choose();
     let builder = || disks.server(&[1, 2, 3, 4]).flag("--default-replication=002");
     let mut server = builder().start();

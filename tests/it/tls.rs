@@ -105,7 +105,8 @@ fn words(output: &[u8]) -> String {
 }
 
 #[test]
-fn a_certificate_that_expires_tomorrow_warns_for_every_role_until_it_is_renewed() {
+#[ignore = "scenario"]
+fn scenario_a_certificate_that_expires_tomorrow_warns_for_every_role_until_it_is_renewed() {
     let dir = tempfile::tempdir().unwrap();
     let (files, tomorrow) = (Files::new(dir.path()), Clock::System.wall_secs() + 86_400);
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
@@ -149,7 +150,8 @@ fn the_openapi_description_of_a_volume_server_has_the_scheme_https() {
 }
 
 #[test]
-fn clients_and_servers_speak_tls_and_whoever_does_not_is_told_so() {
+#[ignore = "scenario"]
+fn scenario_clients_and_servers_speak_tls_and_whoever_does_not_is_told_so() {
     let dir = tempfile::tempdir().unwrap();
     let files = Files::new(dir.path());
     let master = start(Role::Master, &files, None);

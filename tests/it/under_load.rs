@@ -135,7 +135,8 @@ fn wait_until_whole(addresses: &Addresses) {
 }
 
 #[test]
-fn no_request_fails_while_three_machines_are_restarted_one_by_one() {
+#[ignore = "scenario"]
+fn scenario_no_request_fails_while_three_machines_are_restarted_one_by_one() {
     let addresses = Addresses::choose();
     let mut machines = machines(&addresses);
     let load = Load::start(&addresses.peers);

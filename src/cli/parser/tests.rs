@@ -164,12 +164,24 @@ fn print_effects() {
 }
 
 #[test]
-fn every_flag_has_the_same_effect_from_the_command_line_the_environment_and_the_file() {
+fn a_flag_has_the_same_effect_from_the_command_line_the_environment_and_the_file() {
     let mut root = Cli::command();
     root.build();
-    let cases = cases("dulse", &root);
+    assert_same_effects(&cases("dulse put", root.find_subcommand("put").unwrap()));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_every_flag_has_the_same_effect_from_the_command_line_the_environment_and_the_file() {
+    let mut root = Cli::command();
+    root.build();
+    assert_same_effects(&cases("dulse", &root));
+}
+
+fn assert_same_effects(cases: &[Case]) {
+    assert!(!cases.is_empty());
     let mut by_variable: BTreeMap<_, Vec<&Case>> = BTreeMap::new();
-    for case in &cases {
+    for case in cases {
         let Case { others, flag, expected, .. } = case;
         // The comparisons would prove nothing about a value that has no effect.
         assert!(

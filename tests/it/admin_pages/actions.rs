@@ -26,7 +26,8 @@ fn cluster(volume_servers: usize) -> (Server, Vec<Server>) {
 }
 
 #[test]
-fn a_server_is_drained_and_forgotten_through_a_follower() {
+#[ignore = "scenario"]
+fn scenario_a_server_is_drained_and_forgotten_through_a_follower() {
     let ((_file, flag), addresses) = (token_file(TOKEN), Addresses::choose());
     let mut masters =
         [0, 1, 2].map(|n| addresses.master_with(n, &[&flag, "--default-replication=000"]));
@@ -83,7 +84,8 @@ fn data_is_given_up_only_as_the_preview_described_it() {
 }
 
 #[test]
-fn a_volume_is_vacuumed_scrubbed_and_encoded() {
+#[ignore = "scenario"]
+fn scenario_a_volume_is_vacuumed_scrubbed_and_encoded() {
     let (master, _servers) = cluster(3);
     let (needle, volume) = upload(&master, "", 20_000);
     assert_eq!(send(Method::PUT, &needle.url, &[], body(2, 20_000)).status, 201);
@@ -120,7 +122,8 @@ fn a_scrub_that_finds_corruption_fails() {
 }
 
 #[test]
-fn a_balance_moves_volumes_to_a_new_server() {
+#[ignore = "scenario"]
+fn scenario_a_balance_moves_volumes_to_a_new_server() {
     let Some(mount_point) = mount_point() else { return };
     let (master, _) = cluster(0);
     let add_server = || {

@@ -59,7 +59,8 @@ fn a_short_token_is_refused_at_the_start() {
 }
 
 #[test]
-fn only_an_administrators_key_works_with_several_disks_and_s3_only() {
+#[ignore = "scenario"]
+fn scenario_only_an_administrators_key_works_with_several_disks_and_s3_only() {
     let disks = Disks::choose();
     let server = disks.server(&[1, 2, 3]).flag("--s3-only").start();
     let request = maintenance(&disks.address(2));
@@ -97,7 +98,8 @@ fn only_an_administrators_key_works_with_several_disks_and_s3_only() {
 }
 
 #[test]
-fn a_roles_session_works_once_it_may_manage_the_cluster() {
+#[ignore = "scenario"]
+fn scenario_a_roles_session_works_once_it_may_manage_the_cluster() {
     let (server, file) = (Server::builder().start(), declaration());
     command(&server, &format!("s3 apply {}/s3.toml", file.path().display()));
     let (team, request) = (Team::sign_in(&server), maintenance(&address(&server)));

@@ -46,7 +46,8 @@ fn await_continuation(master: &Server, path: &str, earlier: &Value) {
 }
 
 #[test]
-fn the_graphs_continue_after_a_restart() {
+#[ignore = "scenario"]
+fn scenario_the_graphs_continue_after_a_restart() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
@@ -115,7 +116,8 @@ fn a_master_starts_with_a_torn_oversized_or_newer_file() {
 }
 
 #[test]
-fn a_server_without_requests_saves_no_graphs() {
+#[ignore = "scenario"]
+fn scenario_a_server_without_requests_saves_no_graphs() {
     let mut server = Server::builder().start();
     eventually("a sample", LIMIT, || fetch(&server, "/ui/history.json").json()["at"][0].as_u64());
     assert!(server.terminate().success());

@@ -20,7 +20,8 @@ fn await_event(master: &Server, words: &str) {
 }
 
 #[test]
-fn every_master_lists_all_versions_and_records_a_dead_master() {
+#[ignore = "scenario"]
+fn scenario_every_master_lists_all_versions_and_records_a_dead_master() {
     let (addresses, version) = (Addresses::choose(), env!("BUILD_VERSION"));
     let mut servers = [0, 1, 2].map(|n| addresses.both(n, &[]));
     for server in &mut servers {
@@ -91,7 +92,8 @@ fn a_full_volume_has_an_event_and_a_page() {
 }
 
 #[test]
-fn a_repair_has_events() {
+#[ignore = "scenario"]
+fn scenario_a_repair_has_events() {
     let (master, mut servers) = cluster(2);
     upload(&master, "", 1_000);
     servers[0].kill9();
@@ -101,7 +103,8 @@ fn a_repair_has_events() {
 }
 
 #[test]
-fn s3_requests_and_errors_are_counted_and_graphed() {
+#[ignore = "scenario"]
+fn scenario_s3_requests_and_errors_are_counted_and_graphed() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());

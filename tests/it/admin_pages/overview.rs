@@ -14,7 +14,8 @@ fn await_page(master: &Server, parts: &[&str]) -> String {
 }
 
 #[test]
-fn stored_data_is_counted_in_files_objects_and_buckets() {
+#[ignore = "scenario"]
+fn scenario_stored_data_is_counted_in_files_objects_and_buckets() {
     // The gateway counts more often with a short grace period.
     let server = Server::builder().flag("--s3-gc-grace=4s").start();
     let caller = Caller::of(&server);

@@ -19,7 +19,8 @@ use crate::{
 };
 
 #[test]
-fn a_mirror_goes_on_after_a_rebuild_of_a_catalog_that_lost_nothing() {
+#[ignore = "scenario"]
+fn scenario_a_mirror_goes_on_after_a_rebuild_of_a_catalog_that_lost_nothing() {
     let server = Server::builder().start();
     store_cat(&server, b"meow");
     let dir = back_up(&server);
@@ -35,7 +36,8 @@ fn a_mirror_goes_on_after_a_rebuild_of_a_catalog_that_lost_nothing() {
 }
 
 #[test]
-fn missing_needles_are_accepted_once_and_a_later_loss_is_refused_again() {
+#[ignore = "scenario"]
+fn scenario_missing_needles_are_accepted_once_and_a_later_loss_is_refused_again() {
     let mut server = Server::builder().start();
     let root = Caller::of(&server);
     root.put("/photos", Vec::new());
@@ -61,7 +63,8 @@ fn missing_needles_are_accepted_once_and_a_later_loss_is_refused_again() {
 }
 
 #[test]
-fn pruning_frees_the_space_that_the_round_needs() {
+#[ignore = "scenario"]
+fn scenario_pruning_frees_the_space_that_the_round_needs() {
     let Some(disk) = crate::capacity::mount_point() else { return };
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");

@@ -56,7 +56,8 @@ fn increments_restore_and_leave_the_base_alone() {
 }
 
 #[test]
-fn the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backup() {
+#[ignore = "scenario"]
+fn scenario_the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backup() {
     let (server, _, dir) = backed_up();
     let index = fs::read_to_string(dir.path().join("references.jsonl")).unwrap();
     let (needle, cookies): (String, String) =
@@ -84,7 +85,8 @@ fn the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backup() {
 }
 
 #[test]
-fn a_copy_that_cannot_be_continued_is_replaced() {
+#[ignore = "scenario"]
+fn scenario_a_copy_that_cannot_be_continued_is_replaced() {
     let (server, root, dir) = backed_up();
     let older = copy_of(dir.path());
     root.put("/photos/hedgehog", "snuffle".into());
@@ -100,7 +102,8 @@ fn a_copy_that_cannot_be_continued_is_replaced() {
 }
 
 #[test]
-fn the_log_does_not_grow_in_a_cluster_without_a_gateway() {
+#[ignore = "scenario"]
+fn scenario_the_log_does_not_grow_in_a_cluster_without_a_gateway() {
     let master = Server::builder().role(Role::Master).start();
     let dir = back_up(&master);
     let scan = json!({"from": "#changes/", "to": "#changes0", "limit": 100});

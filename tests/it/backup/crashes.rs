@@ -56,7 +56,8 @@ fn put(files: &mut Needles, file: &Assigned, data: &str) {
 }
 
 #[test]
-fn every_state_of_a_round_restores() {
+#[ignore = "scenario"]
+fn scenario_every_state_of_a_round_restores() {
     if !can_trace() {
         return;
     }

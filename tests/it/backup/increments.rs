@@ -73,7 +73,8 @@ fn snapshot(server: &mut Server) -> TempDir {
 }
 
 #[test]
-fn a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage() {
+#[ignore = "scenario"]
+fn scenario_a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage() {
     let (server, mut files) = (Server::builder().start(), Needles::default());
     let [large, small, other] = [50_000, 1_000, 1_001].map(|len| files.put(&server, &body(1, len)));
     let dir = back_up(&server);
@@ -101,7 +102,8 @@ fn a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage() {
 }
 
 #[test]
-fn a_copy_continues_from_the_surviving_replica() {
+#[ignore = "scenario"]
+fn scenario_a_copy_continues_from_the_surviving_replica() {
     let ((master, mut servers), mut files) = (cluster(2), Needles::default());
     let file = files.put(&master, b"first");
     let dir = back_up(&master);
@@ -115,7 +117,8 @@ fn a_copy_continues_from_the_surviving_replica() {
 }
 
 #[test]
-fn hard_links_to_a_backup_are_not_changed_by_the_next_run() {
+#[ignore = "scenario"]
+fn scenario_hard_links_to_a_backup_are_not_changed_by_the_next_run() {
     let (server, mut files) = (Server::builder().start(), Needles::default());
     files.put(&server, b"first");
     let (dir, dated) = (back_up(&server), tempfile::tempdir().unwrap());
@@ -132,7 +135,8 @@ fn hard_links_to_a_backup_are_not_changed_by_the_next_run() {
 }
 
 #[test]
-fn a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup() {
+#[ignore = "scenario"]
+fn scenario_a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup() {
     let (server, mut files) = (Server::builder().start(), Needles::default());
     let mut file = files.put(&server, b"first");
     let (dir, drill) = (back_up(&server), tempfile::tempdir().unwrap());
@@ -146,7 +150,8 @@ fn a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup() {
 }
 
 #[test]
-fn a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() {
+#[ignore = "scenario"]
+fn scenario_a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() {
     let (mut server, mut files) = (Server::builder().start(), Needles::default());
     let file = files.put(&server, b"version 1");
     let old = snapshot(&mut server);
@@ -175,7 +180,8 @@ fn a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() {
 }
 
 #[test]
-fn a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
+#[ignore = "scenario"]
+fn scenario_a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
     let (mut server, mut files) = (Server::builder().start(), Needles::default());
     let file = files.put(&server, b"version 1");
     let old = snapshot(&mut server);
@@ -209,7 +215,8 @@ fn a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
 }
 
 #[test]
-fn a_lost_volume_stays_and_continues_only_if_it_is_restored_from_this_copy() {
+#[ignore = "scenario"]
+fn scenario_a_lost_volume_stays_and_continues_only_if_it_is_restored_from_this_copy() {
     let (mut server, mut files) = (Server::builder().start(), Needles::default());
     let file = files.put(&server, b"version 1");
     let older = back_up(&server);
@@ -231,7 +238,8 @@ fn a_lost_volume_stays_and_continues_only_if_it_is_restored_from_this_copy() {
 }
 
 #[test]
-fn a_deleted_volume_stays_until_it_is_pruned_or_has_expired() {
+#[ignore = "scenario"]
+fn scenario_a_deleted_volume_stays_until_it_is_pruned_or_has_expired() {
     let server = Server::builder().start();
     assign(&server);
     let expiring = try_assign(&server, "ttl=1h").ok().unwrap();
@@ -255,7 +263,8 @@ fn a_deleted_volume_stays_until_it_is_pruned_or_has_expired() {
 }
 
 #[test]
-fn a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
+#[ignore = "scenario"]
+fn scenario_a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
     let Some(disk) = crate::capacity::mount_point() else { return };
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");

@@ -34,7 +34,8 @@ fn cat_in(backup: &Path, root: &Caller) -> String {
 }
 
 #[test]
-fn a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what_it_copied() {
+#[ignore = "scenario"]
+fn scenario_a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what_it_copied() {
     let server = slow_server();
     let root = store_cat(&server, b"first cat");
     let dir = back_up(&server);
@@ -62,7 +63,8 @@ fn a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what_it_copie
 }
 
 #[test]
-fn a_run_that_dies_after_publishing_is_completed_by_whoever_opens_the_directory() {
+#[ignore = "scenario"]
+fn scenario_a_run_that_dies_after_publishing_is_completed_by_whoever_opens_the_directory() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"first cat");
     let dir = back_up(&server);
@@ -83,7 +85,8 @@ fn a_first_run_that_is_killed_does_not_pass_for_a_backup() {
 }
 
 #[test]
-fn a_run_that_loses_its_hold_is_not_published() {
+#[ignore = "scenario"]
+fn scenario_a_run_that_loses_its_hold_is_not_published() {
     let server = slow_server();
     let root = store_cat(&server, b"first cat");
     let dir = back_up(&server);

@@ -35,7 +35,8 @@ fn recover(server: &Server) {
 }
 
 #[test]
-fn an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
+#[ignore = "scenario"]
+fn scenario_an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
     let mut server = Server::builder().start();
     let root = Caller::of(&server);
     let old = copy_master(&mut server);
@@ -60,7 +61,8 @@ fn an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
 }
 
 #[test]
-fn an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
+#[ignore = "scenario"]
+fn scenario_an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
     let (mut server, mut files) = (Server::builder().start(), Needles::default());
     let old = copy_master(&mut server);
     files.put(&server, b"in a volume that the copy does not know");
@@ -75,7 +77,8 @@ fn an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
 }
 
 #[test]
-fn a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
+#[ignore = "scenario"]
+fn scenario_a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
     let mut server = Server::builder().start();
     let root = store_cat(&server, b"meow");
     let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter><Expiration>\
@@ -103,7 +106,8 @@ fn a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
 }
 
 #[test]
-fn a_recovery_pauses_purges_even_without_a_stored_lineage() {
+#[ignore = "scenario"]
+fn scenario_a_recovery_pauses_purges_even_without_a_stored_lineage() {
     let mut server = Server::builder().start();
     store_cat(&server, b"meow");
     let (volumes, master) = (server.volume_address(), server.master_address());

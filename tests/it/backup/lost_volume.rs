@@ -18,7 +18,8 @@ fn address(server: &Server) -> String {
 }
 
 #[test]
-fn a_volume_whose_files_are_gone_serves_its_objects_again() {
+#[ignore = "scenario"]
+fn scenario_a_volume_whose_files_are_gone_serves_its_objects_again() {
     let mut server = Server::builder().start();
     let root = store_cat(&server, b"the cat's bytes");
     let dir = back_up(&server);
@@ -75,7 +76,8 @@ fn a_replica_on_an_unreachable_server_is_given_up_only_on_request() {
 }
 
 #[test]
-fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_it() {
+#[ignore = "scenario"]
+fn scenario_a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_it() {
     let ((master, mut lost), mut files) = (cluster(2), Needles::default());
     let stored = files.put(&master, b"backed up");
     let dir = back_up(&master);
@@ -110,7 +112,8 @@ fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_
 }
 
 #[test]
-fn giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
+#[ignore = "scenario"]
+fn scenario_giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
     give_up_an_s3_volume(|server, root| {
         assert_eq!(root.send(Method::DELETE, "/photos/cat", &[], Vec::new()).status, 204);
         administer(server, "s3 check");
@@ -118,7 +121,8 @@ fn giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
 }
 
 #[test]
-fn the_loss_of_an_s3_volume_can_be_accepted() {
+#[ignore = "scenario"]
+fn scenario_the_loss_of_an_s3_volume_can_be_accepted() {
     give_up_an_s3_volume(|server, _| {
         fails(server, "s3 check", "--accept-loss".as_ref(), "1 errors")
     });
@@ -150,7 +154,8 @@ fn give_up_an_s3_volume(resolve: impl Fn(&Server, &Caller)) {
 }
 
 #[test]
-fn an_s3_volume_is_deleted_only_when_it_is_empty() {
+#[ignore = "scenario"]
+fn scenario_an_s3_volume_is_deleted_only_when_it_is_empty() {
     let server = Server::builder().flag("--s3-gc-grace=1s").start();
     let root = store_cat(&server, b"the cat's bytes");
     let volume = volume_with(server.dir(), b"the cat's bytes");

@@ -28,7 +28,8 @@ fn await_state(server: &Server, state: &str) {
 }
 
 #[test]
-fn a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_promoted() {
+#[ignore = "scenario"]
+fn scenario_a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_promoted() {
     let (server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
     let mut files = Needles::default();
     let rotten = files.put(&server, b"rots before it is mirrored");
@@ -47,7 +48,8 @@ fn a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_promoted()
 }
 
 #[test]
-fn the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
+#[ignore = "scenario"]
+fn scenario_the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
     let (mut server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
     succeeds(&server, ROUND, dir.path());
     succeeds(&server, &format!("{ROUND} --name site-b --max-age 1s"), dir.path());
@@ -119,7 +121,8 @@ fn neither_a_promotion_nor_a_failback_reissues_a_fid() {
 }
 
 #[test]
-fn a_round_ends_the_hold_of_one_that_was_killed() {
+#[ignore = "scenario"]
+fn scenario_a_round_ends_the_hold_of_one_that_was_killed() {
     let (server, dir) =
         (Server::builder().flag("--repair-rate=1MB").start(), tempfile::tempdir().unwrap());
     let holds = || {

@@ -21,7 +21,8 @@ fn verdict(server: &Server) -> Value {
 }
 
 #[test]
-fn a_promoted_site_is_at_risk_until_a_raised_collection_has_its_replicas() {
+#[ignore = "scenario"]
+fn scenario_a_promoted_site_is_at_risk_until_a_raised_collection_has_its_replicas() {
     let source = Server::builder().start();
     let root = store_cat(&source, b"stored with one replica");
     let second = source.volume_server().start();
@@ -41,7 +42,8 @@ fn a_promoted_site_is_at_risk_until_a_raised_collection_has_its_replicas() {
 }
 
 #[test]
-fn the_default_replication_is_restored_in_both_ways() {
+#[ignore = "scenario"]
+fn scenario_the_default_replication_is_restored_in_both_ways() {
     let source = Server::builder().flag("--default-replication=001").start();
     let (second, mut files) = (source.volume_server().start(), Needles::default());
     files.put(&source, b"two replicas");
@@ -61,7 +63,8 @@ fn the_default_replication_is_restored_in_both_ways() {
 }
 
 #[test]
-fn a_lowered_replication_is_restored_although_the_superblock_has_the_old_one() {
+#[ignore = "scenario"]
+fn scenario_a_lowered_replication_is_restored_although_the_superblock_has_the_old_one() {
     let source = Server::builder().start();
     let (_second, mut files) = (source.volume_server().start(), Needles::default());
     administer(&source, "cluster set-replication 001");
@@ -77,7 +80,8 @@ fn a_lowered_replication_is_restored_although_the_superblock_has_the_old_one() {
 }
 
 #[test]
-fn a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_returns() {
+#[ignore = "scenario"]
+fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_returns() {
     let source = Server::builder().role(Role::Master).start();
     let (mut lost, mut files) = (source.volume_server().start(), Needles::default());
     files.put(&source, b"lost with its server");
@@ -116,7 +120,8 @@ pub(super) fn submit_to(server: &Server, collection: &str) -> String {
 }
 
 #[test]
-fn a_coded_volume_is_coded_again_however_small_it_is() {
+#[ignore = "scenario"]
+fn scenario_a_coded_volume_is_coded_again_however_small_it_is() {
     let cluster = || {
         let master = Server::builder().role(Role::Master).start();
         let servers = [(); 3].map(|()| master.volume_server().start());

@@ -38,7 +38,8 @@ fn delete(caller: &Caller, target: &str) {
 }
 
 #[test]
-fn rejected_and_deleted_uploads_stay_away_unless_they_are_undeleted() {
+#[ignore = "scenario"]
+fn scenario_rejected_and_deleted_uploads_stay_away_unless_they_are_undeleted() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());

@@ -113,7 +113,8 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
 }
 
 #[test]
-fn replication_is_restored_and_one_server_has_to_be_asked_for() {
+#[ignore = "scenario"]
+fn scenario_replication_is_restored_and_one_server_has_to_be_asked_for() {
     let source = Server::builder().start();
     let second = source.volume_server().start();
     administer(&source, "collection replication s3 001");
@@ -152,7 +153,8 @@ fn a_cluster_with_data_of_its_own_is_refused() {
 }
 
 #[test]
-fn a_restore_that_stops_half_way_locks_s3_and_resumes() {
+#[ignore = "scenario"]
+fn scenario_a_restore_that_stops_half_way_locks_s3_and_resumes() {
     let (source, mut files) = (Server::builder().start(), Needles::default());
     files.put(&source, b"in the first volume");
     let root = store_cat(&source, b"in a later volume");

@@ -68,7 +68,8 @@ fn corrupt_metadata_does_not_replace_its_intact_backup() {
 }
 
 #[test]
-fn the_last_copy_of_a_volume_is_not_dropped_for_a_missing_index() {
+#[ignore = "scenario"]
+fn scenario_the_last_copy_of_a_volume_is_not_dropped_for_a_missing_index() {
     let server = Server::builder().start();
     Needles::default().put(&server, b"only in the backup");
     let dir = back_up(&server);

@@ -149,7 +149,8 @@ fn exhaustive_one_full_disk_stops_neither_coding_nor_vacuums_and_the_code_widens
 }
 
 #[test]
-fn a_volume_that_is_coded_on_nearly_full_disks_takes_deletes() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_is_coded_on_nearly_full_disks_takes_deletes() {
     let Some(mut cluster) = SmallDisks::start(&[20; 4], "5MB", "8MB") else { return };
     grow(&cluster.master, 1);
     cluster.spread(1, 4 * MB / FILE_BYTES);

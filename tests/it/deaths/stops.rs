@@ -18,7 +18,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const CLIENT_PAUSE: Duration = Duration::from_secs(1);
 
 #[test]
-fn an_s3_upload_outlasts_the_stop_of_its_gateways_server() {
+#[ignore = "scenario"]
+fn scenario_an_s3_upload_outlasts_the_stop_of_its_gateways_server() {
     let (mut servers, callers) = three_gateways(&[]);
     grow(&servers[0], "s3", &servers[0]);
     callers[0].put("/bucket", Vec::new());

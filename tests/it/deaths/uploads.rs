@@ -64,12 +64,14 @@ fn an_upload_to_a_frozen_primary_goes_to_another_volume() {
 }
 
 #[test]
-fn an_upload_that_waits_for_a_frozen_secondary_goes_to_another_volume() {
+#[ignore = "scenario"]
+fn scenario_an_upload_that_waits_for_a_frozen_secondary_goes_to_another_volume() {
     upload_beside_frozen_member(1);
 }
 
 #[test]
-fn uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
+#[ignore = "scenario"]
+fn scenario_uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
     let addresses = Addresses::choose();
     let servers =
         ready((0..3).map(|n| addresses.both(n, &["--raft-election-timeout=1s"])).collect());
@@ -82,7 +84,8 @@ fn uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
 }
 
 #[test]
-fn a_separate_gateway_leaves_its_frozen_volume_server() {
+#[ignore = "scenario"]
+fn scenario_a_separate_gateway_leaves_its_frozen_volume_server() {
     let master = Server::builder().role(Role::Master).start();
     let first = master.volume_server().start();
     let (_gateway, caller) = standalone_gateway(&master);

@@ -42,7 +42,8 @@ impl Site {
 }
 
 #[test]
-fn a_declaration_is_applied_once_and_follows_its_file() {
+#[ignore = "scenario"]
+fn scenario_a_declaration_is_applied_once_and_follows_its_file() {
     let site = Site::start();
     let (root, app) = (Caller::of(&site.0), site.set_secret("first-secret"));
     let preview = site.apply("s3.toml", example(), &["--dry-run"]).unwrap();

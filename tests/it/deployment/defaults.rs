@@ -38,7 +38,8 @@ fn the_ip_variable_overrides_a_packages_addresses_but_not_the_files() {
 }
 
 #[test]
-fn in_the_image_a_server_finds_its_address_among_its_peers() {
+#[ignore = "scenario"]
+fn scenario_in_the_image_a_server_finds_its_address_among_its_peers() {
     let (port, cluster_port) = (free_port(), free_port());
     let builder =
         Server::builder().port("master-port", port).port("master-cluster-port", cluster_port);

@@ -137,7 +137,8 @@ pub fn assert_serves_what_minio_did(caller: &Caller) {
 }
 
 #[test]
-fn the_command_imports_a_directory_once() {
+#[ignore = "scenario"]
+fn scenario_the_command_imports_a_directory_once() {
     let (drive, server) = (drive(), Server::builder().start());
     let admin = Caller::of(&server);
     let (is_success, output) = s3(&server, &["import", text(drive.path())]);
@@ -165,7 +166,8 @@ fn the_command_imports_a_directory_once() {
 }
 
 #[test]
-fn a_flipped_bit_and_a_missing_part_are_named_and_not_imported() {
+#[ignore = "scenario"]
+fn scenario_a_flipped_bit_and_a_missing_part_are_named_and_not_imported() {
     let (drive, server) = (drive(), Server::builder().start());
     flip_last_bit(&file_of(&drive, "plain/inline", "xl.meta"));
     flip_last_bit(&file_of(&drive, "plain/large", "part.1"));
@@ -252,7 +254,8 @@ fn one_variable_lets_a_server_take_over_minios_data_and_keys() {
 }
 
 #[test]
-fn an_unfinished_import_serves_nothing_and_resumes() {
+#[ignore = "scenario"]
+fn scenario_an_unfinished_import_serves_nothing_and_resumes() {
     let drive = drive();
     let part = file_of(&drive, "plain/large", "part.1");
     flip_last_bit(&part);
@@ -274,7 +277,8 @@ fn an_unfinished_import_serves_nothing_and_resumes() {
 }
 
 #[test]
-fn an_operator_accepts_only_the_failures_that_were_named() {
+#[ignore = "scenario"]
+fn scenario_an_operator_accepts_only_the_failures_that_were_named() {
     let drive = drive();
     flip_last_bit(&file_of(&drive, "plain/large", "part.1"));
     let log = failure(&drive, &[ALLOWED]);
@@ -289,7 +293,8 @@ fn an_operator_accepts_only_the_failures_that_were_named() {
 }
 
 #[test]
-fn writes_that_minio_took_after_the_import_are_noticed() {
+#[ignore = "scenario"]
+fn scenario_writes_that_minio_took_after_the_import_are_noticed() {
     let drive = drive();
     let words = ["server", text(drive.path())];
     let run_minio = || {
@@ -336,7 +341,8 @@ fn an_existing_bucket_does_not_become_public_even_if_it_is_empty() {
 }
 
 #[test]
-fn a_lost_rule_or_bucket_stops_the_server_until_it_is_repaired() {
+#[ignore = "scenario"]
+fn scenario_a_lost_rule_or_bucket_stops_the_server_until_it_is_repaired() {
     let drive = drive();
     let [place, aside] = ["locked", ".aside"].map(|name| drive.path().join(name));
     fs::rename(&place, &aside).unwrap();
@@ -355,7 +361,8 @@ fn a_lost_rule_or_bucket_stops_the_server_until_it_is_repaired() {
 }
 
 #[test]
-fn no_other_store_is_served_in_place_of_the_imported_one() {
+#[ignore = "scenario"]
+fn scenario_no_other_store_is_served_in_place_of_the_imported_one() {
     let drive = drive();
     let words = ["server", text(drive.path())];
     drop(started(&words, &[ALLOWED]));
@@ -376,7 +383,8 @@ fn no_other_store_is_served_in_place_of_the_imported_one() {
 }
 
 #[test]
-fn a_system_directory_without_objects_does_not_stop_the_server() {
+#[ignore = "scenario"]
+fn scenario_a_system_directory_without_objects_does_not_stop_the_server() {
     let drive = drive();
     let words = ["server", text(drive.path())];
     let buckets = elements(&root(&started(&words, &[ALLOWED])).get("/").text(), "Name");
@@ -393,7 +401,8 @@ fn a_system_directory_without_objects_does_not_stop_the_server() {
 }
 
 #[test]
-fn a_first_attempt_beneath_a_missing_volume_is_not_served() {
+#[ignore = "scenario"]
+fn scenario_a_first_attempt_beneath_a_missing_volume_is_not_served() {
     let drive = drive();
     let words = ["server", text(drive.path())];
     let [own, beneath, volume] = [".dulse", ".beneath", ".volume"].map(|it| drive.path().join(it));

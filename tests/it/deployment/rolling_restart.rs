@@ -24,7 +24,8 @@ fn address_of(server: &Server) -> String {
 }
 
 #[test]
-fn the_first_of_three_servers_is_alive_but_not_ready_while_it_is_alone() {
+#[ignore = "scenario"]
+fn scenario_the_first_of_three_servers_is_alive_but_not_ready_while_it_is_alone() {
     let (addresses, s3, volume) = (Addresses::choose(), free_port(), free_port());
     let first = addresses.both_builder(0).port("s3-port", s3).port("volume-port", volume).spawn();
     let url = |port, path| format!("http://127.0.0.1:{port}{path}");
@@ -74,7 +75,8 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
 }
 
 #[test]
-fn one_process_with_three_disks_is_not_redundant() {
+#[ignore = "scenario"]
+fn scenario_one_process_with_three_disks_is_not_redundant() {
     let disks = Disks::choose();
     let server = disks.server(&[1, 2, 3]).start();
     let probe = format!("{}/cluster/safe-to-stop", server.master_url());
@@ -83,7 +85,8 @@ fn one_process_with_three_disks_is_not_redundant() {
 }
 
 #[test]
-fn servers_in_neighbouring_steps_of_a_change_of_the_secret_work_together() {
+#[ignore = "scenario"]
+fn scenario_servers_in_neighbouring_steps_of_a_change_of_the_secret_work_together() {
     let scratch = tempfile::tempdir().unwrap();
     let [old, new] = [(); 2].map(|()| ClusterSecret::generate().unwrap().to_text());
     let file = scratch.path().join("cluster.secret");

@@ -59,7 +59,8 @@ impl SlowUpload {
 }
 
 #[test]
-fn a_large_upload_outlasts_the_stop_of_a_server_of_its_volume() {
+#[ignore = "scenario"]
+fn scenario_a_large_upload_outlasts_the_stop_of_a_server_of_its_volume() {
     let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
     let [primary, mut secondary] = [(); 2].map(|()| master.volume_server().start());
     let grow =
@@ -80,7 +81,8 @@ fn a_large_upload_outlasts_the_stop_of_a_server_of_its_volume() {
 }
 
 #[test]
-fn the_holder_of_the_restart_turn_gets_only_the_uploads_that_no_other_server_can_take() {
+#[ignore = "scenario"]
+fn scenario_the_holder_of_the_restart_turn_gets_only_the_uploads_that_no_other_server_can_take() {
     let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
     let mut servers = [(); 3].map(|()| master.volume_server().start());
     let (url, holder) = (master.master_url(), address_of(&servers[0]));

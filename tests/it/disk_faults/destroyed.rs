@@ -70,8 +70,8 @@ fn replace_each(server: &mut Server, disks: &Disks, file_systems: &[Ext4], files
 }
 
 #[test]
-#[ignore = "scenario"]
-fn scenario_each_disk_in_turn_is_destroyed_under_load_unmounted_and_replaced() {
+#[ignore = "exhaustive"]
+fn exhaustive_each_disk_in_turn_is_destroyed_under_load_unmounted_and_replaced() {
     let disks = Disks::choose();
     let state = tempfile::tempdir().unwrap();
     let mounted = DISKS.iter().map(|number| Ext4::mount(&disks.dir(*number), DISK_BYTES));

@@ -45,8 +45,8 @@ fn fill(servers: &[Server], files: &Files) {
 }
 
 #[test]
-#[ignore = "scenario"]
-fn scenario_full_servers_say_so_survive_the_loss_of_one_and_take_uploads_after_deletes() {
+#[ignore = "exhaustive"]
+fn exhaustive_full_servers_say_so_survive_the_loss_of_one_and_take_uploads_after_deletes() {
     let scratch = tempfile::tempdir().unwrap();
     let dirs = [1, 2, 3].map(|number| scratch.path().join(format!("disk{number}")));
     let mounted = dirs.iter().map(|dir| Ext4::mount(dir, DISK_BYTES));

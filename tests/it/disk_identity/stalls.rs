@@ -74,7 +74,8 @@ fn upload_beside_hung_member(primary: usize) {
 }
 
 #[test]
-fn a_primary_whose_disk_hangs_is_named_and_replaced() {
+#[ignore = "scenario"]
+fn scenario_a_primary_whose_disk_hangs_is_named_and_replaced() {
     upload_beside_hung_member(0);
 }
 
@@ -85,7 +86,8 @@ fn exhaustive_a_secondary_whose_disk_hangs_is_named_and_replaced() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_resigns_and_every_master_takes_uploads() {
+#[ignore = "scenario"]
+fn scenario_a_leader_whose_disk_hangs_resigns_and_every_master_takes_uploads() {
     let Some(disks) = (0..3).map(|_| Disk::new()).collect::<Option<Vec<_>>>() else { return };
     let addresses = Addresses::choose();
     let servers =
@@ -109,7 +111,8 @@ fn a_leader_whose_disk_hangs_resigns_and_every_master_takes_uploads() {
 }
 
 #[test]
-fn the_only_master_keeps_leading_while_its_disk_hangs() {
+#[ignore = "scenario"]
+fn scenario_the_only_master_keeps_leading_while_its_disk_hangs() {
     let Some(disk) = Disk::new() else { return };
     let master = Server::builder().role(Role::Master).dir(&disk.dir).start();
     let _volume = master.volume_server().start();
@@ -121,7 +124,8 @@ fn the_only_master_keeps_leading_while_its_disk_hangs() {
 }
 
 #[test]
-fn a_volume_server_ends_the_writes_to_a_hung_disk_and_uses_its_other_one() {
+#[ignore = "scenario"]
+fn scenario_a_volume_server_ends_the_writes_to_a_hung_disk_and_uses_its_other_one() {
     let Some((disk, other)) = Disk::new().zip(Disk::new()) else { return };
     let master = Server::builder().role(Role::Master).start();
     let volume = master.volume_server().dir(&disk.dir);
@@ -137,7 +141,8 @@ fn a_volume_server_ends_the_writes_to_a_hung_disk_and_uses_its_other_one() {
 }
 
 #[test]
-fn a_creation_that_hangs_does_not_stop_those_on_another_disk() {
+#[ignore = "scenario"]
+fn scenario_a_creation_that_hangs_does_not_stop_those_on_another_disk() {
     let Some((disk, other)) = Disk::new().zip(Disk::new()) else { return };
     // The emptier disk gets the first volume.
     std::fs::write(other.dir.join("ballast"), vec![1; 4 << 20]).unwrap();
@@ -150,7 +155,8 @@ fn a_creation_that_hangs_does_not_stop_those_on_another_disk() {
 
 /// The disk has less than the gigabyte that spools leave free.
 #[test]
-fn a_master_without_space_for_a_spool_sends_a_large_upload_again() {
+#[ignore = "scenario"]
+fn scenario_a_master_without_space_for_a_spool_sends_a_large_upload_again() {
     let Some(disk) = Disk::new() else { return };
     let master = Server::builder().role(Role::Master).dir(&disk.dir).start();
     let volumes = [(); 2].map(|()| master.volume_server().start());

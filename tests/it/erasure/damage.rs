@@ -21,7 +21,8 @@ fn scrub(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
+#[ignore = "scenario"]
+fn scenario_reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
     let mut cluster = Cluster::start(4, &[]);
     cluster.put([100_000; 4]);
     cluster.encode();
@@ -59,7 +60,8 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
 }
 
 #[test]
-fn one_member_scrubs_and_counts_the_shards_and_another_takes_over_from_it() {
+#[ignore = "scenario"]
+fn scenario_one_member_scrubs_and_counts_the_shards_and_another_takes_over_from_it() {
     let mut cluster = Cluster::start(4, &["--repair-delay=1h"]);
     cluster.put([100_000; 4]);
     cluster.encode();
@@ -79,7 +81,8 @@ fn one_member_scrubs_and_counts_the_shards_and_another_takes_over_from_it() {
 }
 
 #[test]
-fn shards_and_stubs_that_are_all_removed_return_from_their_open_files() {
+#[ignore = "scenario"]
+fn scenario_shards_and_stubs_that_are_all_removed_return_from_their_open_files() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([100_000; 4]);
     cluster.encode();
@@ -106,7 +109,8 @@ fn shards_and_stubs_that_are_all_removed_return_from_their_open_files() {
 }
 
 #[test]
-fn a_restarted_master_vouches_for_no_shard_before_it_has_seen_it() {
+#[ignore = "scenario"]
+fn scenario_a_restarted_master_vouches_for_no_shard_before_it_has_seen_it() {
     let mut cluster = Cluster::start(4, &["--repair-delay=1h"]);
     cluster.put([1_000]);
     cluster.encode();
@@ -129,7 +133,8 @@ fn a_restarted_master_vouches_for_no_shard_before_it_has_seen_it() {
 }
 
 #[test]
-fn a_page_that_is_lost_in_too_many_shards_costs_only_its_needle() {
+#[ignore = "scenario"]
+fn scenario_a_page_that_is_lost_in_too_many_shards_costs_only_its_needle() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([100_000; 4]);
     cluster.encode();

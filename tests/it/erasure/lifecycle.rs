@@ -52,7 +52,8 @@ fn a_coded_volume_serves_ranges_and_deletes_refuses_uploads_and_is_decoded_again
 }
 
 #[test]
-fn a_full_volume_is_coded_by_itself_and_a_vacuum_retires_its_old_shards() {
+#[ignore = "scenario"]
+fn scenario_a_full_volume_is_coded_by_itself_and_a_vacuum_retires_its_old_shards() {
     let mut cluster = Cluster::start(5, &["--volume-size-limit=2MB", "--erasure-after=1s"]);
     let fids = cluster.put([400_000, 400_000, 400_000, 1_000_000]);
     assert_eq!(cluster.await_intact()["code"], "3+2");
@@ -74,7 +75,8 @@ fn a_full_volume_is_coded_by_itself_and_a_vacuum_retires_its_old_shards() {
 }
 
 #[test]
-fn a_volume_with_one_replica_is_coded_on_request_and_unsuitable_requests_are_refused() {
+#[ignore = "scenario"]
+fn scenario_a_volume_with_one_replica_is_coded_on_request_and_unsuitable_requests_are_refused() {
     let mut cluster = Cluster::start(4, &["--default-replication=000"]);
     cluster.put([10_000; 5]);
     let too_wide = cluster.run(&["volume", "encode", "1", "--code", "4+2"], 1);
@@ -90,7 +92,8 @@ fn a_volume_with_one_replica_is_coded_on_request_and_unsuitable_requests_are_ref
 }
 
 #[test]
-fn an_emptied_coded_volume_takes_uploads_again_and_its_backup_revives_nothing() {
+#[ignore = "scenario"]
+fn scenario_an_emptied_coded_volume_takes_uploads_again_and_its_backup_revives_nothing() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([100_000; 4]);
     cluster.encode();

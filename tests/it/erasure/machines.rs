@@ -28,7 +28,8 @@ fn exhaustive_a_second_machine_does_not_stop_the_vacuum_of_coded_volumes() {
 }
 
 #[test]
-fn a_stub_on_a_second_machine_does_not_make_the_shards_of_the_first_tolerate_its_loss() {
+#[ignore = "scenario"]
+fn scenario_a_stub_on_a_second_machine_does_not_make_the_shards_of_the_first_tolerate_its_loss() {
     let (cluster, _) = coded_before_a_second_machine();
     let from = cluster.address(cluster.members()[0]);
     let to = cluster.address(4).replace("127.0.0.1", "localhost");

@@ -17,7 +17,8 @@ fn exported(out: &Path) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
     let (mut cluster, scratch) =
         (Cluster::start(6, &["--erasure-coding=2+2"]), tempfile::tempdir().unwrap());
     let fids = cluster.put([1_500_000, 10, 90_000, 20]);
@@ -58,7 +59,8 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
 }
 
 #[test]
-fn stopped_servers_are_checked_and_exported_from_any_k_shards() {
+#[ignore = "scenario"]
+fn scenario_stopped_servers_are_checked_and_exported_from_any_k_shards() {
     let (mut cluster, scratch) =
         (Cluster::start(4, &["--repair-delay=1h"]), tempfile::tempdir().unwrap());
     let fids = cluster.put([1_500_000, 10, 90_000, 20]);

@@ -9,7 +9,8 @@ use crate::{
 };
 
 #[test]
-fn a_coded_volume_keeps_its_shards_while_it_is_lost_and_returns_only_with_enough() {
+#[ignore = "scenario"]
+fn scenario_a_coded_volume_keeps_its_shards_while_it_is_lost_and_returns_only_with_enough() {
     let mut cluster = Cluster::start(3, &["--erasure-coding=2+1"]);
     cluster.put([3_000, 70_000]);
     cluster.encode();
@@ -35,7 +36,8 @@ fn a_coded_volume_keeps_its_shards_while_it_is_lost_and_returns_only_with_enough
 }
 
 #[test]
-fn a_stub_that_a_reset_leaves_behind_is_set_aside_with_its_shards() {
+#[ignore = "scenario"]
+fn scenario_a_stub_that_a_reset_leaves_behind_is_set_aside_with_its_shards() {
     let mut cluster = Cluster::start(3, &["--erasure-coding=2+1"]);
     cluster.put([3_000]);
     let (members, kept) = (cluster.members(), cluster.files.clone());

@@ -12,7 +12,8 @@ use crate::{
 };
 
 #[test]
-fn objects_in_coded_volumes_are_read_checked_and_collected_without_one_server() {
+#[ignore = "scenario"]
+fn scenario_objects_in_coded_volumes_are_read_checked_and_collected_without_one_server() {
     let flags = ["--default-replication=001", "--repair-delay=1s", "--s3-gc-grace=1s"];
     let server =
         flags.into_iter().fold(Server::builder(), |server, flag| server.flag(flag)).start();

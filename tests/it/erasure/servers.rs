@@ -66,7 +66,8 @@ fn lose_servers(pairs: fn(&Cluster) -> Vec<(usize, usize)>) {
 }
 
 #[test]
-fn a_lost_shard_is_rebuilt_and_a_returning_member_follows_the_new_generation() {
+#[ignore = "scenario"]
+fn scenario_a_lost_shard_is_rebuilt_and_a_returning_member_follows_the_new_generation() {
     let mut cluster = Cluster::start(5, &["--erasure-coding=2+2", "--shard-repair-delay=2s"]);
     let fids = cluster.put([300_000; 8]);
     cluster.encode();
@@ -120,7 +121,8 @@ fn exhaustive_a_drain_moves_shards_then_narrows_the_code_and_at_last_decodes() {
 }
 
 #[test]
-fn masters_that_lost_their_state_recover_a_coded_volume() {
+#[ignore = "scenario"]
+fn scenario_masters_that_lost_their_state_recover_a_coded_volume() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([50_000; 6]);
     cluster.encode();

@@ -41,7 +41,8 @@ fn stalled_download(store: &Store, path: &str) -> TcpStream {
 }
 
 #[test]
-fn copies_finish_while_slow_downloads_hold_the_memory_for_responses() {
+#[ignore = "scenario"]
+fn scenario_copies_finish_while_slow_downloads_hold_the_memory_for_responses() {
     let store = store_with_little_memory();
     let (popular, large) = (body(1, 950_000), body(2, 4 << 20));
     store.caller.put("/bucket/popular", popular.clone());

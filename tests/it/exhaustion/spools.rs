@@ -38,7 +38,8 @@ fn on_disk_with_reserve(disk: &tempfile::TempDir, size_mb: usize, reserve: &str)
 }
 
 #[test]
-fn concurrent_uploads_that_fit_succeed_and_their_spools_leave_the_reserve() {
+#[ignore = "scenario"]
+fn scenario_concurrent_uploads_that_fit_succeed_and_their_spools_leave_the_reserve() {
     let Some(disk) = mount_point() else { return };
     let server = on_disk_with_reserve(&disk, 300, "60MB").server;
     // Longer than any upload that is held in memory.

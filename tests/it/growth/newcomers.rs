@@ -53,13 +53,15 @@ fn assert_new_server_gets_objects(master: &Server, caller: &Caller) {
 }
 
 #[test]
-fn a_new_server_gets_small_objects_from_a_servers_gateway() {
+#[ignore = "scenario"]
+fn scenario_a_new_server_gets_small_objects_from_a_servers_gateway() {
     let server = Server::builder().start();
     assert_new_server_gets_objects(&server, &Caller::of(&server));
 }
 
 #[test]
-fn a_new_server_gets_small_objects_from_a_standalone_gateway() {
+#[ignore = "scenario"]
+fn scenario_a_new_server_gets_small_objects_from_a_standalone_gateway() {
     let master = Server::builder().role(Role::Master).start();
     let _volumes = [(); 3].map(|()| master.volume_server().start());
     let (_gateway, caller) = standalone_gateway(&master);

@@ -15,7 +15,8 @@ use crate::{
 };
 
 #[test]
-fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
+#[ignore = "scenario"]
+fn scenario_a_copy_of_a_directory_never_takes_the_place_of_its_original() {
     let machines = Machines::new();
     let _master = machines.only_master().start();
     let mut original = machines.volume_server(1, 1).start();
@@ -44,7 +45,8 @@ fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
 }
 
 #[test]
-fn a_copy_that_knows_only_a_follower_is_named() {
+#[ignore = "scenario"]
+fn scenario_a_copy_that_knows_only_a_follower_is_named() {
     let machines = Machines::new();
     let [mut follower, _second, mut original] = machines.cluster();
     assert!(original.terminate().success());
@@ -107,7 +109,8 @@ fn only_the_newest_of_two_copies_is_offered_as_the_replacement() {
 }
 
 #[test]
-fn a_master_from_a_backup_offers_to_take_over_the_volumes_that_it_lacks() {
+#[ignore = "scenario"]
+fn scenario_a_master_from_a_backup_offers_to_take_over_the_volumes_that_it_lacks() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let _server = machines.volume_server(1, 1).start();
@@ -124,7 +127,8 @@ fn a_master_from_a_backup_offers_to_take_over_the_volumes_that_it_lacks() {
 }
 
 #[test]
-fn a_volume_that_a_restored_master_lacks_tolerates_no_failure() {
+#[ignore = "scenario"]
+fn scenario_a_volume_that_a_restored_master_lacks_tolerates_no_failure() {
     let machines = Machines::new();
     let mut master = machines.only_master().flag("--default-replication=001").start();
     let _servers = [1, 2].map(|n| machines.volume_server(n, n).start());
@@ -151,7 +155,8 @@ fn a_volume_that_a_restored_master_lacks_tolerates_no_failure() {
 }
 
 #[test]
-fn a_rolled_back_replica_is_repaired_without_an_operator() {
+#[ignore = "scenario"]
+fn scenario_a_rolled_back_replica_is_repaired_without_an_operator() {
     let machines = Machines::new();
     let _first = machines.alone(0).flag("--default-replication=001").start();
     let mut second = machines.volume_server(1, 1).start();
@@ -199,7 +204,8 @@ fn a_restored_server_reuses_no_volume_id_of_a_server_that_joined_later() {
 }
 
 #[test]
-fn a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writes() {
+#[ignore = "scenario"]
+fn scenario_a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writes() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut older = machines.volume_server(1, 1).start();
@@ -223,7 +229,8 @@ fn a_running_copy_that_restored_masters_refuse_is_never_moved_away_with_its_writ
 }
 
 #[test]
-fn the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_server() {
+#[ignore = "scenario"]
+fn scenario_the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_server() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut original = machines.volume_server(1, 1).start();
@@ -250,7 +257,8 @@ fn the_last_writes_of_a_killed_server_are_kept_when_its_directory_becomes_a_new_
 }
 
 #[test]
-fn both_replicas_keep_the_writes_that_a_restored_cluster_lacks_under_new_identities() {
+#[ignore = "scenario"]
+fn scenario_both_replicas_keep_the_writes_that_a_restored_cluster_lacks_under_new_identities() {
     let machines = Machines::new();
     let master = machines.only_master().flag("--default-replication=001").start();
     let mut all =
@@ -308,7 +316,8 @@ fn a_copy_is_not_moved_away_with_the_only_files_of_a_volume_even_without_their_s
 }
 
 #[test]
-fn restored_masters_do_not_deny_a_volume_of_a_server_that_they_refuse() {
+#[ignore = "scenario"]
+fn scenario_restored_masters_do_not_deny_a_volume_of_a_server_that_they_refuse() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     assert!(machines.volume_server(1, 1).start().terminate().success());
@@ -326,7 +335,8 @@ fn restored_masters_do_not_deny_a_volume_of_a_server_that_they_refuse() {
 }
 
 #[test]
-fn a_copy_with_writes_that_restored_masters_lack_is_named_and_can_take_over() {
+#[ignore = "scenario"]
+fn scenario_a_copy_with_writes_that_restored_masters_lack_is_named_and_can_take_over() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut older = machines.volume_server(1, 1).start();
@@ -366,7 +376,8 @@ fn a_copy_with_writes_that_restored_masters_lack_is_named_and_can_take_over() {
 }
 
 #[test]
-fn the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_service() {
+#[ignore = "scenario"]
+fn scenario_the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_service() {
     let (production, rehearsal) = (Machines::new(), Machines::new());
     let mut master = production.only_master().start();
     let mut server = production.volume_server(1, 1).start();

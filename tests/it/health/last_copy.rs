@@ -19,7 +19,8 @@ fn forget(machines: &Machines, n: usize) -> String {
 }
 
 #[test]
-fn the_replicas_of_a_forgotten_server_count_once_it_has_returned() {
+#[ignore = "scenario"]
+fn scenario_the_replicas_of_a_forgotten_server_count_once_it_has_returned() {
     let machines = Machines::new();
     let _master = machines.only_master().flag("--default-replication=001").start();
     let [cut_off, mut other] = [1, 2].map(|n| machines.volume_server(n, n).start());
@@ -35,7 +36,8 @@ fn the_replicas_of_a_forgotten_server_count_once_it_has_returned() {
 }
 
 #[test]
-fn the_lost_volumes_of_a_forgotten_server_can_be_taken_back_or_deleted() {
+#[ignore = "scenario"]
+fn scenario_the_lost_volumes_of_a_forgotten_server_can_be_taken_back_or_deleted() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut server = machines.volume_server(1, 1).start();
@@ -60,7 +62,8 @@ fn the_lost_volumes_of_a_forgotten_server_can_be_taken_back_or_deleted() {
 }
 
 #[test]
-fn files_that_were_moved_by_hand_are_served_from_their_new_place_after_one_command() {
+#[ignore = "scenario"]
+fn scenario_files_that_were_moved_by_hand_are_served_from_their_new_place_after_one_command() {
     let machines = Machines::new();
     let _master = machines.only_master().start();
     let first = machines.volume_server(1, 1).start();
@@ -79,7 +82,8 @@ fn files_that_were_moved_by_hand_are_served_from_their_new_place_after_one_comma
 }
 
 #[test]
-fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
+#[ignore = "scenario"]
+fn scenario_a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
     for is_forgotten_first in [true, false] {
         let machines = Machines::new();
         let _master = machines.only_master().start();
@@ -103,7 +107,8 @@ fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
 }
 
 #[test]
-fn restored_masters_describe_both_replicas_of_a_moved_volume_and_offer_the_newer() {
+#[ignore = "scenario"]
+fn scenario_restored_masters_describe_both_replicas_of_a_moved_volume_and_offer_the_newer() {
     let machines = Machines::new();
     let mut first = machines.alone(0).start();
     let mut files = machines.upload(0, 1);
@@ -162,7 +167,8 @@ fn the_volumes_of_a_disk_that_moved_to_another_machine_are_served_from_there() {
 }
 
 #[test]
-fn a_drain_outlasts_a_pause_of_its_server() {
+#[ignore = "scenario"]
+fn scenario_a_drain_outlasts_a_pause_of_its_server() {
     let machines = Machines::new();
     let master = machines.only_master().flag("--default-replication=001");
     let _master = master.flag("--repair-delay=1s").start();

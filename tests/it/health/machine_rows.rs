@@ -13,7 +13,8 @@ fn rows(master: &Server) -> Vec<String> {
 }
 
 #[test]
-fn three_machines_have_three_rows_and_a_dead_one_comes_first() {
+#[ignore = "scenario"]
+fn scenario_three_machines_have_three_rows_and_a_dead_one_comes_first() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     let all = eventually("a gateway and a volume server in each row", LIMIT, || {

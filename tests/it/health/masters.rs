@@ -9,7 +9,8 @@ use super::{
 use crate::{harness::eventually, masters::try_submit};
 
 #[test]
-fn a_reinstalled_machine_that_founded_a_cluster_names_itself_as_the_stray() {
+#[ignore = "scenario"]
+fn scenario_a_reinstalled_machine_that_founded_a_cluster_names_itself_as_the_stray() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     let files = machines.upload(0, 5);
@@ -35,7 +36,8 @@ fn a_reinstalled_machine_that_founded_a_cluster_names_itself_as_the_stray() {
 }
 
 #[test]
-fn an_emptied_master_without_peers_learns_that_a_cluster_expects_it() {
+#[ignore = "scenario"]
+fn scenario_an_emptied_master_without_peers_learns_that_a_cluster_expects_it() {
     let machines = Machines::new();
     let [_first, _second, mut third] = machines.cluster();
     third.kill9();
@@ -46,7 +48,8 @@ fn an_emptied_master_without_peers_learns_that_a_cluster_expects_it() {
 }
 
 #[test]
-fn an_emptied_only_master_names_the_servers_to_recover_from() {
+#[ignore = "scenario"]
+fn scenario_an_emptied_only_master_names_the_servers_to_recover_from() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut server = machines.volume_server(1, 1).start();
@@ -68,7 +71,8 @@ fn an_emptied_only_master_names_the_servers_to_recover_from() {
 }
 
 #[test]
-fn a_recovery_does_not_choose_between_a_directory_and_its_copy() {
+#[ignore = "scenario"]
+fn scenario_a_recovery_does_not_choose_between_a_directory_and_its_copy() {
     let machines = Machines::new();
     let mut master = machines.only_master().start();
     let mut original = machines.volume_server(2, 2).start();
@@ -111,7 +115,8 @@ fn an_upload_does_not_rule_out_the_recovery_of_an_emptied_master() {
 }
 
 #[test]
-fn a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_missed() {
+#[ignore = "scenario"]
+fn scenario_a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_missed() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     machines.await_healthy(3);
@@ -123,7 +128,8 @@ fn a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_missed() {
 }
 
 #[test]
-fn a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
+#[ignore = "scenario"]
+fn scenario_a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
     let (machines, old) = (Machines::new(), tempfile::tempdir().unwrap());
     let (mut servers, master) = (machines.cluster(), machines.dir(2).join("master"));
     machines.await_healthy(3);
@@ -146,7 +152,8 @@ fn a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
 }
 
 #[test]
-fn masters_that_shift_onto_a_lost_ones_machine_leave_an_address_to_its_replacement() {
+#[ignore = "scenario"]
+fn scenario_masters_that_shift_onto_a_lost_ones_machine_leave_an_address_to_its_replacement() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     machines.await_healthy(3);

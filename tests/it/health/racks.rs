@@ -34,7 +34,8 @@ fn assert_space_left(master: &Server, size: &str) {
 }
 
 #[test]
-fn a_server_that_the_replication_cannot_use_is_named_and_adds_no_space() {
+#[ignore = "scenario"]
+fn scenario_a_server_that_the_replication_cannot_use_is_named_and_adds_no_space() {
     let master = master("001");
     let _three = [(); 3].map(|()| in_rack(&master, "a").start());
     let alone = in_rack(&master, "b").start();
@@ -70,11 +71,13 @@ fn relabel_and_correct(replication: &str, [before, after]: [&str; 2], list: &str
 }
 
 #[test]
-fn replicas_that_come_to_share_a_rack_are_a_finding_whose_remedy_works() {
+#[ignore = "scenario"]
+fn scenario_replicas_that_come_to_share_a_rack_are_a_finding_whose_remedy_works() {
     relabel_and_correct("010", ["b", "a"], "findings");
 }
 
 #[test]
-fn replicas_that_are_further_apart_than_asked_are_a_notice_whose_remedy_works() {
+#[ignore = "scenario"]
+fn scenario_replicas_that_are_further_apart_than_asked_are_a_notice_whose_remedy_works() {
     relabel_and_correct("001", ["a", "b"], "notices");
 }

@@ -15,7 +15,8 @@ fn assert_on_two_machines(machines: &Machines, files: &[(String, String)]) {
 }
 
 #[test]
-fn a_server_with_a_second_directory_grows_into_a_cluster_that_survives_any_machine() {
+#[ignore = "scenario"]
+fn scenario_a_server_with_a_second_directory_grows_into_a_cluster_that_survives_any_machine() {
     let machines = Machines::new();
     let mut first = machines.alone(0).start();
     let _second = machines.volume_server(3, 0).start();
@@ -33,7 +34,8 @@ fn a_server_with_a_second_directory_grows_into_a_cluster_that_survives_any_machi
 }
 
 #[test]
-fn replicas_on_one_machine_move_apart_when_another_joins() {
+#[ignore = "scenario"]
+fn scenario_replicas_on_one_machine_move_apart_when_another_joins() {
     let machines = Machines::new();
     let _first = machines.alone(0).flag("--default-replication=001").start();
     let _second = machines.volume_server(3, 0).start();
@@ -49,7 +51,8 @@ fn replicas_on_one_machine_move_apart_when_another_joins() {
 }
 
 #[test]
-fn a_master_that_lost_its_peers_flag_still_stores_two_replicas() {
+#[ignore = "scenario"]
+fn scenario_a_master_that_lost_its_peers_flag_still_stores_two_replicas() {
     let machines = Machines::new();
     let [_first, mut second, _third] = machines.cluster();
     machines.upload(0, 1);
@@ -59,7 +62,8 @@ fn a_master_that_lost_its_peers_flag_still_stores_two_replicas() {
 }
 
 #[test]
-fn three_servers_shrink_to_one_and_no_stop_is_called_safe_on_the_way() {
+#[ignore = "scenario"]
+fn scenario_three_servers_shrink_to_one_and_no_stop_is_called_safe_on_the_way() {
     let machines = Machines::new();
     let [mut first, mut second, mut third] = machines.cluster();
     let mut files = machines.upload(0, 10);

@@ -46,7 +46,8 @@ fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
 }
 
 #[test]
-fn the_newest_backup_or_mirror_round_counts() {
+#[ignore = "scenario"]
+fn scenario_the_newest_backup_or_mirror_round_counts() {
     let (server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
     submit(&server.master_url(), "the only copy");
     let rows = [["#backup", include_str!("../../fixtures/last-backup-1.json")]];
@@ -67,7 +68,8 @@ fn the_newest_backup_or_mirror_round_counts() {
 }
 
 #[test]
-fn an_incomplete_backup_or_mirror_round_does_not_count() {
+#[ignore = "scenario"]
+fn scenario_an_incomplete_backup_or_mirror_round_does_not_count() {
     let server = Server::builder().start();
     submit(&server.master_url(), "the only copy");
     damage(&server, b"the only copy");
@@ -78,7 +80,8 @@ fn an_incomplete_backup_or_mirror_round_does_not_count() {
 }
 
 #[test]
-fn after_one_loss_of_three_the_data_would_survive_another_but_the_service_would_not() {
+#[ignore = "scenario"]
+fn scenario_after_one_loss_of_three_the_data_would_survive_another_but_the_service_would_not() {
     let machines = Machines::new();
     let mut servers = [0, 1, 2].map(|n| machines.peer(n).flag("--repair-delay=1s").spawn());
     servers.iter_mut().for_each(|server| server.await_ready());

@@ -3,7 +3,8 @@
 use super::machines::{Machines, host};
 
 #[test]
-fn a_server_that_advertises_an_unreachable_address_is_named_and_gets_no_uploads() {
+#[ignore = "scenario"]
+fn scenario_a_server_that_advertises_an_unreachable_address_is_named_and_gets_no_uploads() {
     let machines = Machines::new();
     let _first = machines.alone(0).start();
     // Nothing listens there.

@@ -52,7 +52,8 @@ pub(super) fn upload_beside(machines: &Machines, known: &(String, String)) -> (S
 }
 
 #[test]
-fn the_first_batch_of_an_interrupted_repair_is_offered_once_both_replicas_are_lost() {
+#[ignore = "scenario"]
+fn scenario_the_first_batch_of_an_interrupted_repair_is_offered_once_both_replicas_are_lost() {
     let machines = Machines::new();
     let ([_master, mut source, mut partner], mut files) = backed_up_pair(&machines, "1kB");
     // A batch ends with its epoch. After one of this size, the next waits for minutes.
@@ -77,7 +78,9 @@ fn the_first_batch_of_an_interrupted_repair_is_offered_once_both_replicas_are_lo
 }
 
 #[test]
-fn a_volume_waits_for_its_current_replica_if_that_stops_during_the_repair_of_a_restored_one() {
+#[ignore = "scenario"]
+fn scenario_a_volume_waits_for_its_current_replica_if_that_stops_during_the_repair_of_a_restored_one()
+ {
     let machines = Machines::new();
     let ([_master, mut restored, mut current], mut files) = backed_up_pair(&machines, "1MB");
     for letter in ["a", "b", "c", "d", "e", "f"] {
@@ -103,7 +106,8 @@ fn a_volume_waits_for_its_current_replica_if_that_stops_during_the_repair_of_a_r
 }
 
 #[test]
-fn a_replica_that_returns_after_a_reset_is_set_aside_and_either_history_can_be_chosen() {
+#[ignore = "scenario"]
+fn scenario_a_replica_that_returns_after_a_reset_is_set_aside_and_either_history_can_be_chosen() {
     let machines = Machines::new();
     let ([_master, mut restored, mut current], kept) = backed_up_pair(&machines, "100MB");
     let later = upload_beside(&machines, &kept[0]);
@@ -182,7 +186,8 @@ fn a_server_that_is_reverted_with_its_memory_denies_no_file() {
 }
 
 #[test]
-fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
+#[ignore = "scenario"]
+fn scenario_older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
     let machines = Machines::new();
     let _master = machines.only_master().start();
     let mut server = machines.volume_server(1, 1).start();
@@ -261,7 +266,8 @@ fn a_rollback_to_shortly_before_a_crash_is_found() {
 }
 
 #[test]
-fn a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
+#[ignore = "scenario"]
+fn scenario_a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     let machines = Machines::new();
     let _master = machines.only_master().start();
     let mut server = machines.volume_server(1, 1).start();
@@ -292,7 +298,8 @@ fn a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
 }
 
 #[test]
-fn a_restore_waits_while_a_slow_disk_sets_the_stale_replica_aside() {
+#[ignore = "scenario"]
+fn scenario_a_restore_waits_while_a_slow_disk_sets_the_stale_replica_aside() {
     if !can_trace() {
         return;
     }
@@ -315,7 +322,8 @@ fn a_restore_waits_while_a_slow_disk_sets_the_stale_replica_aside() {
 }
 
 #[test]
-fn a_recovery_from_an_older_replica_keeps_the_newer_one() {
+#[ignore = "scenario"]
+fn scenario_a_recovery_from_an_older_replica_keeps_the_newer_one() {
     let machines = Machines::new();
     let (mut servers, files) = backed_up_pair(&machines, "100MB");
     upload_beside(&machines, &files[0]);

@@ -38,7 +38,8 @@ fn a_server_that_a_restarted_master_never_saw_keeps_its_volume_count() {
 }
 
 #[test]
-fn the_backlog_is_unknown_once_the_only_gateway_has_died() {
+#[ignore = "scenario"]
+fn scenario_the_backlog_is_unknown_once_the_only_gateway_has_died() {
     let mut master = Server::builder().role(Role::Master).start();
     let (_volume, port) = (master.volume_server().start(), free_port());
     let flags =

@@ -110,7 +110,8 @@ fn throttle(mut from: TcpStream, mut to: TcpStream, carried_bytes: &AtomicUsize)
 }
 
 #[test]
-fn a_small_write_waits_for_at_most_two_large_ones() {
+#[ignore = "scenario"]
+fn scenario_a_small_write_waits_for_at_most_two_large_ones() {
     const LARGE_WRITES: usize = 8;
     let pair = SlowPair::start();
     let (done, completions) = mpsc::channel();
@@ -148,7 +149,8 @@ fn exhaustive_writes_succeed_for_as_long_as_the_link_carries_data() {
 }
 
 #[test]
-fn all_writes_end_when_a_replica_is_frozen() {
+#[ignore = "scenario"]
+fn scenario_all_writes_end_when_a_replica_is_frozen() {
     // After the repair delay, the remaining replica would commit the writes alone.
     let master = Server::builder().role(Role::Master).flag("--repair-delay=10m").start();
     let servers = [(); 2].map(|()| master.volume_server().start());

@@ -92,7 +92,8 @@ fn exhaustive_a_stalled_follower_is_reported_and_catches_up_over_100_mbit() {
 }
 
 #[test]
-fn a_follower_that_starts_on_an_older_directory_catches_up() {
+#[ignore = "scenario"]
+fn scenario_a_follower_that_starts_on_an_older_directory_catches_up() {
     let mut quorum = Quorum::start(3, &[]);
     quorum.elect(0);
     let path = quorum.masters[2].dir().join("raft.redb");
@@ -112,7 +113,8 @@ fn a_follower_that_starts_on_an_older_directory_catches_up() {
 }
 
 #[test]
-fn timers_can_be_set_within_their_limits() {
+#[ignore = "scenario"]
+fn scenario_timers_can_be_set_within_their_limits() {
     let quorum =
         Quorum::start(3, &["--raft-election-timeout=700ms", "--raft-heartbeat-interval=100ms"]);
     assert!(quorum.masters[0].stderr().contains("the election timeout is 700 ms"));

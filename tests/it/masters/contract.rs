@@ -68,7 +68,8 @@ fn exhaustive_the_embedded_catalog_conforms_for_clients_and_followers() {
 }
 
 #[test]
-fn a_commit_whose_response_is_lost_is_not_resent() {
+#[ignore = "scenario"]
+fn scenario_a_commit_whose_response_is_lost_is_not_resent() {
     let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
     let follower = embed_follower(&mut quorum, &tasks);
     for (key, catalog) in [("a", &quorum.catalog as &dyn Catalog), ("b", follower.catalog())] {
@@ -82,7 +83,8 @@ fn a_commit_whose_response_is_lost_is_not_resent() {
 }
 
 #[test]
-fn calls_that_a_follower_sends_together_each_get_their_own_result() {
+#[ignore = "scenario"]
+fn scenario_calls_that_a_follower_sends_together_each_get_their_own_result() {
     let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
     let follower = embed_follower(&mut quorum, &tasks);
     let catalog: &dyn Catalog = follower.catalog();

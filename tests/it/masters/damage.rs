@@ -72,7 +72,8 @@ fn exhaustive_a_master_repairs_a_flipped_zeroed_missing_or_outdated_catalog_file
 }
 
 #[test]
-fn a_leader_whose_scrub_finds_damage_steps_down_and_repairs_itself() {
+#[ignore = "scenario"]
+fn scenario_a_leader_whose_scrub_finds_damage_steps_down_and_repairs_itself() {
     let quorum = Quorum::start(3, &[SHORT_LOG, "--catalog-scrub-interval=1s"]);
     quorum.elect(0);
     quorum.fill(500);
@@ -88,7 +89,8 @@ fn a_leader_whose_scrub_finds_damage_steps_down_and_repairs_itself() {
 }
 
 #[test]
-fn a_lone_damaged_master_serves_fids_and_refuses_the_catalog_until_it_is_salvaged() {
+#[ignore = "scenario"]
+fn scenario_a_lone_damaged_master_serves_fids_and_refuses_the_catalog_until_it_is_salvaged() {
     let mut quorum = Quorum::start(1, &[SHORT_LOG, NO_SCRUB, "--default-replication=000"]);
     quorum.fill(500);
     assert_eq!(quorum.runtime.block_on(quorum.catalog.salvage()).unwrap(), None);

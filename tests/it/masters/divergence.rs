@@ -74,17 +74,20 @@ fn the_master_with_the_lost_changes_stops_and_rejoins(missed_leaders: &[usize]) 
 }
 
 #[test]
-fn a_master_stops_if_a_later_leader_lacks_its_committed_entries() {
+#[ignore = "scenario"]
+fn scenario_a_master_stops_if_a_later_leader_lacks_its_committed_entries() {
     the_master_with_the_lost_changes_stops_and_rejoins(&[]);
 }
 
 #[test]
-fn a_master_stops_if_its_term_has_a_second_leader() {
+#[ignore = "scenario"]
+fn scenario_a_master_stops_if_its_term_has_a_second_leader() {
     the_master_with_the_lost_changes_stops_and_rejoins(&[2]);
 }
 
 #[test]
-fn a_majority_that_has_stopped_keeps_its_history_by_following_the_manual() {
+#[ignore = "scenario"]
+fn scenario_a_majority_that_has_stopped_keeps_its_history_by_following_the_manual() {
     let (mut quorum, _) = two_histories(&[1, 2].repeat(5));
     quorum.elect(1);
     quorum.store("latest", "");

@@ -88,7 +88,8 @@ fn an_invalid_rule_or_target_changes_nothing() {
 }
 
 #[test]
-fn a_server_is_ready_only_with_its_file_applied() {
+#[ignore = "scenario"]
+fn scenario_a_server_is_ready_only_with_its_file_applied() {
     let defaults = "[[default-cors]]\nAllowedOrigins = ['*']\nAllowedMethods = ['GET']";
     let (_dir, path) = write(&(example(&Hook::start()) + defaults));
     let mut server = Server::builder()

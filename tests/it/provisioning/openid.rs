@@ -130,7 +130,8 @@ fn a_token_gets_the_policies_that_it_names_and_no_others() {
 }
 
 #[test]
-fn a_session_outlasts_neither_its_token_nor_its_policies_and_trust_can_deny_it() {
+#[ignore = "scenario"]
+fn scenario_a_session_outlasts_neither_its_token_nor_its_policies_and_trust_can_deny_it() {
     let provider = Provider::start("");
     let site = Site::start(&provider.variables(&[]));
     let late = json!({"policy": "readwrite", "exp": Clock::System.wall_secs() - 1});
@@ -155,7 +156,8 @@ fn a_session_outlasts_neither_its_token_nor_its_policies_and_trust_can_deny_it()
 }
 
 #[test]
-fn access_ends_with_the_variables_that_gave_it() {
+#[ignore = "scenario"]
+fn scenario_access_ends_with_the_variables_that_gave_it() {
     let provider = Provider::start("/");
     let sign_in = |site: &Site| provider.exchange(site, json!({"policy": "readwrite"}), "");
     let mut site = Site::start(&provider.variables(&[]));
@@ -192,7 +194,8 @@ fn an_unverified_address_does_not_escape_a_deny() {
 }
 
 #[test]
-fn an_operators_additions_do_not_end_what_the_variables_declare() {
+#[ignore = "scenario"]
+fn scenario_an_operators_additions_do_not_end_what_the_variables_declare() {
     let provider = Provider::start("");
     let sign_in = |site: &Site| provider.exchange(site, json!({"policy": "readwrite"}), "");
     let mut site = Site::start(&provider.variables(&[]));

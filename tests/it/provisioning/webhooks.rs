@@ -9,7 +9,8 @@ const ENABLE: (&str, &str) = ("MINIO_NOTIFY_WEBHOOK_ENABLE_primary", "on");
 const ENDPOINT: &str = "MINIO_NOTIFY_WEBHOOK_ENDPOINT_primary";
 
 #[test]
-fn a_webhook_gets_events_only_while_its_variables_are_set() {
+#[ignore = "scenario"]
+fn scenario_a_webhook_gets_events_only_while_its_variables_are_set() {
     let (first, second) = (Hook::start(), Hook::start());
     let site = Site::start(&[
         ENABLE,
@@ -42,7 +43,8 @@ fn a_webhook_gets_events_only_while_its_variables_are_set() {
 }
 
 #[test]
-fn variables_neither_stop_the_server_nor_change_an_operators_target() {
+#[ignore = "scenario"]
+fn scenario_variables_neither_stop_the_server_nor_change_an_operators_target() {
     let (own, other) = (Hook::start(), Hook::start());
     let site = Site::start(&[ENABLE, (ENDPOINT, &other.url.replace("//", "//user:hidden@"))]);
     let log = site.process.stderr();

@@ -72,12 +72,14 @@ fn has_prerequisites() -> bool {
 }
 
 #[test]
-fn the_trial_cluster_survives_a_killed_server() {
+#[ignore = "scenario"]
+fn scenario_the_trial_cluster_survives_a_killed_server() {
     Steps::default().section("quick-start", "Three servers on one machine").run();
 }
 
 #[test]
-fn nginx_serves_an_applications_files_and_nothing_else() {
+#[ignore = "scenario"]
+fn scenario_nginx_serves_an_applications_files_and_nothing_else() {
     let start_nginx = "rm -f /etc/nginx/conf.d/*
         echo 'pid /run/nginx.pid; events {} http { include conf.d/*.conf; }' > /etc/nginx/nginx.conf
         nginx";
@@ -95,7 +97,8 @@ fn nginx_serves_an_applications_files_and_nothing_else() {
 }
 
 #[test]
-fn the_pages_on_s3_create_a_user_that_is_confined_to_its_bucket() {
+#[ignore = "scenario"]
+fn scenario_the_pages_on_s3_create_a_user_that_is_confined_to_its_bucket() {
     let check = "AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)
         aws s3 cp README.md s3://invoices/
         aws s3 cp README.md s3://documents/ 2>&1 | grep AccessDenied";
@@ -103,7 +106,8 @@ fn the_pages_on_s3_create_a_user_that_is_confined_to_its_bucket() {
 }
 
 #[test]
-fn minios_command_serves_minios_data_with_dulse_before_it() {
+#[ignore = "scenario"]
+fn scenario_minios_command_serves_minios_data_with_dulse_before_it() {
     // The other block builds the image, which `scripts/check container` does with Podman.
     let blocks = all_shell_blocks(&document("docs/guide/minio-image.md"));
     let [_, command] = &blocks[..] else { panic!("the page's blocks have changed: {blocks:?}") };
@@ -126,13 +130,15 @@ fn minios_command_serves_minios_data_with_dulse_before_it() {
 }
 
 #[test]
-fn a_single_server_runs_as_a_service() {
+#[ignore = "scenario"]
+fn scenario_a_single_server_runs_as_a_service() {
     let check = "dulse put README.md; ls /var/lib/dulse/*.dat";
     Steps::default().page("install").script(check).run();
 }
 
 #[test]
-fn a_cluster_with_tls_is_restored_and_passes_the_checklist() {
+#[ignore = "scenario"]
+fn scenario_a_cluster_with_tls_is_restored_and_passes_the_checklist() {
     Steps::three_servers()
         .page("backup")
         .script(READ_BACK)

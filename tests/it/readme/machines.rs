@@ -159,7 +159,8 @@ fn the_cluster_recipe_works_as_printed() {
 }
 
 #[test]
-fn the_server_of_the_first_screen_grows_into_the_cluster() {
+#[ignore = "scenario"]
+fn scenario_the_server_of_the_first_screen_grows_into_the_cluster() {
     let Some(mut machines) = network::<3>() else { return };
     machines[0].follow(&first_screen());
     let fid = machines[0].run_script("cargo run -- put README.md | cut -f 1");

@@ -40,7 +40,8 @@ struct Fork {
 }
 
 #[test]
-fn a_rival_that_runs_alone_is_refused_before_and_after_finalizing() {
+#[ignore = "scenario"]
+fn scenario_a_rival_that_runs_alone_is_refused_before_and_after_finalizing() {
     let mut fork = Fork::start();
     let rival_volumes = fork.rival_volumes();
     assert!(!rival_volumes.is_empty());
@@ -54,12 +55,14 @@ fn a_rival_that_runs_alone_is_refused_before_and_after_finalizing() {
 }
 
 #[test]
-fn an_operator_can_choose_the_rival_before_finalizing() {
+#[ignore = "scenario"]
+fn scenario_an_operator_can_choose_the_rival_before_finalizing() {
     Fork::start().accept_rival();
 }
 
 #[test]
-fn an_operator_can_choose_the_rival_after_finalizing() {
+#[ignore = "scenario"]
+fn scenario_an_operator_can_choose_the_rival_after_finalizing() {
     let mut fork = Fork::start();
     fork.finalize();
     fork.accept_rival();

@@ -70,7 +70,8 @@ fn must_be_recorded(name: &str) -> bool {
 }
 
 #[test]
-fn every_recorded_interface_is_still_offered() {
+#[ignore = "scenario"]
+fn scenario_every_recorded_interface_is_still_offered() {
     let promised = promised();
     let offered = offered(&promised);
     let missing: Vec<&String> = promised.iter().filter(|name| !is_among(name, &offered)).collect();

@@ -85,7 +85,8 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn either_of_two_replicas_returns_after_its_files_were_removed() {
+#[ignore = "scenario"]
+fn scenario_either_of_two_replicas_returns_after_its_files_were_removed() {
     let (master, mut servers) = cluster(2);
     let (mut needles, data) = (Needles::default(), body(1, 5_000));
     let assigned = needles.put(&master, &data);
@@ -107,7 +108,8 @@ fn either_of_two_replicas_returns_after_its_files_were_removed() {
 }
 
 #[test]
-fn a_replica_that_cannot_be_restored_is_reported_and_replaced_on_another_server() {
+#[ignore = "scenario"]
+fn scenario_a_replica_that_cannot_be_restored_is_reported_and_replaced_on_another_server() {
     let (master, mut servers) = cluster(2);
     let (mut needles, data) = (Needles::default(), body(1, 5_000));
     let fid = needles.put(&master, &data).fid;
@@ -126,7 +128,8 @@ fn a_replica_that_cannot_be_restored_is_reported_and_replaced_on_another_server(
 }
 
 #[test]
-fn the_only_replica_takes_no_writes_until_it_is_restored_from_its_open_file() {
+#[ignore = "scenario"]
+fn scenario_the_only_replica_takes_no_writes_until_it_is_restored_from_its_open_file() {
     let mut single = Single::start();
     let url = try_assign(&single.master, "").ok().unwrap().url;
     let obstacle = single.dat.with_extension("cpd");
@@ -148,7 +151,8 @@ fn the_only_replica_takes_no_writes_until_it_is_restored_from_its_open_file() {
 }
 
 #[test]
-fn older_copies_of_a_volumes_files_do_not_take_their_place() {
+#[ignore = "scenario"]
+fn scenario_older_copies_of_a_volumes_files_do_not_take_their_place() {
     let mut single = Single::start();
     let paths = ["dat", "idx", "dulse"].map(|suffix| single.dat.with_extension(suffix));
     let older = paths.each_ref().map(|path| fs::read(path).unwrap());
@@ -214,7 +218,8 @@ fn a_directory_that_failed_is_still_the_original_when_it_is_back() {
 }
 
 #[test]
-fn a_copy_that_is_swapped_in_is_left_alone_and_is_stale_at_the_next_start() {
+#[ignore = "scenario"]
+fn scenario_a_copy_that_is_swapped_in_is_left_alone_and_is_stale_at_the_next_start() {
     let mut single = Single::start();
     let dir = single.server.dir().to_owned();
     eventually("the first run token", LIMIT, || dir.join("run.json").exists().then_some(()));

@@ -49,7 +49,8 @@ fn md5() -> String {
 }
 
 #[test]
-fn no_directory_has_plaintext_or_a_key_and_a_backup_is_served_with_the_key_file() {
+#[ignore = "scenario"]
+fn scenario_no_directory_has_plaintext_or_a_key_and_a_backup_is_served_with_the_key_file() {
     let (keys, fingerprints) = KeyFile::with(["default", "payroll", "unused"]);
     let scratch = tempfile::tempdir().unwrap();
     let [data, backup, log] = ["data", "backup", "log"].map(|name| scratch.path().join(name));
@@ -100,7 +101,8 @@ fn no_directory_has_plaintext_or_a_key_and_a_backup_is_served_with_the_key_file(
 }
 
 #[test]
-fn encrypted_objects_return_after_the_catalog_is_lost() {
+#[ignore = "scenario"]
+fn scenario_encrypted_objects_return_after_the_catalog_is_lost() {
     let (keys, _) = KeyFile::with(["default", "payroll"]);
     let builder = Server::builder().flag(keys.flag()).env("DULSE_RAFT_SNAPSHOT_ENTRIES", "10");
     let mut store = start(builder);

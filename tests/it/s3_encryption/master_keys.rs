@@ -95,7 +95,8 @@ fn a_start_with_another_key_file_activates_nothing() {
 }
 
 #[test]
-fn a_gateway_is_ready_only_with_the_active_master_key() {
+#[ignore = "scenario"]
+fn scenario_a_gateway_is_ready_only_with_the_active_master_key() {
     let ((keys, [active]), (copy, _)) = (KeyFile::with(["default"]), KeyFile::with(["default"]));
     let store = start_with(&keys);
     await_status(&store, &active, "active", &[]);

@@ -20,7 +20,8 @@ fn default_of(content: &str) -> String {
 }
 
 #[test]
-fn every_mode_serves_ranges_parts_checksums_and_copies() {
+#[ignore = "scenario"]
+fn scenario_every_mode_serves_ranges_parts_checksums_and_copies() {
     let (keys, _) = KeyFile::with(["default", "payroll"]);
     let (store, first) = (start_with(&keys), "a".repeat(PART_BYTES + 1));
     for sse in [SSE_S3, SSE_KMS, SSE_C] {

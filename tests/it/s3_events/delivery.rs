@@ -8,7 +8,8 @@ use super::{await_sink, hook::Hook, subscribe};
 use crate::{backup::commands::administer, s3_protocol::store::Store};
 
 #[test]
-fn events_that_time_out_are_overtaken() {
+#[ignore = "scenario"]
+fn scenario_events_that_time_out_are_overtaken() {
     let (store, hook) = (Store::start(), Hook::start());
     subscribe(&store, &format!("--webhook {}", hook.url));
     // A few at a time, they would take several times the test's limit.
@@ -20,7 +21,8 @@ fn events_that_time_out_are_overtaken() {
 }
 
 #[test]
-fn a_webhook_that_asks_for_a_pause_gets_it() {
+#[ignore = "scenario"]
+fn scenario_a_webhook_that_asks_for_a_pause_gets_it() {
     let (store, hook) = (Store::start(), Hook::start());
     subscribe(&store, &format!("--webhook {}", hook.url));
     store.ok("PUT /bucket/busy", &[], "");
@@ -54,7 +56,8 @@ fn a_token_file_is_read_like_other_text_and_may_name_its_scheme() {
 }
 
 #[test]
-fn an_encoded_filter_matches_and_an_import_has_the_identity_of_a_lifecycle_rule() {
+#[ignore = "scenario"]
+fn scenario_an_encoded_filter_matches_and_an_import_has_the_identity_of_a_lifecycle_rule() {
     let (origin, store, hook) = (Store::start(), Store::start(), Hook::start());
     subscribe(&store, &format!("--webhook {}", hook.url));
     let rules = store.text("/bucket?notification").replace(

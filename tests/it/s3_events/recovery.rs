@@ -37,7 +37,8 @@ fn assert_silent_until_resumed(server: &Server, root: &Caller, hook: &Hook) {
 }
 
 #[test]
-fn a_restored_cluster_sends_nothing_until_it_is_told_to() {
+#[ignore = "scenario"]
+fn scenario_a_restored_cluster_sends_nothing_until_it_is_told_to() {
     let (mut store, hook) = with_a_backlog();
     let backup = back_up(&store.server);
     store.server.kill9();
@@ -52,7 +53,8 @@ fn a_restored_cluster_sends_nothing_until_it_is_told_to() {
 }
 
 #[test]
-fn an_old_master_directory_pauses_targets_and_its_rebuild_emits_nothing() {
+#[ignore = "scenario"]
+fn scenario_an_old_master_directory_pauses_targets_and_its_rebuild_emits_nothing() {
     let (Store { mut server, caller }, hook) = with_a_backlog();
     server.terminate();
     let master = server.dir().join("master");

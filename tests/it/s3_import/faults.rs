@@ -16,7 +16,8 @@ use crate::{
 };
 
 #[test]
-fn damaged_bytes_are_not_stored_and_a_later_run_fills_the_gap() {
+#[ignore = "scenario"]
+fn scenario_damaged_bytes_are_not_stored_and_a_later_run_fills_the_gap() {
     let mut stores = Stores::start();
     stores.source.enable_versioning();
     for body in ["first", "precious", "last"] {
@@ -42,7 +43,8 @@ fn damaged_bytes_are_not_stored_and_a_later_run_fills_the_gap() {
 }
 
 #[test]
-fn a_verification_copies_again_what_a_restored_volume_has_lost() {
+#[ignore = "scenario"]
+fn scenario_a_verification_copies_again_what_a_restored_volume_has_lost() {
     let mut stores = Stores::start();
     stores.put("older", "in the backup");
     stores.import(&[]);
@@ -63,7 +65,8 @@ fn a_verification_copies_again_what_a_restored_volume_has_lost() {
 }
 
 #[test]
-fn a_broken_download_is_retried_and_one_unreadable_object_stops_no_other() {
+#[ignore = "scenario"]
+fn scenario_a_broken_download_is_retried_and_one_unreadable_object_stops_no_other() {
     let mut stores = Stores::start();
     for key in ["broken", "cut", "vanished"] {
         stores.put(key, &"x".repeat(200_000));
@@ -89,7 +92,8 @@ fn a_broken_download_is_retried_and_one_unreadable_object_stops_no_other() {
 }
 
 #[test]
-fn a_version_that_only_the_listing_lacks_is_not_deleted() {
+#[ignore = "scenario"]
+fn scenario_a_version_that_only_the_listing_lacks_is_not_deleted() {
     let mut stores = Stores::start();
     stores.put("key", "text");
     stores.import(&[]);
@@ -110,7 +114,8 @@ fn a_version_that_only_the_listing_lacks_is_not_deleted() {
 }
 
 #[test]
-fn the_served_etag_counts_where_the_listed_one_differs() {
+#[ignore = "scenario"]
+fn scenario_the_served_etag_counts_where_the_listed_one_differs() {
     let mut stores = Stores::start();
     stores.put("key", "123");
     let listed = "202cb962ac59075b964b07152d234b70";
@@ -124,7 +129,8 @@ fn the_served_etag_counts_where_the_listed_one_differs() {
 }
 
 #[test]
-fn retention_that_has_ended_is_kept_and_protects_nothing() {
+#[ignore = "scenario"]
+fn scenario_retention_that_has_ended_is_kept_and_protects_nothing() {
     let mut stores = Stores::start();
     stores.source.enable_versioning();
     stores.source.ok("PUT /bucket?object-lock", &[], LOCK);
@@ -137,7 +143,8 @@ fn retention_that_has_ended_is_kept_and_protects_nothing() {
 }
 
 #[test]
-fn a_killed_import_is_resumed_and_leaves_no_upload() {
+#[ignore = "scenario"]
+fn scenario_a_killed_import_is_resumed_and_leaves_no_upload() {
     let mut stores = Stores::start();
     stores.put("first", "text");
     put_parts(&stores.source, "large", &[], [(1, PART_BYTES), (2, 1)]);
@@ -165,7 +172,8 @@ fn a_killed_import_is_resumed_and_leaves_no_upload() {
 }
 
 #[test]
-fn a_history_that_spans_two_pages_keeps_its_order() {
+#[ignore = "scenario"]
+fn scenario_a_history_that_spans_two_pages_keeps_its_order() {
     let stores = Stores::start();
     stores.source.enable_versioning();
     let keys: String =

@@ -10,7 +10,8 @@ use crate::{
 };
 
 #[test]
-fn local_writes_and_an_emptied_or_recreated_source_cost_nothing() {
+#[ignore = "scenario"]
+fn scenario_local_writes_and_an_emptied_or_recreated_source_cost_nothing() {
     let stores = Stores::start();
     let Stores { source, local, .. } = &stores;
     let targets = ["a", "b", "both"].map(|key| stores.put(key, "source"));
@@ -40,7 +41,8 @@ fn local_writes_and_an_emptied_or_recreated_source_cost_nothing() {
 }
 
 #[test]
-fn a_tenants_bucket_must_be_named_and_its_quota_holds() {
+#[ignore = "scenario"]
+fn scenario_a_tenants_bucket_must_be_named_and_its_quota_holds() {
     let stores = Stores::start();
     let admin = |words: &[&str]| {
         let (is_done, text) = s3(&stores.local.server, words);
@@ -61,7 +63,8 @@ fn a_tenants_bucket_must_be_named_and_its_quota_holds() {
 }
 
 #[test]
-fn a_full_cluster_and_bad_arguments_stop_the_import() {
+#[ignore = "scenario"]
+fn scenario_a_full_cluster_and_bad_arguments_stop_the_import() {
     let mut stores = Stores::with(Server::builder().flag("--min-free-space=1000TB"));
     stores.put("a", "text");
     stores.put("b", "text");
@@ -75,7 +78,8 @@ fn a_full_cluster_and_bad_arguments_stop_the_import() {
 }
 
 #[test]
-fn encrypted_objects_are_never_stored_as_plaintext() {
+#[ignore = "scenario"]
+fn scenario_encrypted_objects_are_never_stored_as_plaintext() {
     let [theirs, ours] = [(); 2].map(|()| KeyFile::with(["default", "payroll"]).0);
     let stores = Stores::of(start_with(&theirs), start_with(&ours));
     for (key, sse) in [("s3", SSE_S3), ("kms", SSE_KMS), ("customer", SSE_C)] {

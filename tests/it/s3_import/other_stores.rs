@@ -8,7 +8,8 @@ fn document(xml: &str) -> String {
 }
 
 #[test]
-fn what_a_source_hides_or_dulse_lacks_is_named() {
+#[ignore = "scenario"]
+fn scenario_what_a_source_hides_or_dulse_lacks_is_named() {
     let mut stores = Stores::start();
     stores.put("reports", "text");
     stores.source.ok("POST /bucket/open?uploads", &[], "");
@@ -40,7 +41,8 @@ fn what_a_source_hides_or_dulse_lacks_is_named() {
 }
 
 #[test]
-fn a_changed_creation_date_has_to_be_accepted_once() {
+#[ignore = "scenario"]
+fn scenario_a_changed_creation_date_has_to_be_accepted_once() {
     let mut stores = Stores::start();
     stores.put("old", "text");
     stores.import(&[]);

@@ -3,7 +3,8 @@
 use super::store::Store;
 
 #[test]
-fn sixty_four_writers_of_one_key_all_succeed() {
+#[ignore = "scenario"]
+fn scenario_sixty_four_writers_of_one_key_all_succeed() {
     let store = Store::start();
     std::thread::scope(|scope| {
         for _ in 0..64 {

@@ -11,7 +11,8 @@ use crate::{
 };
 
 #[test]
-fn a_stalled_copy_responds_early_and_finishes_even_if_its_client_leaves() {
+#[ignore = "scenario"]
+fn scenario_a_stalled_copy_responds_early_and_finishes_even_if_its_client_leaves() {
     let server = Server::builder().flag("--default-replication=001").start();
     let replica = server.volume_server().start();
     let store = Store { caller: crate::s3_client::Caller::of(&server), server };

@@ -16,7 +16,8 @@ fn crc32(data: &[u8]) -> [u8; 4] {
 }
 
 #[test]
-fn the_crc32_of_the_whole_object_is_verified_however_its_parts_were_sent() {
+#[ignore = "scenario"]
+fn scenario_the_crc32_of_the_whole_object_is_verified_however_its_parts_were_sent() {
     let store = Store::start();
     // The first part has two needles.
     let parts = ["0123456789".repeat(850_000), "the end".to_owned()];

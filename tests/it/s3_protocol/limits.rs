@@ -4,7 +4,8 @@ use super::store::Store;
 use crate::http::raw;
 
 #[test]
-fn an_oversized_body_is_refused_before_it_ends() {
+#[ignore = "scenario"]
+fn scenario_an_oversized_body_is_refused_before_it_ends() {
     let store = Store::start();
     store.ok("PUT /bucket?acl", &[("x-amz-acl", "public-read-write")], "");
     let form = "Content-Type: multipart/form-data; boundary=b\r\nContent-Length";

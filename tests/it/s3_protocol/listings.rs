@@ -4,7 +4,8 @@ use super::store::{Store, encode};
 use crate::s3_client::{element, elements};
 
 #[test]
-fn deleting_each_page_of_versions_leaves_none() {
+#[ignore = "scenario"]
+fn scenario_deleting_each_page_of_versions_leaves_none() {
     let store = Store::start();
     store.enable_versioning();
     for page_size in [1, 2, 4] {

@@ -38,7 +38,8 @@ fn response(mut stream: TcpStream) -> String {
 }
 
 #[test]
-fn objects_and_parts_are_stored_like_those_with_a_length() {
+#[ignore = "scenario"]
+fn scenario_objects_and_parts_are_stored_like_those_with_a_length() {
     let store = Store::start();
     for (sse, size) in [(&[][..], 1), (&[], 850_000), (SSE_C, 1), (SSE_C, 60_000)] {
         let (data, headers) = ("0123456789".repeat(size), [sse, &[CHUNKED]].concat());

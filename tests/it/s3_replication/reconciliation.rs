@@ -23,7 +23,8 @@ fn count_versions(store: &Store) -> usize {
 }
 
 #[test]
-fn a_purged_key_stays_deleted_and_a_hold_at_the_destination_stays() {
+#[ignore = "scenario"]
+fn scenario_a_purged_key_stays_deleted_and_a_hold_at_the_destination_stays() {
     let (source, destination) = (locked(), locked());
     replicate(&source, &destination);
     let ids = [("PUT", "1"), ("PUT", "2"), ("DELETE", "")].map(|(method, body)| {
@@ -48,7 +49,8 @@ fn a_purged_key_stays_deleted_and_a_hold_at_the_destination_stays() {
 }
 
 #[test]
-fn after_a_failback_nothing_is_sent_twice_and_the_check_counts_every_key() {
+#[ignore = "scenario"]
+fn scenario_after_a_failback_nothing_is_sent_twice_and_the_check_counts_every_key() {
     let (source, destination) = (locked(), locked());
     for request in ["PUT held", "PUT held", "PUT removed", "PUT gone", "DELETE gone"] {
         destination.ok(&request.replace(' ', " /bucket/"), &[], "");
@@ -82,7 +84,8 @@ fn after_a_failback_nothing_is_sent_twice_and_the_check_counts_every_key() {
 }
 
 #[test]
-fn versions_that_a_rebuild_restores_are_sent() {
+#[ignore = "scenario"]
+fn scenario_versions_that_a_rebuild_restores_are_sent() {
     let (source, destination) = (versioned(), versioned());
     source.ok("PUT /bucket/key", &[], "restored");
     let scan = json!({"from": "o", "to": "p", "limit": 9});
@@ -99,7 +102,8 @@ fn versions_that_a_rebuild_restores_are_sent() {
 }
 
 #[test]
-fn replicating_back_is_refused_and_so_is_a_declaration_that_suspends_versioning() {
+#[ignore = "scenario"]
+fn scenario_replicating_back_is_refused_and_so_is_a_declaration_that_suspends_versioning() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);
     assert!(add_target(&destination, &source, "--bucket bucket").0);
@@ -116,7 +120,9 @@ fn replicating_back_is_refused_and_so_is_a_declaration_that_suspends_versioning(
 }
 
 #[test]
-fn the_bytes_arrive_without_metadata_that_is_refused_and_a_key_that_is_not_listed_is_named() {
+#[ignore = "scenario"]
+fn scenario_the_bytes_arrive_without_metadata_that_is_refused_and_a_key_that_is_not_listed_is_named()
+ {
     let (source, destination) = (versioned(), versioned());
     let refuses = |head: &str| {
         let refusal = "<Error><Code>MetadataTooLarge</Code></Error>";

@@ -25,7 +25,8 @@ fn sizes_durations_ratios_and_booleans_have_their_usual_spellings() {
 }
 
 #[test]
-fn lists_of_addresses_may_have_spaces() {
+#[ignore = "scenario"]
+fn scenario_lists_of_addresses_may_have_spaces() {
     let ports = [(); 3].map(|()| (free_port(), free_port()));
     let peers = ports.map(|(port, cluster)| format!("127.0.0.1:{port}.{cluster}")).join(", ");
     let mut masters = ports.map(|(port, cluster)| {
