@@ -72,6 +72,7 @@ jobs:
       - run: rustup toolchain install
       # Some tests run many servers in one process, and macOS allows it 256 files.
       - run: ulimit -n 10240 && cargo test --workspace --locked --no-fail-fast
+      - run: ulimit -n 10240 && cargo test --workspace --locked --no-fail-fast --tests -- --ignored scenario_
 
   build-macos:
     needs: chart

@@ -87,11 +87,15 @@ def cargo(command: str, *arguments: str, **variables: str) -> dict[str, str]:
 
 
 def run_tests(title: str, command: list[str], *filters: str, directory: Path = ROOT, **variables: str) -> bool:
+    """Runs the default tests and the scenarios that the filters select."""
     for each in filters:
         if ": test" not in run(*command, "--list", each):
             raise ScriptError(f"no test matches {each}: update {Path(__file__).name}")
     env = os.environ | variables
-    done = subprocess.run([*command, *filters], cwd=directory, env=env, stdout=subprocess.PIPE, text=True)
+    ignored = re.findall(r"^(.*): test$", run(*command, "--list", "--ignored", *filters), re.MULTILINE)
+    skipped = [f"--skip={name}" for name in ignored if "::scenario_" not in name]
+    arguments = ["--include-ignored", *skipped, *filters]
+    done = subprocess.run([*command, *arguments], cwd=directory, env=env, stdout=subprocess.PIPE, text=True)
     result = re.search(r"^test result: ok\. ([1-9].*)", done.stdout, re.MULTILINE)
     if done.returncode or not result:
         say(f"{done.stdout}\n{title}: FAILED")
