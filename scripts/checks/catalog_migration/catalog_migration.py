@@ -13,7 +13,7 @@
 
 The command is killed as it prints a step's first line, and is run again once writes go on. Each of retire, activate
 and never ends a migration, so each further one of them costs another round trip. The release is only measured: it is
-not killed, and its gateways are restarted after the switch. Needs PostgreSQL's server programs.
+not killed. Needs PostgreSQL's server programs.
 
 Exit 1 if an acknowledged write is lost. With the current build, also unless every write succeeds, both gateways follow
 without a restart, one without the URL is refused, locks still apply, and rows, listings, usage and sampled responses
@@ -67,12 +67,13 @@ def prune(store: Store, options: argparse.Namespace) -> None:
 
 
 def measure_released(store: Store, options: argparse.Namespace) -> Iterator[tuple[str, Outcome]]:
-    store.add_gateway().start()
+    store.add_gateway()
+    store.start(store.postgres.url())
     for destination in options.to:
         say(f"released build, to {destination}")
         if destination == "embedded":
             prune(store, options)
-        migration = Migration(store, options.objects, destination, BUSY_PREFIX + destination, is_online=False)
+        migration = Migration(store, options.objects, destination, BUSY_PREFIX + destination)
         yield destination, migration.run([])
 
 
@@ -89,7 +90,7 @@ def check_current(store: Store, options: argparse.Namespace) -> Iterator[tuple[s
         say(f"current build, to {destination}")
         if number > 1 or destination == "embedded":
             prune(store, options)
-        migration = Migration(store, options.objects, destination, f"{BUSY_PREFIX}{number}", is_online=True)
+        migration = Migration(store, options.objects, destination, f"{BUSY_PREFIX}{number}")
         with refusing_gateway_without_url(store) if destination == "postgres" else contextlib.nullcontext():
             yield destination, migration.run(kills.get(destination, []))
         state.require_equal(read_state(store, destination, data))

@@ -40,10 +40,10 @@ class Outcome(NamedTuple):
 
 
 class Migration:
-    """Unless it `is_online`, as in the last release, writes fail until the gateways are restarted."""
+    """One move of the catalog, under writes and reads."""
 
-    def __init__(self, store: Store, objects: int, destination: str, bucket: str, is_online: bool) -> None:
-        self.store, self.objects, self.destination, self.is_online = store, objects, destination, is_online
+    def __init__(self, store: Store, objects: int, destination: str, bucket: str) -> None:
+        self.store, self.objects, self.destination = store, objects, destination
         self.url = store.postgres.url()
         self.load, self.reader = Load(store.clients, bucket), Reader(store.clients, objects)
         self._runs: list[MigrateCommand] = []
@@ -57,8 +57,6 @@ class Migration:
             with self.reader:
                 result = self._move(kills)
             seconds = time.monotonic() - began
-            if not self.is_online:
-                self.store.start_on(self.destination)
             self._await_writes()
         self._verify(result)
         load = self.load
@@ -78,12 +76,12 @@ class Migration:
         while kills and (step := kills.pop(0)) != "never":
             self._run_command(step)
             self._killed_at.append(step)
-            if self.is_online and self._recover(step):
+            if self._recover(step):
                 # An operator cannot tell how far it came, and runs it again.
                 self._run_command(None)
                 return None
         command = self._run_command(None)
-        if self.is_online and command.steps[-3:] != ["pause", *AFTER_RETIREMENT]:
+        if command.steps[-3:] != ["pause", *AFTER_RETIREMENT]:
             raise ScriptError(f"the command's last steps were {command.steps[-3:]}")
         return command.result()
 
