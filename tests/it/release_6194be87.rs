@@ -21,8 +21,9 @@ const RELEASE: &str = "6194be87";
 const RELEASE_LEVEL: u64 = 4;
 
 #[test]
-#[cfg_attr(target_os = "macos", ignore = "needs loopback addresses other than 127.0.0.1")]
-fn a_server_with_several_disks_opens_whole_and_stays_in_place() {
+#[cfg(not(target_os = "macos"))] // It needs loopback addresses other than 127.0.0.1.
+#[ignore = "scenario"]
+fn scenario_a_server_with_several_disks_opens_whole_and_stays_in_place() {
     upgrade("several-disks");
 }
 

@@ -55,8 +55,7 @@ fn scenario_a_rival_that_runs_alone_is_refused_before_and_after_finalizing() {
 }
 
 #[test]
-#[ignore = "scenario"]
-fn scenario_an_operator_can_choose_the_rival_before_finalizing() {
+fn an_operator_can_choose_the_rival_before_finalizing() {
     Fork::start().accept_rival();
 }
 

@@ -181,7 +181,8 @@ async fn a_master_that_lost_its_directory_comes_back_as_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_masters_that_lost_their_directories_found_nothing_while_the_third_lives() {
+#[ignore = "scenario"]
+async fn scenario_two_masters_that_lost_their_directories_found_nothing_while_the_third_lives() {
     let place = ServerLocation::new(3);
     let mut masters = place.three().await;
     draw(&masters, 10).await;

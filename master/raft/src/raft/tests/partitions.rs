@@ -351,7 +351,8 @@ fn seeds() -> Range<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_schedule_gives_two_leaders_or_a_key_twice() {
+#[ignore = "scenario"]
+async fn scenario_no_schedule_gives_two_leaders_or_a_key_twice() {
     let runs = stream::iter(seeds()).map(run).buffer_unordered(CONCURRENT_SEEDS);
     let outcomes: Vec<bool> = runs.collect().await;
     let complete = outcomes.iter().filter(|is_complete| **is_complete).count();
