@@ -104,7 +104,7 @@ fn failure(drive: &TempDir, variables: &[(&str, &str)]) -> String {
     server.stderr()
 }
 
-/// Another thread may log a line after the error.
+/// The error need not be the last line: Raft's thread may log "failed to report metrics" as the process ends.
 fn acceptance(log: &str) -> &str {
     log.rsplit_once(&format!("{VARIABLE}=")).unwrap().1.lines().next().unwrap()
 }
