@@ -1,6 +1,6 @@
 //! `dulse cluster masters`: lists the masters, and changes their membership.
 
-use dulse_client_core::{error::ClientError, files::client::Client};
+use dulse_client_core::{admin::cluster_health, error::ClientError, files::client::Client};
 use dulse_protocol::status::is_silent;
 use dulse_shared::{
     net::pages::in_words,
@@ -24,10 +24,11 @@ pub async fn masters(
     } else {
         let mut text = String::new();
         let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
-        // Only a leader knows, and after a change it may not have heard from all yet.
-        let is_known = change.is_none() && leader.is_some_and(|leader| leader.is_this_one);
-        let silent = masters.iter().filter(|master| is_known && is_silent(master));
-        let unreachable: Vec<String> = silent.map(|master| master.address.clone()).collect();
+        let unreachable = match change {
+            // After a change, the leader may not have heard from all yet.
+            Some(_) => Vec::new(),
+            None => find_unreachable(client, &masters).await,
+        };
         add_masters(&mut text, &masters, &unreachable);
         say::data(text.trim())?;
         if let (Some(ChangeMasters::Transfer(_)), Some(leader)) = (change, leader) {
@@ -42,6 +43,21 @@ pub async fn masters(
         );
     }
     Ok(Outcome::Done)
+}
+
+/// The addresses of the unreachable masters. A follower's list does not show them, but the cluster's health does.
+async fn find_unreachable(client: &Client, masters: &[MasterReport]) -> Vec<String> {
+    if masters.iter().any(|master| master.is_this_one && master.role == MasterRole::Leader) {
+        let silent = masters.iter().filter(|master| is_silent(master));
+        return silent.map(|master| master.address.clone()).collect();
+    }
+    match cluster_health::fetch(client).await {
+        Ok(status) => status.unreachable_masters,
+        Err(error) => {
+            eprintln!("warning: cannot tell which masters are unreachable: {error}");
+            Vec::new()
+        }
+    }
 }
 
 pub(super) fn add_masters(text: &mut String, masters: &[MasterReport], unreachable: &[String]) {

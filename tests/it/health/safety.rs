@@ -100,9 +100,12 @@ fn scenario_after_one_loss_of_three_the_data_would_survive_another_but_the_servi
         assert_both_show(&safety, &page, &machines.succeed(&["status"]));
         assert_eq!(page.matches(r#""role"><b class="bad">unreachable"#).count(), 1, "{page}");
     }
-    for words in [&["status"][..], &["cluster", "masters", "list"]] {
-        let text = machines.succeed(words);
-        let row = text.lines().find(|line| line.starts_with(&machines.master(2))).unwrap();
-        assert!(row.contains("unreachable") && !row.contains("follower"), "{text}");
+    // One of the two is a follower.
+    for master in [0, 1].map(|n| format!("--master={}", machines.master(n))) {
+        for words in [&["status", &master][..], &["cluster", "masters", "list", &master]] {
+            let text = machines.succeed(words);
+            let row = text.lines().find(|line| line.starts_with(&machines.master(2))).unwrap();
+            assert!(row.contains("unreachable") && !row.contains("follower"), "{text}");
+        }
     }
 }
