@@ -42,7 +42,9 @@ pub(crate) fn submit_and_read(master_url: &str, count: u64) {
                 });
                 assert_eq!(response.status, 201, "{size} bytes: {}", response.text());
                 let fid = response.json()["fid"].as_str().unwrap().to_owned();
-                assert!(get_by_way_of(master_url, &fid).body == data, "{fid}");
+                let read = get_by_way_of(master_url, &fid);
+                assert_eq!(read.status, 200, "{fid}: {}", read.text());
+                assert!(read.body == data, "{fid}");
             });
         }
     });

@@ -47,8 +47,8 @@ fn file_count(server: &Server) -> u64 {
 }
 
 #[test]
-#[ignore = "scenario"]
-fn scenario_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_getting_files() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_getting_files() {
     if !can_trace() {
         return;
     }
