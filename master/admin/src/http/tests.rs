@@ -571,9 +571,10 @@ async fn assigns_that_nobody_uses_neither_run_out_nor_use_up_the_slots() {
         if n % 500 == 0 {
             // Another volume's turn.
             rig.clock.advance(std::time::Duration::from_millis(20));
-            rig.at_rest().await;
         }
         rig.assign("").await.unwrap_or_else(|problem| panic!("assign {n}: {problem}"));
+        // Otherwise the machine's speed would decide how many assigns a growth sees.
+        rig.at_rest().await;
     }
     let volumes = || rig.cluster.log.read(|state| state.volumes.len());
     let grown = rig.at_rest().await;
