@@ -9,14 +9,13 @@ use std::{
 use reqwest::Method;
 
 use crate::{
+    deaths::uploads::SIZES,
     harness::{Server, dulse, run},
     http::send,
     masters::{Addresses, ready},
     needles::{Needles, body},
 };
 
-/// One that the master buffers, and one that it spools.
-const SIZES: [usize; 2] = [2_000, 3 << 20];
 /// Bounds the data of a run.
 const UPLOAD_PAUSE: Duration = Duration::from_millis(50);
 

@@ -14,8 +14,8 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// One that the master buffers, and one that it spools.
-const SIZES: [usize; 2] = [2_000, 3 << 20];
+/// The size of an upload that the master buffers, and of one that it spools.
+pub(crate) const SIZES: [usize; 2] = [2_000, 3 << 20];
 
 fn address_of(server: &Server) -> String {
     server.volume_url().replace("http://", "")
