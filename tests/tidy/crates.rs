@@ -10,10 +10,10 @@ use crate::source::root;
 /// The binary is above them all.
 pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("routing", &["master", "volume", "s3", "client", "shared/process"]),
-    ("client/backup/rounds", &["volume", "s3", "client", "catalog/changes", "shared/process"]),
+    ("backup/rounds", &["volume", "s3", "client", "catalog/changes", "shared/process"]),
     ("client/benchmark", &["s3", "client", "shared/process"]),
-    ("client", &["client/backup/directory"]),
-    ("client/backup/directory", &["client/core"]),
+    ("client", &["backup/directory"]),
+    ("backup/directory", &["client/core"]),
     ("client/core", &["catalog", "shared/protocol"]),
     ("master", &["master/admin"]),
     ("master/admin", &["master/core", "s3/console"]),

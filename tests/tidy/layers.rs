@@ -28,9 +28,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("catalog/changes/src/", &["memory", "trim", "reader", "walk", "slots", "log"]),
     ("client/src/", &["guide", "command", "backup"]),
-    ("client/backup/directory/src/", &[]),
+    ("backup/directory/src/", &[]),
     (
-        "client/backup/rounds/src/",
+        "backup/rounds/src/",
         &[
             "round",
             "restore",
