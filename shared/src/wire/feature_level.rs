@@ -42,8 +42,10 @@ impl FeatureLevel {
     pub const SHARED_WORK: Self = Self(5);
     /// Masters keep their graphs in a file.
     pub const SAVED_GRAPHS: Self = Self(5);
+    /// Backups keep generations, and have named destinations.
+    pub const GENERATIONS: Self = Self(6);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::MARKS;
+    pub const HIGHEST: Self = Self::GENERATIONS;
 
     /// Whether this is the level that stored formats omit.
     pub fn is_initial(&self) -> bool {
