@@ -28,7 +28,27 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("catalog/changes/src/", &["memory", "trim", "reader", "walk", "slots", "log"]),
     ("client/src/", &["guide", "command", "backup"]),
-    ("backup/directory/src/", &[]),
+    (
+        "backup/directory/src/",
+        &[
+            "writer",
+            "copier",
+            "volume_set",
+            "append",
+            "download",
+            "cluster_calls",
+            "catalog_state",
+            "catalog_file",
+            "layers",
+            "reference_spool",
+            "directory",
+            "manifest",
+            "snapshot_header",
+            "entry",
+            "digest",
+            "files",
+        ],
+    ),
     (
         "backup/rounds/src/",
         &[

@@ -2,7 +2,7 @@
 //!
 //! It contains secret keys, so only its owner can read it.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::Path};
 
 use dulse_catalog::Export;
 use dulse_shared::wire::FileDigest;
@@ -12,8 +12,9 @@ use tokio::io::{AsyncWriteExt, BufWriter};
 use super::{
     CatalogEntry,
     digest::{self, BUFFER_BYTES},
-    directory::{CATALOG, read_manifest, remove},
-    layers::{Merge, OWNER_ONLY, Rows, read_verified},
+    directory::{CATALOG, read_manifest},
+    files::remove,
+    layers::{CatalogRows, OWNER_ONLY, Rows, read_verified},
 };
 
 const FIRST_INCREMENT: &str = "catalog.1.jsonl";
@@ -38,10 +39,6 @@ pub(crate) async fn write(dir: &Path, mut export: Export) -> io::Result<CatalogE
     Ok(CatalogEntry { file: written.into(), rows, references: 0, missing: 0 })
 }
 
-/// The keys and values of an export, with its increments applied.
-#[derive(Debug)]
-pub struct CatalogRows(pub(crate) Merge);
-
 impl CatalogRows {
     /// Opens the export in a directory, after verifying its checksums.
     pub fn open(dir: &Path, entry: &CatalogEntry) -> io::Result<Self> {
@@ -57,13 +54,5 @@ impl CatalogRows {
         };
         read_verified(Rows::Catalog, dir, &increments.unwrap_or_default().catalog_files(entry))
             .map(Self)
-    }
-}
-
-impl Iterator for CatalogRows {
-    type Item = io::Result<(String, Arc<str>)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.0.find_map(|line| line.map(|(key, value)| Some((key, value?))).transpose())
     }
 }

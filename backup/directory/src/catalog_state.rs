@@ -6,27 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use serde::{Deserialize, Serialize};
-
 use super::{
-    BackupDir, CatalogEntry, FileEntry,
-    layers::{Layers, Rows},
+    BackupDir, CatalogEntry,
+    layers::{Layers, Rows, read_verified},
+    manifest::Increments,
 };
-
-/// Its part of the manifest.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Increments {
-    /// Those of the catalog, without its base.
-    pub(crate) catalog: Vec<FileEntry>,
-    pub(crate) references: Vec<FileEntry>,
-    summary: serde_json::Value,
-}
-
-impl Increments {
-    pub(crate) fn catalog_files(&self, base: &CatalogEntry) -> Vec<FileEntry> {
-        [&[base.file], &self.catalog[..]].concat()
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct CatalogState {
@@ -66,5 +50,14 @@ impl CatalogState {
             .chain(&self.references.files)
             .map(|(path, _)| path.clone())
             .collect()
+    }
+}
+
+impl BackupDir {
+    /// Verifies the checksums of the index that the next run would use.
+    #[doc(hidden)]
+    pub fn verify_reference_index(&self) -> io::Result<()> {
+        let increments = self.manifest_with_annex()?.1.increments.unwrap_or_default();
+        read_verified(Rows::References, self.path(), &increments.references).map(drop)
     }
 }

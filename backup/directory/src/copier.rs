@@ -24,11 +24,8 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::{
-    VolumeEntry,
-    append::IndexTail,
-    directory::remove,
-    download::{Download, SnapshotHeader},
-    volume_set::VolumeSet,
+    VolumeEntry, append::IndexTail, download::Download, files::remove,
+    snapshot_header::SnapshotHeader, volume_set::VolumeSet,
 };
 
 pub(crate) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;

@@ -20,8 +20,8 @@ use dulse_shared::disk::{self, replace_file};
 
 use super::{
     Decisions, Manifest, VolumeEntry,
-    layers::{Rows, read_verified},
-    manifest::{Annex, at},
+    files::{at, remove},
+    manifest::Annex,
 };
 
 pub(crate) const MANIFEST: &str = "backup.json";
@@ -126,13 +126,6 @@ impl BackupDir {
 
     pub(crate) fn manifest_with_annex(&self) -> io::Result<(Manifest, Annex)> {
         read_manifest(&self.path)
-    }
-
-    /// Verifies the checksums of the index that the next run would use.
-    #[doc(hidden)]
-    pub fn verify_reference_index(&self) -> io::Result<()> {
-        let increments = self.manifest_with_annex()?.1.increments.unwrap_or_default();
-        read_verified(Rows::References, &self.path, &increments.references).map(drop)
     }
 
     /// Makes the staged files the backup. Nothing else may be staged.
@@ -246,12 +239,4 @@ pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
     let read =
         File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
     read.and_then(|_| Manifest::decode(&text, dir)).map_err(at(&path))
-}
-
-/// Removes a file or a directory, if it exists.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
-        _ => Ok(()),
-    }
 }

@@ -11,16 +11,15 @@ use axum::{
 use dulse_client_core::{files::client::Client, progress_bar::Bar};
 use dulse_shared::{
     disk::replace_file,
-    id::{LogIndex, VolumeId},
+    id::VolumeId,
     net::peer::PeerError,
     wire::{
-        Code, Epoch, FileDigest,
-        mirror::{TailCursor, TailHeader, TailRequest},
+        Code, FileDigest,
+        mirror::{TailHeader, TailRequest},
         route,
     },
 };
 use futures_util::TryStreamExt;
-use serde::Deserialize;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -30,38 +29,14 @@ use tokio_util::io::StreamReader;
 use super::{
     FileEntry, VolumeEntry,
     digest::{self, BUFFER_BYTES},
-    manifest::at,
+    files::at,
+    snapshot_header::SnapshotHeader,
 };
 
 /// The download fails if the server sends nothing for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// A header with the longest history of epochs has 40 KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
-
-#[derive(Deserialize)]
-pub(crate) struct SnapshotHeader {
-    pub(crate) dat_len: u64,
-    pub(crate) idx_len: u64,
-    is_large: bool,
-    log: Option<LogExtent>,
-}
-
-#[derive(Deserialize)]
-struct LogExtent {
-    /// Each epoch with the index of its first record.
-    history: Vec<(Epoch, LogIndex)>,
-    begin: LogIndex,
-    end: LogIndex,
-}
-
-impl SnapshotHeader {
-    /// The cursor of a copy that was made without one. `ending` is that of its file.
-    pub(crate) fn cursor(self, ending: Option<u32>) -> Option<TailCursor> {
-        let LogExtent { history, begin, end } = self.log?;
-        let epoch = history.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| *epoch);
-        Some(TailCursor { next: end, epoch, ending: ending.filter(|_| end > begin), digest: None })
-    }
-}
 
 /// A response of which only the header was read.
 pub(crate) struct Download(Box<dyn AsyncRead + Send + Unpin>);

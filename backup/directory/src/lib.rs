@@ -12,15 +12,16 @@ mod copier;
 mod digest;
 mod directory;
 mod download;
+mod entry;
+mod files;
 mod layers;
-mod legacy;
 mod manifest;
 mod reference_spool;
+mod snapshot_header;
 mod volume_set;
 mod writer;
 
 pub use append::IndexTail;
-pub use catalog_file::CatalogRows;
 pub use catalog_state::CatalogState;
 pub use cluster_calls::{
     assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
@@ -28,7 +29,8 @@ pub use cluster_calls::{
 };
 pub use copier::CopyOptions;
 pub use directory::BackupDir;
-pub use layers::{Layers, Line};
-pub use manifest::{CatalogEntry, Decisions, FileEntry, Manifest, NeedleSet, Series, VolumeEntry};
+pub use entry::{FileEntry, VolumeEntry};
+pub use layers::{CatalogRows, Layers, Line};
+pub use manifest::{CatalogEntry, Decisions, Manifest, NeedleSet, Series};
 pub use reference_spool::ReferenceSpool;
 pub use writer::{BackupWriter, CopySummary, Verify};

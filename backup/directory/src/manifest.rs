@@ -2,21 +2,22 @@
 //!
 //! The file is `{"format": 5, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
+mod legacy;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
     io,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use dulse_shared::{
-    id::{Collection, ReplicaPlacement, VolumeId},
-    wire::{ClusterIntent, ClusterSettings, DiskType, FileDigest, mirror::TailCursor},
+    id::VolumeId,
+    wire::{ClusterIntent, ClusterSettings, mirror::TailCursor},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::{catalog_state::Increments, digest, legacy};
+use super::entry::{FileEntry, VolumeEntry, check_checksum};
 
 const FORMAT: u32 = 5;
 /// The release before feature level 5 reads it.
@@ -71,32 +72,6 @@ pub struct CatalogEntry {
     pub missing: u64,
 }
 
-/// One volume of a backup.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct VolumeEntry {
-    /// Its id.
-    pub id: VolumeId,
-    /// Its collection.
-    pub collection: Collection,
-    /// Its replication; if none, that of its superblock.
-    pub placement: Option<ReplicaPlacement>,
-    /// Its disk type.
-    pub disk: DiskType,
-    /// The header that its server sent with the last whole copy. None if it did not verify.
-    pub snapshot: Option<String>,
-    /// `.dat`, `.idx` and `.vif`.
-    pub files: [FileEntry; 3],
-}
-
-/// One file of a backup.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct FileEntry {
-    /// Its length.
-    pub bytes: u64,
-    /// Its checksum; none in format 1.
-    pub crc32c: Option<u32>,
-}
-
 #[derive(Deserialize)]
 struct Versioned {
     format: Option<u32>,
@@ -127,6 +102,21 @@ pub struct Decisions {
     pub intent: ClusterIntent,
     /// Needles that the catalog references, and whose loss was accepted.
     pub accepted_missing: NeedleSet,
+}
+
+/// The catalog's files after its base, and what the next run needs to continue them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Increments {
+    /// The catalog's files, without its base.
+    pub(crate) catalog: Vec<FileEntry>,
+    pub(crate) references: Vec<FileEntry>,
+    pub(crate) summary: serde_json::Value,
+}
+
+impl Increments {
+    pub(crate) fn catalog_files(&self, base: &CatalogEntry) -> Vec<FileEntry> {
+        [&[base.file], &self.catalog[..]].concat()
+    }
 }
 
 /// What the file has besides the [`Manifest`].
@@ -189,83 +179,4 @@ impl Manifest {
     pub fn lacks_catalog(&self) -> bool {
         self.catalog.is_none() && self.volumes.iter().any(|volume| volume.collection.is_s3())
     }
-}
-
-impl VolumeEntry {
-    pub(crate) fn new(id: VolumeId, collection: Collection) -> Self {
-        let (placement, disk, snapshot, files) = Default::default();
-        Self { id, collection, placement, disk, snapshot, files }
-    }
-
-    /// The paths of [`Self::files`] in a directory.
-    pub fn paths(&self, dir: &Path) -> [PathBuf; 3] {
-        let Self { id, collection, .. } = self;
-        let separator = if collection.is_default() { "" } else { "_" };
-        ["dat", "idx", "vif"]
-            .map(|suffix| dir.join(format!("{collection}{separator}{id}.{suffix}")))
-    }
-
-    /// Checks that its files exist and have their lengths.
-    pub fn check_lengths(&self, dir: &Path) -> io::Result<()> {
-        self.files.iter().zip(self.paths(dir)).try_for_each(|(file, path)| file.check_length(&path))
-    }
-
-    /// Removes what was appended to its files beyond their lengths.
-    pub(crate) fn truncate(&self, dir: &Path) -> io::Result<()> {
-        for (entry, path) in self.files.iter().zip(self.paths(dir)) {
-            if fs::metadata(&path).is_ok_and(|found| found.len() > entry.bytes) {
-                let file = File::options().write(true).open(&path).map_err(at(&path))?;
-                file.set_len(entry.bytes).and_then(|()| file.sync_all()).map_err(at(&path))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads its files and checks their checksums.
-    pub fn verify(&self, dir: &Path) -> io::Result<[FileDigest; 3]> {
-        let ([dat, idx, vif], [dat_path, idx_path, vif_path]) = (self.files, self.paths(dir));
-        Ok([dat.verify(&dat_path)?, idx.verify(&idx_path)?, vif.verify(&vif_path)?])
-    }
-}
-
-impl From<FileDigest> for FileEntry {
-    fn from(digest: FileDigest) -> Self {
-        Self { bytes: digest.bytes, crc32c: Some(digest.crc32c) }
-    }
-}
-
-impl FileEntry {
-    pub(crate) fn check_length(self, path: &Path) -> io::Result<()> {
-        let found = fs::metadata(path).map_err(at(path))?.len();
-        if found != self.bytes {
-            let message = format!("length mismatch: expected {} bytes, found {found}", self.bytes);
-            return Err(at(path)(io::Error::other(message)));
-        }
-        Ok(())
-    }
-
-    pub(crate) fn verify(self, path: &Path) -> io::Result<FileDigest> {
-        self.check_length(path)?;
-        let found = digest::of_file(path).map_err(at(path))?;
-        self.check_checksum(found).map_err(at(path))?;
-        Ok(found)
-    }
-
-    pub(crate) fn check_checksum(self, found: FileDigest) -> io::Result<()> {
-        check_checksum(self.crc32c.unwrap_or(found.crc32c), found.crc32c)
-    }
-}
-
-fn check_checksum(expected: u32, computed: u32) -> io::Result<()> {
-    if expected != computed {
-        let message =
-            format!("checksum mismatch: expected {expected:08x}, computed {computed:08x}");
-        return Err(io::Error::other(message));
-    }
-    Ok(())
-}
-
-/// Adds the path to an error.
-pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
-    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

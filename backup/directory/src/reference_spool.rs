@@ -27,7 +27,7 @@ pub struct ReferenceSpool {
 impl ReferenceSpool {
     /// An empty spool, with an unnamed file in this directory.
     pub fn new_in(dir: &Path) -> io::Result<Self> {
-        let file = tempfile::tempfile_in(dir).map_err(super::manifest::at(dir))?;
+        let file = tempfile::tempfile_in(dir).map_err(super::files::at(dir))?;
         Ok(Self { file, buffered: BTreeMap::new(), count: 0, batches: BTreeMap::new() })
     }
 

@@ -24,9 +24,9 @@ use tokio::task::spawn_blocking;
 use super::{
     BackupDir, FileEntry, Manifest, VolumeEntry,
     append::{Appender, IndexTail},
-    directory::remove,
-    download::SnapshotHeader,
+    files::remove,
     manifest::Cursors,
+    snapshot_header::SnapshotHeader,
 };
 
 /// Where a volume is until it is complete and verified.

@@ -20,12 +20,13 @@ use dulse_shared::{
 
 use super::{
     BackupDir, CatalogEntry, Decisions, Manifest, NeedleSet, Series, VolumeEntry, catalog_file,
-    catalog_state::{CatalogState, Increments},
+    catalog_state::CatalogState,
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
-    directory::{CATALOG, REMOVAL, STAGING, VERSION_GUARD, remove},
+    directory::{CATALOG, REMOVAL, STAGING, VERSION_GUARD},
+    files::remove,
     layers::is_layer,
-    manifest::{Annex, MasterKeyEntry},
+    manifest::{Annex, Increments, MasterKeyEntry},
     volume_set::{PART, VolumeSet},
 };
 

@@ -1,9 +1,9 @@
 //! The lines of several files as one sequence.
 
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, sync::Arc};
 
 use super::file::{Line, Lines};
-use crate::{FileEntry, manifest::at};
+use crate::{FileEntry, files::at};
 
 /// The newest line of each key, in key order.
 #[derive(Debug)]
@@ -60,5 +60,17 @@ impl Iterator for Merge {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.next_line().transpose()
+    }
+}
+
+/// The keys and values of an export, with its increments applied.
+#[derive(Debug)]
+pub struct CatalogRows(pub(crate) Merge);
+
+impl Iterator for CatalogRows {
+    type Item = io::Result<(String, Arc<str>)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.find_map(|line| line.map(|(key, value)| Some((key, value?))).transpose())
     }
 }

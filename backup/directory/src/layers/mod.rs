@@ -10,6 +10,6 @@ mod tests;
 
 pub use file::Line;
 pub(crate) use file::OWNER_ONLY;
-pub(crate) use merge::Merge;
+pub use merge::CatalogRows;
 pub use stack::{Layers, Rows};
 pub(crate) use stack::{is_layer, read_verified};

@@ -10,9 +10,12 @@ use std::{
 
 use super::{
     file::{self, Line},
-    merge::Merge,
+    merge::{CatalogRows, Merge},
 };
-use crate::{BackupDir, CatalogRows, FileEntry, directory::remove, manifest::at};
+use crate::{
+    BackupDir, FileEntry,
+    files::{at, remove},
+};
 
 /// A file is merged with the newer ones unless it is more than this many times as large as they are together. So
 /// their number is logarithmic, and so is the number of times that a row is rewritten.

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
-use super::{Manifest, VolumeEntry, download::SnapshotHeader};
+use super::Manifest;
+use crate::{VolumeEntry, snapshot_header::SnapshotHeader};
 
 #[derive(Deserialize)]
 struct List {

@@ -1,0 +1,115 @@
+//! What a manifest records of a volume and of a file, and the checks of the files against that.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement, VolumeId},
+    wire::{DiskType, FileDigest},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{digest, files::at};
+
+/// One volume of a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VolumeEntry {
+    /// Its id.
+    pub id: VolumeId,
+    /// Its collection.
+    pub collection: Collection,
+    /// Its replication; if none, that of its superblock.
+    pub placement: Option<ReplicaPlacement>,
+    /// Its disk type.
+    pub disk: DiskType,
+    /// The header that its server sent with the last whole copy. None if it did not verify.
+    pub snapshot: Option<String>,
+    /// `.dat`, `.idx` and `.vif`.
+    pub files: [FileEntry; 3],
+}
+
+/// One file of a backup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct FileEntry {
+    /// Its length.
+    pub bytes: u64,
+    /// Its checksum; none in format 1.
+    pub crc32c: Option<u32>,
+}
+
+impl VolumeEntry {
+    pub(crate) fn new(id: VolumeId, collection: Collection) -> Self {
+        let (placement, disk, snapshot, files) = Default::default();
+        Self { id, collection, placement, disk, snapshot, files }
+    }
+
+    /// The paths of [`Self::files`] in a directory.
+    pub fn paths(&self, dir: &Path) -> [PathBuf; 3] {
+        let Self { id, collection, .. } = self;
+        let separator = if collection.is_default() { "" } else { "_" };
+        ["dat", "idx", "vif"]
+            .map(|suffix| dir.join(format!("{collection}{separator}{id}.{suffix}")))
+    }
+
+    /// Checks that its files exist and have their lengths.
+    pub fn check_lengths(&self, dir: &Path) -> io::Result<()> {
+        self.files.iter().zip(self.paths(dir)).try_for_each(|(file, path)| file.check_length(&path))
+    }
+
+    /// Removes what was appended to its files beyond their lengths.
+    pub(crate) fn truncate(&self, dir: &Path) -> io::Result<()> {
+        for (entry, path) in self.files.iter().zip(self.paths(dir)) {
+            if fs::metadata(&path).is_ok_and(|found| found.len() > entry.bytes) {
+                let file = File::options().write(true).open(&path).map_err(at(&path))?;
+                file.set_len(entry.bytes).and_then(|()| file.sync_all()).map_err(at(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads its files and checks their checksums.
+    pub fn verify(&self, dir: &Path) -> io::Result<[FileDigest; 3]> {
+        let ([dat, idx, vif], [dat_path, idx_path, vif_path]) = (self.files, self.paths(dir));
+        Ok([dat.verify(&dat_path)?, idx.verify(&idx_path)?, vif.verify(&vif_path)?])
+    }
+}
+
+impl From<FileDigest> for FileEntry {
+    fn from(digest: FileDigest) -> Self {
+        Self { bytes: digest.bytes, crc32c: Some(digest.crc32c) }
+    }
+}
+
+impl FileEntry {
+    pub(crate) fn check_length(self, path: &Path) -> io::Result<()> {
+        let found = fs::metadata(path).map_err(at(path))?.len();
+        if found != self.bytes {
+            let message = format!("length mismatch: expected {} bytes, found {found}", self.bytes);
+            return Err(at(path)(io::Error::other(message)));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn verify(self, path: &Path) -> io::Result<FileDigest> {
+        self.check_length(path)?;
+        let found = digest::of_file(path).map_err(at(path))?;
+        self.check_checksum(found).map_err(at(path))?;
+        Ok(found)
+    }
+
+    pub(crate) fn check_checksum(self, found: FileDigest) -> io::Result<()> {
+        check_checksum(self.crc32c.unwrap_or(found.crc32c), found.crc32c)
+    }
+}
+
+pub(crate) fn check_checksum(expected: u32, computed: u32) -> io::Result<()> {
+    if expected != computed {
+        let message =
+            format!("checksum mismatch: expected {expected:08x}, computed {computed:08x}");
+        return Err(io::Error::other(message));
+    }
+    Ok(())
+}

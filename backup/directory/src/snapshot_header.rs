@@ -1,0 +1,32 @@
+//! The part of a volume's snapshot header that a backup reads.
+
+use dulse_shared::{
+    id::LogIndex,
+    wire::{Epoch, mirror::TailCursor},
+};
+use serde::Deserialize;
+
+#[derive(Deserialize)]
+pub(crate) struct SnapshotHeader {
+    pub(crate) dat_len: u64,
+    pub(crate) idx_len: u64,
+    pub(crate) is_large: bool,
+    log: Option<LogExtent>,
+}
+
+#[derive(Deserialize)]
+struct LogExtent {
+    /// Each epoch with the index of its first record.
+    history: Vec<(Epoch, LogIndex)>,
+    begin: LogIndex,
+    end: LogIndex,
+}
+
+impl SnapshotHeader {
+    /// The cursor of a copy that was made without one. `ending` is that of its file.
+    pub(crate) fn cursor(self, ending: Option<u32>) -> Option<TailCursor> {
+        let LogExtent { history, begin, end } = self.log?;
+        let epoch = history.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| *epoch);
+        Some(TailCursor { next: end, epoch, ending: ending.filter(|_| end > begin), digest: None })
+    }
+}
