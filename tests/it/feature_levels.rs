@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpStream,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -10,6 +12,7 @@ use std::{
 };
 
 use axum::{Json, Router, body::Body, http::Request, routing};
+use dulse_catalog::protocol::{COMMIT, ROWS};
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -32,7 +35,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-const HIGHEST: u32 = 5;
+const HIGHEST: u32 = 6;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
 /// A cluster port on loopback that stands for a server of another version.
@@ -73,6 +76,37 @@ impl MockServer {
 impl Drop for MockServer {
     fn drop(&mut self) {
         self.tasks.stop();
+    }
+}
+
+/// A gateway's connection for the framed calls of one route.
+struct CallConnection(BufReader<TcpStream>);
+
+impl CallConnection {
+    fn open(master: &Server, route: &str, level: u32) -> Self {
+        let mut socket = TcpStream::connect(master.master_cluster_address()).unwrap();
+        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        let request = format!(
+            "GET {route} HTTP/1.1\r\nhost: master\r\nconnection: upgrade\r\n\
+             upgrade: dulse-calls/1\r\ndulse-feature-level: {level}\r\n\r\n"
+        );
+        socket.write_all(request.as_bytes()).unwrap();
+        let mut reader = BufReader::new(socket);
+        let lines = reader.by_ref().lines().map(Result::unwrap);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        assert!(head[0].contains(" 101 "), "{head:?}");
+        Self(reader)
+    }
+
+    /// Sends a call without a body, which changes nothing. Returns the error's frame as text.
+    fn call(&mut self) -> String {
+        // The length, the kind `Request`, and the call's id.
+        self.0.get_mut().write_all(&[0, 0, 0, 2, 0, 1]).unwrap();
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length).unwrap();
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        self.0.read_exact(&mut frame).unwrap();
+        String::from_utf8_lossy(&frame).into_owned()
     }
 }
 
@@ -171,6 +205,25 @@ fn scenario_finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_fi
     assert_eq!(send(Method::PUT, &plain, &[], b"changed".to_vec()).status, 201);
     assert_eq!(send(Method::DELETE, &plain, &[], Vec::new()).status, 202);
     assert!(!command(&master, &["status"]).unwrap().contains("finalize-upgrade"));
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_finalizing_refuses_an_older_gateway_on_its_open_connections() {
+    let [server, _volume] = pair_at([5, 5]);
+    assert_eq!(level(&server), 5);
+    let mut connections = [ROWS, COMMIT].map(|route| CallConnection::open(&server, route, 5));
+    for connection in &mut connections {
+        let error = connection.call();
+        assert!(error.contains("invalid message"), "{error}");
+    }
+
+    let output = eventually("the upgrade is finalized", LIMIT, || finalize(&server).ok());
+    assert!(output.contains(&format!("from 5 to {HIGHEST}")), "{output}");
+    for connection in &mut connections {
+        let error = connection.call();
+        assert!(error.contains("supports only level 5"), "{error}");
+    }
 }
 
 #[test]

@@ -53,28 +53,36 @@ async fn refuse_outdated(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    service
-        .raft()
-        .applied
-        .feature_level()
-        .admit("this S3 gateway", caller_level(request.headers()))?;
+    admit(&service, caller_level(request.headers()))?;
     Ok(next.run(request).await)
+}
+
+/// Each framed call needs this check too, because its connection may be older than the cluster's level.
+fn admit(service: &CatalogService, supported: FeatureLevel) -> Result<(), Problem> {
+    service.raft().applied.feature_level().admit("this S3 gateway", supported)
 }
 
 async fn rows_calls(State(service): State<CatalogService>, request: Request) -> Response {
     let tasks = service.tasks().clone();
+    let supported = caller_level(request.headers());
     let handler = move |body: Bytes| {
         let service = service.clone();
-        async move { encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?) }.boxed()
+        let call = async move {
+            admit(&service, supported)?;
+            encode(&service.rows_here(&decode::<Vec<String>>(&body)?).await?)
+        };
+        call.boxed()
     };
     serve_calls(request, MAX_REQUEST_BYTES, &tasks, Arc::new(handler))
 }
 
 async fn commit_calls(State(service): State<CatalogService>, request: Request) -> Response {
     let tasks = service.tasks().clone();
+    let supported = caller_level(request.headers());
     let handler = move |body: Bytes| {
         let service = service.clone();
         let call = async move {
+            admit(&service, supported)?;
             let (expect, expect_none, rows) = decode(&body)?;
             encode(&service.commit_here(Commit { expect, expect_none, rows }).await?)
         };
