@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, free_port, process, run},
@@ -182,8 +182,9 @@ fn a_restarted_volume_server_protects_s3_needles_before_it_reaches_a_master() {
     // As if it had crashed just before it learned of the level.
     volume.kill9();
     let path = volume.dir().join("dulse.json");
-    let identity = fs::read_to_string(&path).unwrap();
-    fs::write(path, identity.replace(r#""version": 5"#, r#""version": 1"#)).unwrap();
+    let mut identity: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    identity["version"] = json!(1);
+    fs::write(path, identity.to_string()).unwrap();
     volume.spawn();
     first_read().error(503, "not_ready");
     assert_eq!(get(&plain.url).text(), "plain");

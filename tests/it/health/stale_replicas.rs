@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use dulse_protocol::heartbeat;
+use dulse_shared::wire::FeatureLevel;
 use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::json;
@@ -174,7 +175,8 @@ fn a_server_that_is_reverted_with_its_memory_denies_no_file() {
         "facts": {"commits": [{"volume": 1, "epoch": 1, "position": [1, 5, me["incarnation"]]}]},
     });
     let route = format!("http://{}{}", master.master_cluster_address(), heartbeat::ROUTE);
-    let headers = [("content-type", "application/json"), ("dulse-feature-level", "5")];
+    let level = FeatureLevel::HIGHEST.to_string();
+    let headers = [("content-type", "application/json"), ("dulse-feature-level", &level)];
     assert!(
         send(Method::POST, &route, &headers, future.to_string().into()).json()["Ok"].is_object()
     );

@@ -30,6 +30,9 @@ use crate::error::{Error, Result};
 
 /// How rarely the only gateway may persist the time.
 const MAX_CLOCK_ROW_LAG: Duration = Duration::from_secs(5 * 60);
+/// The highest feature level that a gateway's behaviour depends on. From there on it does not ask the masters for the
+/// level, so that their outage cannot delay the work on a database.
+const LAST_RELEVANT_LEVEL: FeatureLevel = FeatureLevel::SHARED_WORK;
 
 pub struct Store {
     catalog: Arc<dyn Catalog>,
@@ -131,6 +134,7 @@ impl Store {
 
     /// Whether the cluster was at `level` when it was last asked.
     pub fn has_level(&self, level: FeatureLevel) -> bool {
+        debug_assert!(level <= LAST_RELEVANT_LEVEL, "a gateway would never learn of level {level}");
         self.feature_level.load(Ordering::Relaxed) >= level.0
     }
 
@@ -177,7 +181,7 @@ impl Store {
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
-        if !self.has_level(FeatureLevel::HIGHEST) {
+        if !self.has_level(LAST_RELEVANT_LEVEL) {
             match self.catalog.feature_level().await {
                 Ok(level) => _ = self.feature_level.fetch_max(level.0, Ordering::Relaxed),
                 // A database works without the masters, and time must go on meanwhile.
