@@ -189,10 +189,10 @@ class MixedUpgrade(Upgrade):
             require_servers_refused(self.cluster, self.cluster.first_binary)
         else:
             compare(self.forgotten, self.sample, self.expected)
-            self._roll_back_and_forward(self.cluster.servers[0])
 
-    def _roll_back_and_forward(self, server: Dulse) -> None:
+    def try_rollback(self) -> None:
         """A released level is frozen, so the old binary must read all that the new one has written at it."""
+        server = self.cluster.servers[0]
         for name, binary in (("rollback", self.cluster.first_binary), ("second upgrade", self.new)):
             self.begin(f"with the {name} of {server.name}")
             server.binary = binary

@@ -55,6 +55,7 @@ class Upgrade:
         for host in self.upgraded_hosts():
             self.begin(f"with the upgrade of {host.name}")
             self.upgrade(host)
+        self.try_rollback()
         self.begin("after finalize-upgrade")
         self.finalize()
         if self._health()["feature_level"] > old_level:
@@ -83,6 +84,9 @@ class Upgrade:
     def upgrade(self, host: Dulse) -> None:
         host.binary = self.new
         self.restart(host)
+
+    def try_rollback(self) -> None:
+        """Runs when all hosts are upgraded, and the feature level is still the old one."""
 
     def finalize(self) -> None:
         self.cluster.binary = self.new
