@@ -15,7 +15,6 @@ drifts, start both `--only` runs at once, and compare their CPU times.
 import argparse
 import json
 import os
-import re
 import resource
 import shutil
 import signal
@@ -27,6 +26,7 @@ from pathlib import Path
 
 from isolation import isolate
 from process import ScriptError
+from readme_blocks import readme_block
 from release import RELEASE
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -53,14 +53,6 @@ def export(commit: str, tree: Path) -> None:
     subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
     subprocess.run(["git", "checkout", "--quiet", "--detach", commit], cwd=tree, check=True)
     subprocess.run(["cargo", "fetch", "--quiet", "--locked"], cwd=tree, check=True)
-
-
-def readme_block(tree: Path, containing: str) -> str:
-    """The first `sh` block of the README with this text."""
-    for block in re.findall(r"```sh\n(.*?)```", (tree / "README.md").read_text(), re.DOTALL):
-        if containing in block:
-            return str(block)
-    raise ScriptError(f"the README of {tree.name} has no commands with {containing!r}")
 
 
 def readme_cargo_command(tree: Path, subcommand: str, *flags: str) -> list[str]:

@@ -1,18 +1,12 @@
 """The README's commands as shell scripts, for an installed dulse."""
 
-import re
-
 from commands import ROOT
 
-from process import ScriptError
+from readme_blocks import readme_block
 
 
 def block(containing: str) -> str:
-    """The first `sh` block with this text."""
-    for text in re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL):
-        if containing in text:
-            return str(text).replace("cargo run --", "dulse")
-    raise ScriptError(f"the README has no commands with {containing!r}")
+    return readme_block(ROOT, containing).replace("cargo run --", "dulse")
 
 
 def client_script(host: str = "127.0.0.1", s3_env: str = "dulse s3 env") -> str:
