@@ -5,24 +5,27 @@
     --cases NAME...     of the cases below (default all)
     --objects N...      the sizes of the store (default 100000 1000000)
     --backends NAME...  of embedded and postgres (default both)
-    --commands NAME...  of backup and mirror (default both)
+    --commands NAME...  of backup, mirror and named (default all). The last keeps generations, which the release lacks
     --builds NAME...    of released and current (default both). The first is RELEASED_DULSE, or is built once
     --rounds N          rounds per figure; no further one begins after 5 seconds (default 5)
+    --growth PERCENT    of the first size, added before each further generation (default 1)
     --volume-size SIZE  the index of each changed volume is read whole (default 1GB)
     --filled-by NAME    the build that fills the stores (default released)
     --keep DIR          keep the filled stores in DIR, or use those that it has. `catalog-migration` can share it
 
-    cost     after a full backup, each round times one run, and counts the bytes of another with strace
-    upgrade  a series that the release began goes on; left out with --filled-by current
-    restore  a backup with increments restores into either back end
+    cost         after a full backup, each round times one run, and counts the bytes of another with strace
+    generations  the space of seven generations of a store that only grows, beside that of a new backup; and the
+                 start, peak memory and writes of `serve-backup`, while a client lists the oldest or the latest
+    upgrade      a series that the release began goes on; left out with --filled-by current
+    restore      a backup with increments restores into either back end
 
 The changes are new keys, overwrites and deletes, all over the bucket. A mirror round is `cluster mirror --once`. The
 time is the median, and the bytes are those of the round with the most catalog. Catalog is all that the command
 exchanges with the masters and the database, and reads or writes in any file but a volume's: rows, references, the
 manifest and temporary files. What the server and the database read shows only in their CPU time.
 
-Exit 1 if a command fails, or a backup of the current build does not verify or lacks a change. Needs strace and
-PostgreSQL's server programs.
+Exit 1 if a command fails, a backup of the current build does not verify or lacks a change, or a generation is served
+with other objects than it had. Needs strace and PostgreSQL's server programs.
 """
 
 import argparse
@@ -33,7 +36,8 @@ import time
 from collections import Counter
 from typing import NamedTuple
 
-from backup_series import CHANGES, COMMANDS, Series
+from backup_series import CHANGES, COMMANDS, RELEASED_COMMANDS, Series
+from generation_cost import GENERATIONS, measure_generations
 from series_cases import check_restore, check_upgrade
 from traced_bytes import CATALOG, Traffic, trace
 
@@ -42,10 +46,11 @@ from filled_stores import BACKENDS, FilledStores, Store
 from launcher import run, wait_until
 from servers import request, say
 
-CASES = ("cost", "upgrade", "restore")
+CASES = ("cost", "generations", "upgrade", "restore")
 ROUNDS_LIMIT_S = 5
 SCRUB_LIMIT_S = 600
 MB = 1_000_000
+MIB = 1 << 20
 
 
 class Subject(NamedTuple):
@@ -107,27 +112,59 @@ def measure(stores: FilledStores, options: argparse.Namespace) -> dict[Subject, 
             series.run("backup")
             say(f"{backend}, {build} build, {objects} objects: a full backup in {time.monotonic() - began:.1f} s")
             settle(store)
-            for command in options.commands:
+            for command in COMMANDS if build == "current" else RELEASED_COMMANDS:
+                if command not in options.commands:
+                    continue
                 costs[Subject(backend, command, build, objects)] = measure_command(series, command, options.rounds)
             if build == "current":
                 series.verify()
     return costs
 
 
+def ratio_to_release(costs: dict[Subject, Cost], subject: Subject) -> str:
+    """A named run is compared with the release's plain backup."""
+    command = subject.command if subject.command in RELEASED_COMMANDS else "backup"
+    released = costs.get(subject._replace(build="released", command=command))
+    return f"{costs[subject].seconds / released.seconds:.2f}" if released else ""
+
+
 def report(costs: dict[Subject, Cost], volume_size: str) -> None:
     smallest = min(subject.objects for subject in costs)
     print(f"\nAfter {CHANGES} changes, with volumes of up to {volume_size}.", end=" ")
     print("Bytes are in MB, and the catalog is the sum of the three columns after it.\n")
-    titles = ["Back end", "Command", "Build", "Objects", "Time, s", f"Time / at {smallest:,}", "Servers' CPU, s"]
-    titles += ["Catalog", *(kind.value for kind in Traffic)]
+    titles = ["Back end", "Command", "Build", "Objects", "Time, s", f"Time / at {smallest:,}", "Time / released"]
+    titles += ["Servers' CPU, s", "Catalog", *(kind.value for kind in Traffic)]
     print(f"| {' | '.join(titles)} |\n{'|---' * len(titles)}|")
     for subject, cost in sorted(costs.items()):
         growth = cost.seconds / costs[subject._replace(objects=smallest)].seconds
         cells = [subject.backend, subject.command, subject.build, f"{subject.objects:,}"]
-        cells += [f"{cost.seconds:.3f}", f"{growth:.2f}", f"{cost.server_cpu_seconds:.2f}"]
+        cells += [
+            f"{cost.seconds:.3f}",
+            f"{growth:.2f}",
+            ratio_to_release(costs, subject),
+            f"{cost.server_cpu_seconds:.2f}",
+        ]
         cells += [f"{cost.catalog_bytes / MB:.2f}", *(f"{cost.traffic[kind] / MB:.2f}" for kind in Traffic)]
         print(f"| {' | '.join(cells)} |")
     print()
+
+
+def report_generations(stores: FilledStores, options: argparse.Namespace) -> None:
+    rows = []
+    for backend, objects in itertools.product(options.backends, sorted(options.objects)):
+        with stores.running(objects, backend, "current") as store:
+            cost = measure_generations(store, objects, options.growth)
+        cells = [backend, f"{objects:,}", f"{cost.all_bytes / MB:.1f}", f"{cost.single_bytes / MB:.1f}"]
+        cells += [f"{cost.all_bytes / cost.single_bytes:.3f}"]
+        cells += [f"{cost.oldest.start_seconds:.2f}, {cost.latest.start_seconds:.2f}"]
+        cells += [f"{cost.oldest.peak_bytes / MIB:.0f}, {cost.latest.peak_bytes / MIB:.0f}"]
+        cells += [f"{cost.oldest.written_bytes / MB:.2f}, {cost.latest.written_bytes / MB:.2f}"]
+        rows.append(f"| {' | '.join(cells)} |")
+    print(f"\n{GENERATIONS} generations, with {options.growth:g}% more objects in each.", end=" ")
+    print("Serving is that of the oldest, and of the latest.\n")
+    titles = ["Back end", "Objects", "All, MB", "One, MB", "All / one"]
+    titles += ["Serving starts, s", "Its peak memory, MiB", "Its writes, MB"]
+    print(f"| {' | '.join(titles)} |\n{'|---' * len(titles)}|", *rows, "", sep="\n")
 
 
 def main() -> None:
@@ -137,17 +174,22 @@ def main() -> None:
     parser.add_argument("--backends", choices=BACKENDS, nargs="+", default=BACKENDS)
     parser.add_argument("--commands", choices=COMMANDS, nargs="+", default=list(COMMANDS))
     parser.add_argument("--rounds", type=positive(int), default=5)
+    parser.add_argument("--growth", type=positive(float), default=1)
     FilledStores.add_options(parser)
     options = parser.parse_args()
     if min(options.objects) < CHANGES:
         parser.error(f"--objects must be at least {CHANGES}")
+    if "current" not in options.builds and not set(options.commands) & set(RELEASED_COMMANDS):
+        parser.error("the release has none of these --commands")
     stores = FilledStores.from_options(parser, options)
     if "cost" in options.cases:
         report(measure(stores, options), stores.volume_size)
-    elif "current" not in options.builds or (stores.filled_by == "current" and "restore" not in options.cases):
+    elif "current" not in options.builds or (stores.filled_by == "current" and set(options.cases) == {"upgrade"}):
         parser.error("--builds and --filled-by leave none of these --cases")
     if "current" not in options.builds:
         return
+    if "generations" in options.cases:
+        report_generations(stores, options)
     for backend in options.backends:
         if "upgrade" in options.cases and stores.filled_by == "released":
             check_upgrade(stores, backend)

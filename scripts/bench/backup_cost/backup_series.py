@@ -13,7 +13,13 @@ from process import ScriptError
 from s3_client import S3
 from s3_sample import call
 
-COMMANDS = {"backup": ("cluster", "backup"), "mirror": ("cluster", "mirror", "--once", "--name=standby")}
+# The last one goes on with generations, and so would every command after it in the same directory.
+COMMANDS = {
+    "backup": ("cluster", "backup"),
+    "mirror": ("cluster", "mirror", "--once", "--name=standby"),
+    "named": ("cluster", "backup", "--name=nightly"),
+}
+RELEASED_COMMANDS = ("backup", "mirror")
 CHANGES = 100
 FORMAT_WITH_INCREMENTS = 5
 

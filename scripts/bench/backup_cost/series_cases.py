@@ -1,8 +1,10 @@
 """What a series of backups must do at any size: go on after an upgrade, and restore into either back end."""
 
-from backup_series import COMMANDS, Series
+from backup_series import RELEASED_COMMANDS, Series
+from generation_cost import complete_generations
 
 from filled_stores import BACKENDS, FilledStores
+from launcher import run
 from process import ScriptError
 from release import binary_of
 
@@ -17,17 +19,23 @@ def check_upgrade(stores: FilledStores, backend: str) -> None:
         # Only commands use it until the restart, at which a single server finalizes the upgrade by itself.
         store.server.binary = binary_of("current")
         _continue(series, "while the server is of the last release")
+        run(binary_of("released"), "cluster", "verify-backup", series.directory)
         store.start_on(backend)
         store.finalize_upgrade()
         _continue(series, "after the upgrade")
-    print(f"{backend}: a series of the last release goes on with increments")
+        series.change()
+        series.run("named")
+        series.verify()
+        if len(kept := complete_generations(store, series.directory)) != 2:
+            raise ScriptError(f"the first named run left the generations {kept}, not its own and the one before")
+    print(f"{backend}: a series of the last release goes on with increments, and then with generations")
 
 
 def check_restore(stores: FilledStores, backend: str) -> None:
     with stores.running(OBJECTS, backend, "current") as store:
         series = Series(store, OBJECTS)
         series.run("backup")
-        for command in COMMANDS:
+        for command in RELEASED_COMMANDS:
             series.change()
             series.run(command)
         series.require_increments("after three runs")
