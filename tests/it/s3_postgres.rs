@@ -187,3 +187,41 @@ fn an_emptied_database_is_refused_until_it_is_replaced_and_rebuilt() {
     eventually("the object", LIMIT, || (after.get("/bucket/key").text() == "kept").then_some(()));
     assert_eq!(await_deleted(&server, 0), 0);
 }
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn a_restore_refuses_the_old_clusters_database_and_works_with_an_empty_one() {
+    let backup = tempfile::tempdir().unwrap();
+    let cluster = |server: &Server, url: &str, verb: &str| {
+        let mut command = dulse();
+        command.args(["cluster", verb]).arg(backup.path());
+        run(command.env("DULSE_MASTER", server.master_address()).env(URL, url))
+    };
+    let old_url = new_schema();
+    let mut old = server(&old_url).start();
+    let writer = caller(&old, &old_url);
+    writer.put("/bucket", Vec::new());
+    writer.put("/bucket/key", b"backed up".to_vec());
+    let backed_up = cluster(&old, &old_url, "backup");
+    assert!(backed_up.status.success(), "{}", text(&backed_up));
+    assert!(old.terminate().success());
+    let rows = || sql(&old_url, "SELECT key, value FROM dulse_rows ORDER BY key");
+    let old_rows = rows();
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut new = server(&old_url).dir(dir.path()).start();
+    let refused = cluster(&new, &old_url, "restore");
+    assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
+    assert!(text(&refused).contains("belongs to another cluster"), "{}", text(&refused));
+    assert!(new.terminate().success());
+    assert_eq!(rows(), old_rows);
+
+    let empty_url = new_schema();
+    let new = server(&empty_url).dir(dir.path()).start();
+    let restored = cluster(&new, &empty_url, "restore");
+    assert!(restored.status.success(), "{}", text(&restored));
+    let reader = caller(&new, &empty_url);
+    eventually("the object is served", LIMIT, || {
+        (reader.get("/bucket/key").text() == "backed up").then_some(())
+    });
+}
