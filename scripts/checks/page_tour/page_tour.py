@@ -68,7 +68,10 @@ def check(minutes: float, looks: list[str], pictures: Path | None) -> None:
                 check_without_traffic(browser, master)
         traffic = Traffic(servers)
         wait_until("uploads succeed", traffic.prepare)
-        servers[0].admin("cluster", "backup", "backup")
+        if is_new:
+            # The status does not count a backup on the servers' file system.
+            with tempfile.TemporaryDirectory(dir="/dev/shm") as backup:
+                servers[0].admin("cluster", "backup", backup)
         traffic.run(minutes * 60)
         say(f"{traffic.requests} requests, {len(traffic.failures)} failed")
         with contextlib.closing(Browser()) as browser:
