@@ -13,7 +13,9 @@ use std::{
 
 use axum::{
     body::{Body, to_bytes},
-    http::{HeaderName, HeaderValue, Method, Request, StatusCode, header, request::Parts},
+    http::{
+        HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header, request::Parts,
+    },
     response::Response,
 };
 use bytes::Bytes;
@@ -24,7 +26,7 @@ use dulse_shared::{
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 
-use super::{manifest_json, router, state::PublicPort};
+use super::{manifest_json, router, source::NeedleSource, state::PublicPort};
 use crate::{
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
@@ -91,6 +93,11 @@ impl Manifest {
         self.chunks.last().map_or(0, |last| last.offset + last.size)
     }
 
+    /// The needles of the chunks, in their order.
+    pub(super) fn fids(&self) -> Vec<Fid> {
+        self.chunks.iter().map(|chunk| chunk.fid).collect()
+    }
+
     /// The file's metadata, given the `meta` of the manifest needle.
     pub(super) fn describe(&self, meta: &NeedleMeta) -> NeedleMeta {
         let or = |own: &Option<String>, else_: &Option<Bytes>| match own.as_deref() {
@@ -104,23 +111,24 @@ impl Manifest {
     }
 
     /// A part of the file.
-    pub(super) fn stream(
+    pub(super) fn stream<S: NeedleSource>(
         &self,
-        port: &PublicPort,
+        source: &S,
         range: Range<u64>,
-    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<S> {
         let first = self.chunks.partition_point(|chunk| chunk.offset + chunk.size <= range.start);
         let wanted = self.chunks[first..].iter().take_while(|chunk| chunk.offset < range.end);
         let wanted: Vec<_> = wanted.map(|chunk| Chunk { ..*chunk }).collect();
         // Keeps a stalled response's memory accounted.
-        let (port, held) = (port.clone(), Held::new(size_of_val(&wanted[..])));
+        let held = Held::new(size_of_val(&wanted[..]));
+        let source = source.clone();
         let parts = wanted.into_iter().filter_map(move |chunk| {
             let _until_the_end = &held;
             let part = overlap(&range, chunk.offset, chunk.offset + chunk.size);
             (!part.is_empty()).then_some((chunk, part))
         });
         stream::iter(parts)
-            .then(move |(chunk, part)| read_chunk(port.clone(), chunk, part))
+            .then(move |(chunk, part)| read_chunk(source.clone(), chunk, part))
             .try_flatten()
     }
 }
@@ -166,21 +174,20 @@ pub(super) async fn delete_chunks(
 }
 
 async fn read_chunk(
-    port: PublicPort,
+    source: impl NeedleSource,
     chunk: Chunk,
     part: Range<u64>,
 ) -> io::Result<impl Stream<Item = io::Result<Bytes>> + Send + 'static> {
     let Chunk { fid, size, .. } = chunk;
-    let mut request = request(Method::GET, fid, port.settings.tokens.read.as_ref(), &port)?;
+    let mut headers = HeaderMap::new();
     let is_part = part != (0..size);
     if is_part {
         let range = format!("bytes={}-{}", part.start, part.end - 1);
-        request
-            .headers
-            .insert(header::RANGE, HeaderValue::try_from(range).map_err(io::Error::other)?);
+        headers.insert(header::RANGE, HeaderValue::try_from(range).map_err(io::Error::other)?);
     }
     let cannot = move |why: String| io::Error::other(format!("chunk {fid} cannot be read: {why}"));
-    let response = ask(port, request).await.map_err(|problem| cannot(problem.message))?;
+    let response = source.read_chunk(fid, headers).await;
+    let response = response.map_err(|problem| cannot(problem.message))?;
     let sent = match response.status() {
         StatusCode::PARTIAL_CONTENT if is_part => part.clone(),
         // A compressed chunk does not support ranges.
@@ -263,12 +270,16 @@ pub(super) fn request(
     key: Option<&TokenKey>,
     port: &PublicPort,
 ) -> io::Result<Parts> {
-    let request = Request::builder().method(method).uri(format!("/{fid}?cm=false"));
-    let (mut request, ()) = request.body(()).map_err(io::Error::other)?.into_parts();
+    let mut request = unsigned_request(method, fid)?;
     let token: Option<(HeaderName, HeaderValue)> =
         key.and_then(|key| key.header(fid, port.settings.clock.wall_secs()));
     request.headers.extend(token);
     Ok(request)
+}
+
+pub(super) fn unsigned_request(method: Method, fid: Fid) -> io::Result<Parts> {
+    let request = Request::builder().method(method).uri(format!("/{fid}?cm=false"));
+    Ok(request.body(()).map_err(io::Error::other)?.into_parts().0)
 }
 
 /// Serves an internal request. Boxed, because it may recurse.

@@ -2,8 +2,10 @@
 //!
 //! `router` dispatches. Pure functions parse a request (`needle_path`, `query`, `content_headers`),
 //! `read`, `write` and `delete` act on it, and `forward` hands it to another server. `error`
-//! converts the errors of the lower layers.
+//! converts the errors of the lower layers. `archive` serves the same reads from a backup's files.
 
+#[doc(hidden)]
+pub mod archive;
 mod byte_ranges;
 mod changes;
 mod content_headers;
@@ -30,6 +32,7 @@ mod read;
 mod router;
 mod s3_guard;
 mod small_reads;
+mod source;
 mod startup;
 mod state;
 mod status;

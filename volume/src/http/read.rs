@@ -24,12 +24,12 @@ use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
     error::{read_problem, require_current, volume_not_here},
-    failover::stream_needle,
     image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
     s3_guard::S3Guard,
+    source::NeedleSource,
     state::PublicPort,
 };
 use crate::{
@@ -75,17 +75,28 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
     }
+    serve_found(state, request, path, found, means_list).await
+}
+
+/// Serves a needle that the caller may read. With `means_list`, a manifest stands for itself.
+pub(super) async fn serve_found(
+    source: &impl NeedleSource,
+    request: &Parts,
+    path: NeedlePath<'_>,
+    found: Found,
+    means_list: bool,
+) -> Result<Response, Problem> {
     let etag = match &found {
         Found::Whole(needle) => etag(needle.checksum),
         Found::Large(needle) => etag(needle.checksum()),
     };
-    if let Some(transform) = Transform::parse(query)? {
-        return Box::pin(read_image(state, request, path, found, &etag, transform)).await;
+    if let Some(transform) = Transform::parse(Query::new(request.uri.query()))? {
+        return Box::pin(read_image(source, request, path, found, &etag, transform)).await;
     }
     if found.meta().is_chunk_manifest && !means_list {
-        let manifest = Box::pin(Manifest::of(id, &found)).await?;
+        let manifest = Box::pin(Manifest::of(path.fid.volume, &found)).await?;
         let meta = manifest.describe(found.meta());
-        return Box::pin(Responder::new(request, path, &meta, &etag).with_chunks(state, manifest))
+        return Box::pin(Responder::new(request, path, &meta, &etag).with_chunks(source, manifest))
             .await;
     }
     match found {
@@ -94,40 +105,38 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         }
         Found::Large(needle) => {
             let meta = needle.meta().clone();
-            Box::pin(Responder::new(request, path, &meta, &etag).with_stream(state, needle)).await
+            Box::pin(Responder::new(request, path, &meta, &etag).with_stream(source, needle)).await
         }
     }
 }
 
 /// Serves the needle's image, cropped or resized.
 async fn read_image(
-    state: &PublicPort,
+    source: &impl NeedleSource,
     request: &Parts,
     path: NeedlePath<'_>,
     found: Found,
     etag: &str,
     transform: Transform,
 ) -> Result<Response, Problem> {
-    let (meta, len, source) = match found {
+    let (meta, len, stored) = match found {
         _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list()? => {
             let manifest = Manifest::of(path.fid.volume, &found).await?;
             let len = manifest.len();
-            (manifest.describe(found.meta()), len, manifest.stream(state, 0..len).boxed())
+            (manifest.describe(found.meta()), len, manifest.stream(source, 0..len).boxed())
         }
         Found::Whole(needle) => {
             (needle.meta, needle.data.len() as u64, stream::iter([Ok(needle.data)]).boxed())
         }
-        Found::Large(needle) => (
-            needle.meta().clone(),
-            needle.data_len(),
-            stream_needle(state, path.fid, needle, None).await?,
-        ),
+        Found::Large(needle) => {
+            (needle.meta().clone(), needle.data_len(), source.stream(path.fid, needle, None).await?)
+        }
     };
     let responder = Responder::new(request, path, &meta, etag);
     if let Some(response) = responder.unmet_condition() {
         return Ok(response);
     }
-    let data = image::transformed(source, len, meta.is_gzipped, transform).await?;
+    let data = image::transformed(stored, len, meta.is_gzipped, transform).await?;
     responder.content(responder.described.headers(), data)
 }
 
@@ -176,7 +185,7 @@ impl<'a> Responder<'a> {
 
     async fn with_chunks(
         &self,
-        port: &PublicPort,
+        source: &impl NeedleSource,
         manifest: Arc<Manifest>,
     ) -> Result<Response, Problem> {
         if let Some(response) = self.unmet_condition() {
@@ -190,7 +199,7 @@ impl<'a> Responder<'a> {
         let Some((status, range)) = self.select(&mut headers, len) else {
             return Ok(unsatisfiable(len));
         };
-        let mut data = Box::pin(manifest.stream(port, range).peekable());
+        let mut data = Box::pin(manifest.stream(source, range).peekable());
         // An error in the first piece can still be reported with a status.
         match data.as_mut().peek().await {
             Some(Err(error)) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
@@ -200,7 +209,7 @@ impl<'a> Responder<'a> {
 
     async fn with_stream(
         &self,
-        port: &PublicPort,
+        source: &impl NeedleSource,
         needle: LargeNeedle,
     ) -> Result<Response, Problem> {
         if let Some(response) = self.unmet_condition() {
@@ -208,7 +217,7 @@ impl<'a> Responder<'a> {
         }
         let (mut headers, fid) = (self.described.headers(), self.described.path.fid);
         if self.is_really_gzipped(&needle).await? && !self.takes_gzip(&mut headers) {
-            return self.decompressed(headers, stream_needle(port, fid, needle, None).await?).await;
+            return self.decompressed(headers, source.stream(fid, needle, None).await?).await;
         }
         let len = needle.data_len();
         if self.is_head() {
@@ -218,7 +227,7 @@ impl<'a> Responder<'a> {
             return Ok(unsatisfiable(len));
         };
         let part = (status == StatusCode::PARTIAL_CONTENT).then_some(range);
-        let data = stream_needle(port, fid, needle, part).await?;
+        let data = source.stream(fid, needle, part).await?;
         Ok(respond(status, headers, Body::from_stream(data)))
     }
 

@@ -87,7 +87,7 @@ impl<'a> S3Guard<'a> {
 }
 
 /// Pairs that cannot be parsed count as S3's.
-fn has_record(pairs: &[u8]) -> bool {
+pub(super) fn has_record(pairs: &[u8]) -> bool {
     if pairs.is_empty() {
         return false;
     }

@@ -18,15 +18,12 @@ use tokio::task::JoinHandle;
 use super::{
     blocking::on_blocking_pool,
     file_read::{Cached, FileRead},
-    reader::{Context, ReadError},
+    reader::{Context, ReadError, ReadableVolume},
     recent::Recent,
     response_memory::{self, Held},
 };
 use crate::{
-    engine::{
-        needle_data::NeedleData,
-        volume::{Located, Volume},
-    },
+    engine::{needle_data::NeedleData, volume::Located},
     format::{BlockChecksums, BlockHasher, DataLen, Head, NeedleMeta, Tail, append_crc},
 };
 
@@ -56,7 +53,7 @@ pub(crate) struct VersionId {
 /// A needle whose head and tail were read and verified, its data not yet.
 #[derive(Clone, Debug)]
 pub struct LargeNeedle {
-    volume: Arc<Volume>,
+    volume: Arc<dyn ReadableVolume>,
     key: NeedleKey,
     cookie: Cookie,
     located: Located,
@@ -68,7 +65,12 @@ pub struct LargeNeedle {
 }
 
 impl LargeNeedle {
-    pub(crate) fn new(volume: Arc<Volume>, located: Located, head: &Head, mut tail: Tail) -> Self {
+    pub(crate) fn new(
+        volume: Arc<dyn ReadableVolume>,
+        located: Located,
+        head: &Head,
+        mut tail: Tail,
+    ) -> Self {
         Self {
             stored_blocks: BlockChecksums::remove_from(&mut tail.meta.pairs),
             volume,
@@ -132,6 +134,10 @@ impl LargeNeedle {
         VersionId { volume, key: self.key, ts: self.tail.ts, len: self.data_len, checksum }
     }
 
+    pub(super) fn has_checksum(&self, crc: u32) -> bool {
+        self.tail.checksum_matches(crc)
+    }
+
     pub(crate) fn has_block_checksums(&self) -> bool {
         self.stored_blocks.is_some()
     }
@@ -148,7 +154,7 @@ impl LargeNeedle {
         &self,
         mismatched: Option<&BlockChecksums>,
     ) -> Result<Arc<BlockChecksums>, ReadError> {
-        let _turn = self.volume.verified.turn(self.located.place()).await;
+        let _turn = self.volume.verified().turn(self.located.place()).await;
         let known = COMPUTED.find(&self.version());
         if let Some(blocks) = known.filter(|blocks| Some(&**blocks) != mismatched) {
             return Ok(blocks);
@@ -198,7 +204,7 @@ impl LargeNeedle {
     }
 
     fn context(&self) -> Context<'_> {
-        Context { volume: &self.volume, key: self.key }
+        Context { volume: &*self.volume, key: self.key }
     }
 
     fn check_whole(&self, crc: u32) -> Result<(), ReadError> {

@@ -4,9 +4,11 @@
 //!   to the volume's log.
 //! - Reads: `reader` locates and verifies a needle, and `large_needle` streams a long one. Both read through
 //!   `file_read` into a `read_buffer`, which `response_memory` accounts for. `gunzip` decompresses.
+//! - `archived`: the same reads from a backup's files.
 //! - `recent`: a small cache for what ranges of one needle have in common.
 //! - `blocking`: runs blocking calls off the runtime.
 
+pub(crate) mod archived;
 pub(crate) mod blocking;
 pub(crate) mod collector;
 pub(crate) mod file_read;

@@ -2,7 +2,7 @@
 //!
 //! A needle above one megabyte is streamed, and verified by `large_needle`.
 
-use std::{io, ops::Range, sync::Arc, time::Duration};
+use std::{fmt::Debug, io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
@@ -15,10 +15,13 @@ use super::{
 use crate::{
     engine::{
         needle_data::NeedleData,
+        verified::VerifiedLately,
         volume::{Located, Volume},
     },
     erasure::LOST,
-    format::{BlockChecksums, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, record_len},
+    format::{
+        BlockChecksums, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail, Version, record_len,
+    },
     replica::Reads,
 };
 
@@ -27,6 +30,43 @@ pub const WHOLE_BODY_BYTES: u32 = 1 << 20;
 /// How long a read waits for an uncommitted version to be decided, and how often it polls.
 const NEWER_LIMIT: Duration = Duration::from_millis(500);
 const NEWER_PAUSE: Duration = Duration::from_millis(1);
+
+/// What a read needs of a volume once it has located a record: of a server's replica, or of a backup's files.
+pub(crate) trait ReadableVolume: Debug + Send + Sync + 'static {
+    fn id(&self) -> VolumeId;
+
+    fn version(&self) -> Version;
+
+    /// The time by which TTLs are judged, in seconds since 1970.
+    fn now_secs(&self) -> u64;
+
+    fn verified(&self) -> &VerifiedLately;
+
+    /// Reports a needle that is corrupt or unreadable.
+    fn note_suspect(&self, key: NeedleKey);
+}
+
+impl ReadableVolume for Volume {
+    fn id(&self) -> VolumeId {
+        Volume::id(self)
+    }
+
+    fn version(&self) -> Version {
+        Volume::version(self)
+    }
+
+    fn now_secs(&self) -> u64 {
+        self.clock().wall_secs()
+    }
+
+    fn verified(&self) -> &VerifiedLately {
+        &self.verified
+    }
+
+    fn note_suspect(&self, key: NeedleKey) {
+        self.ask_to_mend(Some(key));
+    }
+}
 
 /// A needle that was found.
 #[derive(Debug)]
@@ -43,6 +83,15 @@ impl Found {
         match self {
             Self::Whole(needle) => &needle.meta,
             Self::Large(needle) => needle.meta(),
+        }
+    }
+
+    /// Whether `crc` is the CRC-32C of the needle's stored data.
+    #[doc(hidden)]
+    pub fn has_checksum(&self, crc: u32) -> bool {
+        match self {
+            Self::Whole(needle) => needle.checksum == crc,
+            Self::Large(needle) => needle.has_checksum(crc),
         }
     }
 
@@ -104,19 +153,33 @@ pub(crate) async fn read_confirmed(
     cookie: Cookie,
     is_confirmed: bool,
 ) -> Result<Found, ReadError> {
-    let context = Context { volume, key };
     let located = locate(volume, key, is_confirmed).await?.ok_or(ReadError::NotFound)?;
-    context.refuse_known_bad(&located)?;
+    // A scrub found the needle corrupt. The page cache may still hold intact bytes, but not for long.
+    if let Some(reason) = volume.scrubbed().reason_to_refuse(located.place()) {
+        return Err(Context { volume: &**volume, key }.corrupt(&reason));
+    }
+    read_located(volume, key, cookie, located).await
+}
+
+/// Reads and verifies a needle's record.
+pub(crate) async fn read_located(
+    volume: &Arc<impl ReadableVolume>,
+    key: NeedleKey,
+    cookie: Cookie,
+    located: Located,
+) -> Result<Found, ReadError> {
+    let context = Context { volume: &**volume, key };
     let is_small = located.body_len() <= response_memory::SMALL_BYTES;
     if located.body_len() > WHOLE_BODY_BYTES || (!is_small && response_memory::is_short()) {
-        return Box::pin(read_large(context, located, Some(cookie))).await.map(Found::Large);
+        let needle = Box::pin(read_large(volume.clone(), key, located, Some(cookie))).await;
+        return needle.map(Found::Large);
     }
     let len = record_len(located.body_len(), volume.version());
     let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
     let needle = Needle::decode(record, volume.version(), located.is_own)
         .map_err(|error| context.corrupt(&error))?;
     context.check(needle.key, needle.size, &located)?;
-    if needle.cookie != cookie || is_expired(volume, &needle.meta, needle.ts) {
+    if needle.cookie != cookie || is_expired(context.volume, &needle.meta, needle.ts) {
         return Err(ReadError::NotFound);
     }
     Ok(Found::Whole(needle))
@@ -190,7 +253,7 @@ pub(crate) async fn read_ends(
     cookie: Cookie,
 ) -> Result<LargeNeedle, ReadError> {
     let located = volume.locate(key).ok_or(ReadError::NotFound)?;
-    read_large(Context { volume, key }, located, Some(cookie)).await
+    read_large(volume.clone(), key, located, Some(cookie)).await
 }
 
 /// Like [`read_ends`], for a trusted caller that need not present the cookie.
@@ -199,20 +262,21 @@ pub(crate) async fn describe(
     key: NeedleKey,
 ) -> Result<LargeNeedle, ReadError> {
     let located = volume.locate(key).ok_or(ReadError::NotFound)?;
-    read_large(Context { volume, key }, located, None).await
+    read_large(volume.clone(), key, located, None).await
 }
 
 async fn read_large(
-    context: Context<'_>,
+    volume: Arc<dyn ReadableVolume>,
+    key: NeedleKey,
     located: Located,
     cookie: Option<Cookie>,
 ) -> Result<LargeNeedle, ReadError> {
-    let (head, tail) = read_frame(context, &located).await?;
+    let (head, tail) = read_frame(Context { volume: &*volume, key }, &located).await?;
     let is_other = cookie.is_some_and(|cookie| cookie != head.header().cookie);
-    if is_other || is_expired(context.volume, &tail.meta, tail.ts) {
+    if is_other || is_expired(&*volume, &tail.meta, tail.ts) {
         return Err(ReadError::NotFound);
     }
-    Ok(LargeNeedle::new(context.volume.clone(), located, &head, tail))
+    Ok(LargeNeedle::new(volume, located, &head, tail))
 }
 
 /// Reads and verifies all of a record but its data.
@@ -240,15 +304,14 @@ async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
     FileRead::new(located.dat.clone(), offset, Held::new(capacity), capacity).finish().await
 }
 
-fn is_expired(volume: &Volume, meta: &NeedleMeta, ts: Ts) -> bool {
-    let now_secs = volume.clock().wall_secs();
-    meta.expires_at_secs(ts).is_some_and(|expires_at| now_secs >= expires_at)
+fn is_expired(volume: &dyn ReadableVolume, meta: &NeedleMeta, ts: Ts) -> bool {
+    meta.expires_at_secs(ts).is_some_and(|expires_at| volume.now_secs() >= expires_at)
 }
 
 /// The needle being read. Every read creates its errors here, which has the needle verified and reported.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
-    pub(crate) volume: &'a Arc<Volume>,
+    pub(crate) volume: &'a dyn ReadableVolume,
     pub(crate) key: NeedleKey,
 }
 
@@ -262,17 +325,8 @@ impl Context<'_> {
         Err(self.corrupt(&reason))
     }
 
-    /// Refuses a needle that a scrub found corrupt. The page cache may still hold intact bytes, but
-    /// not for long.
-    fn refuse_known_bad(&self, located: &Located) -> Result<(), ReadError> {
-        match self.volume.scrubbed().reason_to_refuse(located.place()) {
-            None => Ok(()),
-            Some(reason) => Err(self.corrupt(&reason)),
-        }
-    }
-
     pub(super) fn corrupt(&self, reason: &impl ToString) -> ReadError {
-        self.volume.ask_to_mend(Some(self.key));
+        self.volume.note_suspect(self.key);
         ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason: reason.to_string() }
     }
 
@@ -284,7 +338,7 @@ impl Context<'_> {
         if source.kind() == LOST {
             return self.corrupt(&source);
         }
-        self.volume.ask_to_mend(Some(self.key));
+        self.volume.note_suspect(self.key);
         ReadError::Io { volume: self.volume.id(), key: self.key, source }
     }
 }

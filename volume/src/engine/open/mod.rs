@@ -5,10 +5,13 @@
 //! 3. `files`: determines the format of the files.
 //! 4. `recover`: restores the map, the counters and the end of the log, from the checkpoint and a
 //!    `walk` over the later records.
+//!
+//! `read_only` loads only the map, from files that must not change.
 
 mod files;
 mod leftovers;
 mod opener;
+mod read_only;
 mod recover;
 mod walk;
 

@@ -133,7 +133,7 @@ async fn describe(
     key: NeedleKey,
     located: &Located,
 ) -> Result<Change, ReadError> {
-    let (head, tail) = read_frame(Context { volume, key }, located).await?;
+    let (head, tail) = read_frame(Context { volume: &**volume, key }, located).await?;
     Ok(Change {
         fid: Fid { volume: volume.id(), key, cookie: head.header().cookie },
         op: if located.size == RowSize::Tombstone { "delete" } else { "put" },

@@ -1,0 +1,148 @@
+//! GET and HEAD of the needles in a backup, with the responses of the public port. Internal: it has no stable API.
+//!
+//! The caller has authenticated the request. S3's needles are served only to a gateway, as on a server.
+
+use std::{ops::Range, sync::Arc};
+
+use axum::{
+    extract::Request,
+    http::{HeaderMap, Method, StatusCode, request::Parts},
+    response::{IntoResponse, Response},
+};
+use dulse_shared::{
+    id::{Fid, VolumeId},
+    net::{gateway::Caller, incoming::Incoming, server::Answer},
+    wire::{Code, Problem},
+};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture};
+
+use super::{
+    content_headers,
+    error::read_problem,
+    manifest::{self, Manifest},
+    needle_path::{self, NeedlePath},
+    query::Query,
+    read::serve_found,
+    s3_guard::has_record,
+    source::{DataStream, NeedleSource},
+};
+pub use crate::io::archived::ArchivedVolume;
+use crate::io::{
+    large_needle::LargeNeedle,
+    reader::{Found, ReadError},
+};
+
+/// What to do about a backup's file that cannot be read.
+pub const DAMAGE_ADVICE: &str =
+    "run `dulse cluster verify-backup`, and choose an intact generation with --at";
+
+/// The volumes of a backup.
+pub trait Archive: Send + Sync {
+    fn volume(&self, id: VolumeId) -> BoxFuture<'_, Result<Arc<ArchivedVolume>, Problem>>;
+}
+
+/// Reads an [`Archive`] for one kind of caller. Cheap to clone.
+#[derive(Clone)]
+pub struct ArchivePort {
+    pub archive: Arc<dyn Archive>,
+    pub caller: Caller,
+}
+
+impl ArchivePort {
+    /// A needle as it is stored.
+    pub async fn find(&self, fid: Fid) -> Result<Found, Problem> {
+        let volume = self.archive.volume(fid.volume).await?;
+        let found = volume.read(fid.key, fid.cookie).await;
+        let found = found.map_err(|error| problem_of(fid, &error))?;
+        if self.caller == Caller::Public && volume.is_s3() && has_record(&found.meta().pairs) {
+            let text = format!(
+                "needle {fid} belongs to an S3 object: read that over S3, from `dulse cluster \
+                 serve-backup`"
+            );
+            return Err(Problem::new(Code::Forbidden, text));
+        }
+        Ok(found)
+    }
+
+    /// The needles that hold a file's bytes, in their order. Empty unless its needle is a manifest.
+    pub async fn chunks(&self, fid: Fid) -> Result<Vec<Fid>, Problem> {
+        let found = self.find(fid).await?;
+        if !found.meta().is_chunk_manifest {
+            return Ok(Vec::new());
+        }
+        Ok(Manifest::of(fid.volume, &found).await?.fids())
+    }
+
+    async fn read(&self, request: &Parts) -> Result<Response, Problem> {
+        let path = needle_path::decode(request.uri.path())?;
+        let path = NeedlePath::parse(&path)?;
+        let query = Query::new(request.uri.query());
+        content_headers::check_query(query)?;
+        let means_list = query.means_list()?;
+        match self.find(path.fid).await {
+            // Without a body, because some clients take any body for the file.
+            Err(problem) if problem.code == Code::NotFound => {
+                Ok(StatusCode::NOT_FOUND.into_response())
+            }
+            found => serve_found(self, request, path, found?, means_list).await,
+        }
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let (request, body) = request.into_parts();
+        if matches!(request.method, Method::GET | Method::HEAD) {
+            return self.read(&request).await.unwrap_or_else(Problem::into_response);
+        }
+        // A client that is still sending would not see the response.
+        Incoming::new(&request.headers, body).discard().await;
+        let text = "this endpoint serves a backup read-only: send writes to the cluster";
+        Problem::new(Code::Forbidden, text).into_response()
+    }
+}
+
+impl Answer for ArchivePort {
+    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+        self.respond(request).boxed()
+    }
+}
+
+impl NeedleSource for ArchivePort {
+    fn stream(
+        &self,
+        fid: Fid,
+        needle: LargeNeedle,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'_, Result<DataStream, Problem>> {
+        Box::pin(async move {
+            // As a range, even a needle without block checksums is verified before its first byte is sent.
+            let range = range.unwrap_or(0..needle.data_len());
+            let verified = needle.stream_range(range).await;
+            Ok(verified.map_err(|error| problem_of(fid, &error))?.boxed())
+        })
+    }
+
+    fn read_chunk(
+        self,
+        fid: Fid,
+        headers: HeaderMap,
+    ) -> BoxFuture<'static, Result<Response, Problem>> {
+        Box::pin(async move {
+            let mut request = manifest::unsigned_request(Method::GET, fid)
+                .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+            request.headers = headers;
+            self.read(&request).await
+        })
+    }
+}
+
+/// A server's remedies, such as a repair, do not apply to a backup.
+fn problem_of(fid: Fid, error: &ReadError) -> Problem {
+    let message = match error {
+        ReadError::NotFound => format!(
+            "needle {fid} is not in this generation of the backup: it was deleted, had expired, \
+             or did not exist yet"
+        ),
+        _ => format!("{error}; {DAMAGE_ADVICE}"),
+    };
+    Problem { message, ..read_problem(fid, error) }
+}

@@ -1,0 +1,61 @@
+//! Where a response gets the bytes that were not read with its needle: from a cluster, or from a backup.
+
+use std::{io, ops::Range};
+
+use axum::{
+    http::{HeaderMap, Method},
+    response::Response,
+};
+use bytes::Bytes;
+use dulse_shared::{
+    id::Fid,
+    wire::{Code, Problem},
+};
+use futures_util::{future::BoxFuture, stream::BoxStream};
+
+use super::{failover::stream_needle, manifest, state::PublicPort};
+use crate::io::large_needle::LargeNeedle;
+
+pub(super) type DataStream = BoxStream<'static, io::Result<Bytes>>;
+
+pub(super) trait NeedleSource: Clone + Send + Sync + 'static {
+    /// The stored bytes of a large needle: those in `range`, or all.
+    fn stream(
+        &self,
+        fid: Fid,
+        needle: LargeNeedle,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'_, Result<DataStream, Problem>>;
+
+    /// The response to a GET of a manifest's chunk, with the permissions of the manifest's reader.
+    fn read_chunk(
+        self,
+        fid: Fid,
+        headers: HeaderMap,
+    ) -> BoxFuture<'static, Result<Response, Problem>>;
+}
+
+impl NeedleSource for PublicPort {
+    fn stream(
+        &self,
+        fid: Fid,
+        needle: LargeNeedle,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'_, Result<DataStream, Problem>> {
+        Box::pin(stream_needle(self, fid, needle, range))
+    }
+
+    fn read_chunk(
+        self,
+        fid: Fid,
+        headers: HeaderMap,
+    ) -> BoxFuture<'static, Result<Response, Problem>> {
+        Box::pin(async move {
+            let key = self.settings.tokens.read.as_ref();
+            let mut request = manifest::request(Method::GET, fid, key, &self)
+                .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+            request.headers.extend(headers);
+            manifest::ask(self, request).await
+        })
+    }
+}
