@@ -110,6 +110,7 @@ pub struct Gateway {
     has_bucket_metrics: bool,
     has_started: watch::Sender<bool>,
     is_starting: Arc<AtomicBool>,
+    pub(crate) serves_backup: bool,
 }
 
 impl Gateway {
@@ -140,7 +141,15 @@ impl Gateway {
             has_bucket_metrics: config.has_bucket_metrics,
             has_started: watch::Sender::new(false),
             is_starting: Arc::default(),
+            serves_backup: false,
         }
+    }
+
+    /// A gateway to a backup's catalog and needles. Its port serves only reads, and only with `keys`.
+    #[doc(hidden)]
+    pub fn open_backup(config: GatewayConfig, keys: Keys) -> Self {
+        let identities = Arc::new(Identities::exclusive(keys));
+        Self { identities, serves_backup: true, ..Self::open(config) }
     }
 
     /// Runs garbage collection, lifecycle rules and the other background work until `tasks` stop.

@@ -45,6 +45,7 @@ pub mod request;
 pub mod response;
 pub mod routes;
 mod schema;
+mod served_backup;
 mod settings;
 pub mod signing;
 mod tagging;

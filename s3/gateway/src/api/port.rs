@@ -24,6 +24,7 @@ use super::{
         error_document::{self, RequestLine},
         observation::{Observation, Observer},
     },
+    served_backup,
 };
 use crate::gateway::Gateway;
 
@@ -135,6 +136,9 @@ impl GatewayPort {
                  could intercept other users' requests"
             ));
         }
+        if self.pipeline.gateway.serves_backup {
+            served_backup::admit(&head, self.pipeline.admin)?;
+        }
         if self.pipeline.gateway.is_starting() {
             return Err(s3_error!(ServiceUnavailable, "{}", probes::STARTING));
         }
@@ -169,6 +173,7 @@ impl GatewayPort {
         // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
         if let Ok(head) = &head
             && probes::may_respond(head)
+            && !gateway.serves_backup
             && let Some(response) = Box::pin(probes::respond(
                 gateway,
                 self.pipeline.admin,
@@ -202,7 +207,8 @@ impl GatewayPort {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         self.default_cors.set_vary(response.headers_mut());
-        if let Some(origin) = origin {
+        // CORS headers would describe a backup's buckets to a caller without its key.
+        if let Some(origin) = origin.filter(|_| !gateway.serves_backup) {
             Box::pin(cors::allow(gateway, &self.default_cors, &origin, response.headers_mut()))
                 .await;
         }

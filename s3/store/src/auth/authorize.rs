@@ -104,6 +104,7 @@ pub fn authorize<'a>(
     }
     let rules = resource.rules.filter(|_| action.is_s3());
     let bucket_policy = rules
+        .filter(|_| !principal.user().is_some_and(|user| user.ignores_bucket_policies))
         .filter(|rules| !is_exempt_from_bucket_policy(principal, action, &rules.bucket))
         .and_then(|rules| rules.policy.as_deref());
     let mut by_statement = None;

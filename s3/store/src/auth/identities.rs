@@ -33,6 +33,8 @@ type Cache = Mutex<HashMap<String, (BootTime, Arc<Credential>)>>;
 pub struct Identities {
     /// A key with every permission from this gateway's own configuration.
     configured: Option<Arc<Credential>>,
+    /// Whether the catalog's keys and sessions are refused.
+    is_exclusive: bool,
     by_access_key: Cache,
     by_token: Cache,
     /// Entries that were read before this are not used.
@@ -41,9 +43,19 @@ pub struct Identities {
 
 impl Identities {
     pub fn new(configured: Option<Keys>) -> Self {
+        Self::with(configured, false)
+    }
+
+    /// For a served backup: no other credential is valid, and no bucket policy restricts this one.
+    pub fn exclusive(keys: Keys) -> Self {
+        Self::with(Some(keys), true)
+    }
+
+    fn with(configured: Option<Keys>, is_exclusive: bool) -> Self {
         let configured = configured.map(|Keys { access_key, secret_key }| {
             let Identity { secret_key, rights } = Identity::all(secret_key);
-            let user = Arc::new(User::of_key(&access_key, rights));
+            let user = User::of_key(&access_key, rights);
+            let user = Arc::new(User { ignores_bucket_policies: is_exclusive, ..user });
             Arc::new(Credential {
                 access_key,
                 secret_key,
@@ -55,7 +67,7 @@ impl Identities {
             })
         });
         let (by_access_key, by_token, changed_at) = Default::default();
-        Self { configured, by_access_key, by_token, changed_at }
+        Self { configured, is_exclusive, by_access_key, by_token, changed_at }
     }
 
     pub fn root_key(&self) -> Option<&str> {
@@ -123,6 +135,7 @@ impl Identities {
         let now = store.clock.boot();
         let found = match self.configured.as_ref().filter(|root| root.access_key == access_key) {
             Some(root) => Some((now, root.clone())),
+            None if self.is_exclusive => None,
             None => match self.cached(&self.by_access_key, access_key, now) {
                 None => Box::pin(self.load(store, access_key, now)).await?,
                 cached => cached,
@@ -169,6 +182,9 @@ impl Identities {
         store: &Store,
         token: &str,
     ) -> Result<Option<Arc<Credential>>> {
+        if self.is_exclusive {
+            return Ok(None);
+        }
         if let Some((_, cached)) = self.cached(&self.by_token, token, store.clock.boot()) {
             return Ok(Some(cached));
         }

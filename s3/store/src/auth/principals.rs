@@ -49,6 +49,8 @@ pub struct User {
     /// Its own and those of its groups, inline and managed.
     pub policies: Vec<HeldPolicy>,
     pub is_disabled: bool,
+    /// Only for the reader of a served backup, whom no bucket policy may deny its data.
+    pub ignores_bucket_policies: bool,
 }
 
 #[derive(Debug)]

@@ -107,6 +107,12 @@ pub async fn authenticate(
     operation: Option<&Operation>,
 ) -> S3Result<Authenticated> {
     let Some(signature) = Signature::of(head, gateway.store().clock.wall_secs())? else {
+        if gateway.serves_backup {
+            return Err(s3_error!(
+                AccessDenied,
+                "access denied: sign the request with the key that `dulse cluster serve-backup` printed"
+            ));
+        }
         return Ok(ANONYMOUS);
     };
     let token = || {
@@ -176,6 +182,12 @@ async fn credential_of<'a>(
     let (identities, store) = (&gateway.identities, gateway.store());
     let Some(token) = sessions::is_temporary(access_key).then(token).flatten() else {
         return identities.find(store, access_key).await?.ok_or_else(|| {
+            if gateway.serves_backup {
+                return s3_error!(
+                    InvalidAccessKeyId,
+                    "a backup is served only to the key that `dulse cluster serve-backup` printed"
+                );
+            }
             s3_error!(
                 InvalidAccessKeyId,
                 "the access key does not exist, is inactive, or is temporary and lacks its session token; or it is a \

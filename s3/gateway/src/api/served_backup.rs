@@ -1,0 +1,24 @@
+//! The requests that a gateway to a backup admits: reads of S3, which change nothing and contact nobody.
+
+use http::Method;
+
+use super::{
+    admin_api::{AdminApi, is_query},
+    errors::{S3Result, s3_error},
+    handler::Handler,
+    request::head::Head,
+    routes,
+};
+
+pub(super) fn admit(head: &Head, admin: &AdminApi) -> S3Result<()> {
+    let is_read = matches!(head.method, Method::GET | Method::HEAD);
+    // STS would fetch a provider's keys, and a listener stores its subscription.
+    let is_listener = routes::find(head).is_ok_and(|it| matches!(it.handler, Handler::Listener));
+    if is_read && !is_listener && !is_query(head) && !admin.is_minio_route(head) {
+        return Ok(());
+    }
+    Err(s3_error!(
+        AccessDenied,
+        "access denied: this endpoint serves a backup read-only: send other requests to the cluster"
+    ))
+}
