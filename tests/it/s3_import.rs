@@ -3,6 +3,7 @@
 mod faults;
 mod guards;
 mod other_stores;
+mod restores;
 
 use std::process::Command;
 
@@ -70,12 +71,7 @@ impl Stores {
 
     #[track_caller]
     fn expect(&self, flags: &[&str], exit_code: i32, phrases: &[&str]) {
-        let output = run(&mut self.command(flags));
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert_eq!(output.status.code(), Some(exit_code), "{text}");
-        for phrase in phrases {
-            assert!(text.contains(phrase), "no {phrase:?} in {text}");
-        }
+        expect(&mut self.command(flags), exit_code, phrases);
     }
 
     /// Writes to the source, and returns the target of the new version.
@@ -104,18 +100,28 @@ impl Stores {
 
     #[track_caller]
     fn assert_equal(&self) {
-        assert_eq!(contents(&self.local), contents(&self.source));
+        assert_eq!(contents_of(&self.local, "bucket"), contents_of(&self.source, "bucket"));
+    }
+}
+
+#[track_caller]
+fn expect(command: &mut Command, exit_code: i32, phrases: &[&str]) {
+    let output = run(command);
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(exit_code), "{text}");
+    for phrase in phrases {
+        assert!(text.contains(phrase), "no {phrase:?} in {text}");
     }
 }
 
 /// All that clients see of each version, in order, but for the ids.
-fn contents(store: &Store) -> Vec<String> {
-    let listing = store.text("/bucket?versions&encoding-type=url");
+fn contents_of(store: &Store, bucket: &str) -> Vec<String> {
+    let listing = store.text(&format!("/{bucket}?versions&encoding-type=url"));
     let describe = |entry: &str| {
         let (key, id) =
             (entry.split_once('<').unwrap().0.replace('+', "%20"), element(entry, "VersionId"));
         let asked = [("x-amz-checksum-mode", "ENABLED"), ("x-amz-tagging-directive", "ACCESS")];
-        let answer = store.signed(&format!("GET /bucket/{key}?versionId={id}"), &asked, "");
+        let answer = store.signed(&format!("GET /{bucket}/{key}?versionId={id}"), &asked, "");
         let place = (id == "null", element(entry, "IsLatest"), element(entry, "LastModified"));
         if answer.status == 405 {
             return format!("{key} {place:?} marker");

@@ -22,11 +22,15 @@ use crate::{
 ///
 /// It only reads the source. A repeated run copies what is new. Exit code 1 if a bucket or a version
 /// could not be copied, or if --verify leaves a difference.
+///
+/// To restore from `dulse cluster serve-backup`, pass --prefix, --to or --overwrite. With any of them,
+/// it deletes nothing, and changes no setting of an existing bucket.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse s3 import /srv/minio --users\n  \
     dulse s3 import http://10.0.0.5:9000 --source-access-key admin --source-secret-key-file secret\n  \
-    dulse s3 import http://10.0.0.5:9000 photos --source-access-key admin --source-secret-key-file secret --delete --verify")]
+    dulse s3 import http://10.0.0.5:9000 photos --source-access-key admin --source-secret-key-file secret --delete --verify\n  \
+    dulse s3 import http://127.0.0.1:9000 photos --source-access-key KEY --source-secret-key-file secret --prefix 2026/ --overwrite")]
 pub(crate) struct ImportArgs {
     /// Endpoint of the source, or the data directory of a stopped MinIO with one drive.
     url: String,
@@ -45,11 +49,20 @@ pub(crate) struct ImportArgs {
     /// PEM certificates that verify the source [default: the operating system's].
     #[arg(long, value_name = "FILE")]
     source_ca_file: Option<PathBuf>,
+    /// Copy only the keys that begin with this, of 1 to 1024 bytes.
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    /// Copy the one named bucket into this one, which is created if it is missing.
+    #[arg(long, value_name = "BUCKET", value_parser = parse_bucket)]
+    to: Option<String>,
+    /// Write the source's current version as a new one where it differs. Without versioning, the replaced object is lost.
+    #[arg(long)]
+    overwrite: bool,
     /// User who owns the buckets [default: the first administrator].
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
     /// First copy MinIO's users, groups, policies and service accounts, so that applications keep their keys.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["prefix", "to", "overwrite"])]
     users: bool,
     /// Permanently delete the imported versions that the source no longer has, unless they are locked.
     #[arg(long)]
@@ -85,6 +98,9 @@ pub(crate) struct ImportArgs {
 impl ImportArgs {
     pub(super) async fn run(&self) -> Result<(), Exit> {
         let (source, tasks) = (self.source()?, Tasks::new());
+        let options = self.options();
+        options.validate(&source, &self.buckets).map_err(Exit::Usage)?;
+        let restores = options.restores();
         let data = S3Data::connect_with(&self.data, self.key_file.read()?, Some(&tasks)).await?;
         if let Source::Directory(drive, _) = &source.0 {
             let found = survey(drive, &self.buckets, self.users, |line| eprintln!("{line}")).await;
@@ -96,13 +112,15 @@ impl ImportArgs {
             true => print_line(&json!(finding).to_string()),
             false => print_line(&finding.to_string()),
         };
-        let import = Import::new(data.gateway, source, self.options(), report);
+        let import = Import::new(data.gateway, source, options, report);
         let progress = || format!("so far: {}", summary(import.counts()));
         let result = with_progress(import.run(&self.buckets), progress).await;
         let counts = import.counts();
         print_line(&if is_json { json!(counts).to_string() } else { summary(counts) });
         result.map_err(Exit::Failed)?;
         match (self.users, failed_identities) {
+            _ if self.to.is_some() => eprintln!("note: quotas are not copied"),
+            _ if restores => {}
             (false, _) if !self.is_online() => {
                 eprintln!("note: MinIO's users and access keys are copied only with --users")
             }
@@ -160,6 +178,9 @@ impl ImportArgs {
     fn options(&self) -> ImportOptions {
         let mut options = ImportOptions::default();
         options.owner.clone_from(&self.owner);
+        options.prefix.clone_from(&self.prefix);
+        options.destination.clone_from(&self.to);
+        options.overwrites = self.overwrite;
         options.accepts_empty_source = self.users;
         options.deletes = self.delete;
         options.max_delete = self.max_delete;

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
 use super::{
-    failure::Outcome,
+    failure::{Failure, Outcome},
     histories::LocalKeys,
     job::Job,
     key::{self, Pair},
@@ -34,7 +34,9 @@ pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
 async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
     let (mut source, mut local) = (SourceKeys::new(job), LocalKeys::new(job));
     let mut greatest = String::new();
+    let mut has_work = false;
     while let Some((key, history)) = source.next().await? {
+        has_work |= !job.options.overwrites || history.current().is_some();
         // The walk has passed a key that the source lists out of order.
         let mut found = (key > greatest).then(Vec::new);
         greatest = greatest.max(key.clone());
@@ -45,6 +47,11 @@ async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
             }
         }
         enqueue(&queue, Pair { key, history, local: found }).await;
+    }
+    if let Some(prefix) = job.options.prefix.as_ref().filter(|_| !has_work) {
+        return Err(Failure::Refused(format!(
+            "the source has no object with the prefix {prefix:?}: check it, or use an older backup"
+        )));
     }
     while let Some((key, versions)) = local.next_up_to(None).await? {
         enqueue(&queue, Pair::unlisted(key, versions)).await;

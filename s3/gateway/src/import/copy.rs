@@ -14,6 +14,7 @@ use dulse_s3_store::{
             kind::Kind,
             outbox::{self, Change},
         },
+        history::Preconditions,
         objects::read_history,
         rows::{Object, ObjectMetadata, Origin},
     },
@@ -54,17 +55,18 @@ pub(super) async fn copy(
     };
     let copy = Local::from(match version.is_marker {
         true => add_marker(job, &version.key, &imported).await?,
-        false => Box::pin(copy_object(job, source, imported)).await?,
+        false => Box::pin(copy_object(job, source, Some(imported))).await?,
     });
     job.report.counts.lock().copied += 1;
     plan.record(index, copy.clone());
     Ok(copy)
 }
 
-async fn copy_object(
+/// Without `imported`, the version is stored like a client's upload, as the newest of its key.
+pub(super) async fn copy_object(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
-    mut imported: Imported,
+    mut imported: Option<Imported>,
 ) -> Outcome<Object> {
     if job.options.reads_before_writing {
         source.verify_blocks().await?;
@@ -77,24 +79,39 @@ async fn copy_object(
         opened = source.open(Method::GET).await?;
     }
     let Opened { mut found, sse, body } = opened;
-    imported.metadata = std::mem::take(&mut found.metadata);
+    if let Some(imported) = &mut imported {
+        imported.metadata = std::mem::take(&mut found.metadata);
+    } else {
+        // No upload may have a retention period that has ended.
+        let now_ms = job.store().now().await?.latest_ms();
+        found.metadata.retention.take_if(|retention| retention.until_ms <= now_ms);
+    }
     let has_md5 = !job.options.ignores_checksums && !matches!(sse, Some(Sse::Kms(_)));
-    let sse = sse.filter(|_| !job.has_default_encryption);
+    let sse = sse.filter(|sse| keeps_encryption(job, sse));
     if job.options.ignores_checksums {
         found.checksums.clear();
     }
     if has_parts(&found.etag) {
         drop(body);
-        return Box::pin(parts::copy(job, source, &found, sse, &imported)).await;
+        return Box::pin(parts::copy(job, source, &found, sse, imported.as_ref())).await;
     }
     found.checksums.retain(|_, checksum| part_count(checksum).is_none());
     let md5 = hex_simd::decode_to_vec(&found.etag).ok().filter(|md5| has_md5 && md5.len() == 16);
     let (md5, checksums) = (md5.map(|md5| BASE64.encode(md5)), found.checksums);
+    let preconditions = Preconditions::default();
+    let upload = Arrival::Upload { metadata: &found.metadata, preconditions: &preconditions };
+    let arrival = imported.as_ref().map_or(upload, Arrival::Import);
     let write = async |payload| {
         let payload = Payload { md5, checksums, sse, ..payload };
-        put_version(&job.storage, job.path(&version.key), payload, Arrival::Import(&imported)).await
+        put_version(&job.storage, job.path(&version.key), payload, arrival).await
     };
     job.receive(body, found.size, write).await
+}
+
+/// Whether a version is encrypted as in the source, and not by the bucket's default.
+fn keeps_encryption(job: &Job<'_>, sse: &Sse) -> bool {
+    !job.has_default_encryption
+        || (job.options.restores() && sse.wrapping_key(&job.store().keyring).is_ok())
 }
 
 async fn add_marker(job: &Job<'_>, key: &str, imported: &Imported) -> Result<Object> {

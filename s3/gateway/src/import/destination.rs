@@ -19,23 +19,38 @@ use super::{
     job::Job,
     parts,
     report::Subject,
-    settings::SourceSettings,
+    settings::{SourceSettings, has_enabled_lifecycle_rules},
 };
 use crate::api::check_bucket_name;
 
 /// Afterwards the job reaches only this bucket, and no later one with its name.
-pub(super) async fn prepare(job: &mut Job<'_>, identities: &Identities) -> Outcome<()> {
+pub(super) async fn prepare(
+    job: &mut Job<'_>,
+    identities: &Identities,
+    is_unused: bool,
+) -> Outcome<()> {
     check_bucket_name(job.bucket).map_err(Failure::Refused)?;
     let settings = job.retry(async |_| SourceSettings::fetch(job).await).await?;
-    let bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
+    let mut bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
     job.is_same_source |= bucket.accepted_source_ms == Some(job.created_ms);
     let confined = job.store().confined_to(job.bucket, &bucket, None);
     job.storage = Arc::new(job.storage.with_store(confined));
 
-    let bucket = job.retry(async |_| configure(job, &settings).await).await?;
-    settings.omissions().for_each(|omission| job.omit(omission));
-    for warning in settings.differences(&bucket) {
-        job.warn(Subject::Bucket, warning);
+    let restores = job.options.restores();
+    if restores {
+        settings.check_restorable(&bucket, job.options.overwrites)?;
+    } else {
+        bucket = job.retry(async |_| configure(job, &settings).await).await?;
+    }
+    // Whoever restores objects into their own bucket has not asked for its settings.
+    if !restores || is_unused || job.options.destination.is_some() {
+        settings.omissions().for_each(|omission| job.omit(omission));
+        for warning in settings.differences(&bucket) {
+            job.warn(Subject::Bucket, warning);
+        }
+    }
+    if restores && has_enabled_lifecycle_rules(&bucket) {
+        job.warn(Subject::Bucket, "its enabled lifecycle rules may delete the restored objects");
     }
     if let Some(default) = bucket_default::of(&bucket)? {
         default.wrapping_key(&job.store().keyring)?;
@@ -69,7 +84,7 @@ async fn find_or_create(
     }
     let bucket = buckets::find(store, job.bucket).await?;
     check_owner(job, &bucket.owner).await?;
-    if bucket.accepted_source_ms != Some(job.created_ms) {
+    if !job.options.restores() && bucket.accepted_source_ms != Some(job.created_ms) {
         check_earlier_source(job).await?;
     }
     settings.check_essentials(&bucket)?;
@@ -106,7 +121,7 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
 /// Looks at the first imported version, before anything is changed. Each key is checked again.
 async fn check_earlier_source(job: &Job<'_>) -> Outcome<()> {
     for table in [Table::Objects, Table::Versions] {
-        let mut walk = job.store().walk(table.in_bucket(job.bucket));
+        let mut walk = job.walk(table);
         while let Some(row) = walk.next::<Object>().await? {
             if let Some(origin) = &row.value.origin {
                 return job.check_source(origin);

@@ -5,6 +5,7 @@ use dulse_s3_store::{
     error::Result,
     metadata::{
         codec,
+        encryption::digests::listed_etag,
         history::StoredVersion,
         keys::{self, ObjectPath, Table},
         objects,
@@ -22,8 +23,7 @@ pub(super) struct LocalKeys<'a> {
 
 impl<'a> LocalKeys<'a> {
     pub(super) fn new(job: &'a Job<'a>) -> Self {
-        let tables = [Table::Objects, Table::Versions]
-            .map(|table| job.store().walk(table.in_bucket(job.bucket)));
+        let tables = [Table::Objects, Table::Versions].map(|table| job.walk(table));
         Self { job, tables }
     }
 
@@ -41,7 +41,8 @@ impl<'a> LocalKeys<'a> {
         let mut found = Vec::new();
         for table in &mut self.tables {
             while next_key(self.job, table).await?.as_ref() == Some(&key) {
-                found.extend(table.next::<Object>().await?.map(|row| Local::from(row.value)));
+                let row = table.next::<Object>().await?;
+                found.extend(row.map(|row| summarize(self.job, &key, row.value)));
             }
         }
         Ok(Some((key, found)))
@@ -56,13 +57,21 @@ async fn next_key(job: &Job<'_>, table: &mut Walk<'_>) -> Outcome<Option<String>
     job.retry(peek).await
 }
 
+/// Only a restore compares ETags, so only a restore pays for unsealing them.
+fn summarize(job: &Job<'_>, key: &str, mut object: Object) -> Local {
+    if job.options.restores() {
+        object.etag = listed_etag(&job.store().keyring, job.path(key), &object);
+    }
+    object.into()
+}
+
 /// The versions that one key has now.
 pub(super) async fn local_versions(job: &Job<'_>, key: &str) -> Result<Vec<Local>> {
     let current = codec::get::<Object>(job.store().catalog(), keys::object(job.path(key))).await?;
-    let mut found = Vec::from_iter(current.map(|row| row.value.into()));
+    let mut found = Vec::from_iter(current.map(|row| summarize(job, key, row.value)));
     let mut noncurrent = job.store().walk(keys::versions(job.path(key)));
     while let Some(row) = noncurrent.next::<Object>().await? {
-        found.push(row.value.into());
+        found.push(summarize(job, key, row.value));
     }
     Ok(found)
 }

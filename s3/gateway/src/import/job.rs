@@ -9,7 +9,12 @@ use axum::body::Body;
 use dulse_s3_store::{
     data::{ingest::Payload, storage::Storage},
     error::{Error, Result},
-    metadata::{keys::ObjectPath, rows::Origin, store::Store},
+    metadata::{
+        keys::{ObjectPath, Table},
+        rows::Origin,
+        store::Store,
+        walk::Walk,
+    },
 };
 use futures_util::TryStreamExt;
 
@@ -25,6 +30,8 @@ pub(super) struct Job<'a> {
     pub(super) options: &'a ImportOptions,
     pub(super) report: &'a Report,
     pub(super) storage: Arc<Storage>,
+    pub(super) source_bucket: &'a str,
+    /// The bucket here.
     pub(super) bucket: &'a str,
     /// When the source's bucket was created.
     pub(super) created_ms: u64,
@@ -57,6 +64,19 @@ impl Job<'_> {
         ObjectPath { bucket: self.bucket, key }
     }
 
+    pub(super) fn source_path<'a>(&'a self, key: &'a str) -> ObjectPath<'a> {
+        ObjectPath { bucket: self.source_bucket, key }
+    }
+
+    pub(super) fn prefix(&self) -> &str {
+        self.options.prefix.as_deref().unwrap_or_default()
+    }
+
+    /// The bucket's objects, versions or uploads that have the prefix.
+    pub(super) fn walk(&self, table: Table) -> Walk<'_> {
+        self.store().walk(table.in_bucket(self.bucket) + self.prefix())
+    }
+
     pub(super) async fn retry<T>(&self, step: impl AsyncFnMut(bool) -> Outcome<T>) -> Outcome<T> {
         retry(self.options.retries, step).await
     }
@@ -67,7 +87,18 @@ impl Job<'_> {
         }
         let text = "it was imported from a bucket with another creation date: check the URL, and pass \
                     --same-source only if the source still has the same data";
-        Err(Failure::Refused(text.to_owned()))
+        Err(self.conflict(text))
+    }
+
+    /// The refusal of what has another history here than in the source.
+    pub(super) fn conflict(&self, text: &str) -> Failure {
+        if self.reads_directory() {
+            return Failure::Refused(text.to_owned());
+        }
+        Failure::Refused(format!(
+            "{text}. To restore it, --overwrite writes the source's current version as a new one, \
+             and --to BUCKET copies the history into another bucket"
+        ))
     }
 
     pub(super) fn warn(&self, subject: Subject<'_>, message: impl ToString) {

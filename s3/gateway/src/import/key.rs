@@ -7,6 +7,7 @@ use super::{
     failure::{Failure, Outcome},
     histories::local_versions,
     job::Job,
+    overwrite,
     plan::{Local, Plan},
     removal::{self, PendingDeletes},
     report::Subject,
@@ -14,6 +15,8 @@ use super::{
     verify,
 };
 use crate::api::foreign::check_key;
+
+const WRITTEN_HERE: &str = "it was also written here, and is left as it is";
 
 /// What both ends have under one key.
 pub(super) struct Pair {
@@ -34,11 +37,16 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
     let Pair { key, history, local } = pair;
     let listed = &history.listed;
     job.report.counts.lock().listed += listed.len() as u64;
-    if listed.is_empty() && local.iter().flatten().all(|version| version.origin.is_none()) {
+    let has_imports = local.iter().flatten().any(|version| version.origin.is_some());
+    if listed.is_empty() && (job.options.restores() || !has_imports) {
         return Ok(PendingDeletes::default());
     }
     let planned = match (check_key(&key), local) {
         (Err(cause), _) => Err(Failure::Refused(cause)),
+        (Ok(()), _) if job.options.overwrites => {
+            Box::pin(overwrite::import(job, &history)).await?;
+            return Ok(PendingDeletes::default());
+        }
         (Ok(()), Some(local)) => plan(job, listed, local),
         (Ok(()), None) => {
             job.retry(async |_| plan(job, listed, local_versions(job, &key).await?)).await
@@ -72,11 +80,12 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
 
 /// Refuses a key that has any version from elsewhere.
 fn plan<'a>(job: &Job<'_>, listed: &'a [Listed], local: Vec<Local>) -> Outcome<Plan<'a>> {
+    if job.options.restores() {
+        let plan = Plan::for_restore(listed, local, job.created_ms);
+        return plan.ok_or_else(|| job.conflict(WRITTEN_HERE));
+    }
     for version in &local {
-        let text = "it was also written here, and is left as it is";
-        job.check_source(
-            version.origin.as_ref().ok_or_else(|| Failure::Refused(text.to_owned()))?,
-        )?;
+        job.check_source(version.origin.as_ref().ok_or_else(|| job.conflict(WRITTEN_HERE))?)?;
     }
     Ok(Plan::new(listed, local))
 }
@@ -99,6 +108,9 @@ async fn import_version(
     };
     if !job.options.verifies || verify::verify(job, source, &local).await? {
         return Ok(());
+    }
+    if job.options.restores() {
+        return Err(job.conflict("its bytes differ from the source's, or are missing here"));
     }
     // It can be replaced in a way that no listing shows.
     if version.version_id == NULL_VERSION {

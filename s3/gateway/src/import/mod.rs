@@ -2,6 +2,9 @@
 //!
 //! Each imported row records its origin, so a run needs no other state: it walks the source's listing and
 //! the catalog side by side, and brings each key up to date.
+//!
+//! A *restore* is an import with a prefix, a destination or overwriting. Its source is usually a backup, and older than
+//! the bucket here. So it deletes nothing, changes no existing setting, and replaces a version only by overwriting.
 
 mod bucket;
 mod copy;
@@ -12,6 +15,7 @@ mod job;
 mod key;
 mod minio_settings;
 mod options;
+mod overwrite;
 mod parts;
 mod plan;
 mod removal;

@@ -3,6 +3,7 @@
 use dulse_s3_store::{metadata::access_keys::Keys, remote::client::Remote};
 
 use super::source::Source;
+use crate::api::{check_bucket_name, foreign::check_key};
 
 pub(super) const MAX_PARTS: u32 = 10_000;
 /// Of each key that is being copied.
@@ -30,6 +31,12 @@ impl ImportSource {
 pub struct ImportOptions {
     /// The user who owns the buckets. None for an administrator.
     pub owner: Option<String>,
+    /// The prefix of the keys to copy. None for all.
+    pub prefix: Option<String>,
+    /// The bucket that receives the one named bucket. None for the bucket with the same name.
+    pub destination: Option<String>,
+    /// Whether to copy only current versions, as new uploads, where the current version here differs.
+    pub overwrites: bool,
     /// Whether to delete the imported versions that the source no longer has.
     pub deletes: bool,
     /// The most that one bucket may lose. None for half of the versions imported before.
@@ -54,10 +61,49 @@ pub struct ImportOptions {
     pub reads_before_writing: bool,
 }
 
+impl ImportOptions {
+    /// Whether the import is a restore, which leaves alone what the bucket here has gained since.
+    #[doc(hidden)]
+    pub fn restores(&self) -> bool {
+        self.prefix.is_some() || self.destination.is_some() || self.overwrites
+    }
+
+    /// Refuses what a restore cannot honour.
+    #[doc(hidden)]
+    pub fn validate(&self, source: &ImportSource, buckets: &[String]) -> Result<(), String> {
+        if !self.restores() {
+            return Ok(());
+        }
+        let refuse = |cause: &str| Err(format!("--prefix, --to and --overwrite {cause}"));
+        if matches!(source.0, Source::Directory(..)) {
+            return refuse("apply only to a URL");
+        }
+        if self.deletes || self.is_same_source {
+            return refuse("cannot be used with --delete or --same-source");
+        }
+        if buckets.is_empty() {
+            return refuse("need the name of the source's bucket");
+        }
+        if let Some(prefix) = &self.prefix {
+            // An empty one is likely an unset shell variable, and would select the whole bucket.
+            check_key(prefix)
+                .map_err(|cause| format!("--prefix is the start of a key: {cause}"))?;
+        }
+        match &self.destination {
+            Some(_) if buckets.len() > 1 => Err("--to takes one bucket of the source".to_owned()),
+            Some(name) => check_bucket_name(name),
+            None => Ok(()),
+        }
+    }
+}
+
 impl Default for ImportOptions {
     fn default() -> Self {
         Self {
             owner: None,
+            prefix: None,
+            destination: None,
+            overwrites: false,
             deletes: false,
             max_delete: None,
             verifies: false,

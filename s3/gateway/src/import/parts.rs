@@ -42,12 +42,13 @@ struct Transfer<'a> {
     found: &'a Description,
 }
 
+/// Without `imported`, the version is a new upload with the metadata in `found`.
 pub(super) async fn copy(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
     found: &Description,
     sse: Option<Sse>,
-    imported: &Imported,
+    imported: Option<&Imported>,
 ) -> Outcome<Object> {
     let version = source.listed();
     let (transfer, path) = (Transfer { job, source, found }, job.path(&version.key));
@@ -62,6 +63,7 @@ pub(super) async fn copy(
         .find(|(_, sum)| is_original || part_count(sum).is_none());
     let upload = Upload {
         initiator: INITIATOR.to_owned(),
+        metadata: found.metadata.clone(),
         checksum: checksum.clone().map(|(algorithm, sum)| (algorithm, part_count(&sum).is_some())),
         ..Upload::default()
     };
@@ -88,7 +90,7 @@ pub(super) async fn copy(
             },
             customer_key: None,
         };
-        Ok(completion::complete_as(&job.storage, &request, Some(imported)).await?)
+        Ok(completion::complete_as(&job.storage, &request, imported).await?)
     };
     let completed = completed.await;
     if completed.is_err() {
@@ -152,7 +154,7 @@ fn even_sizes(size: u64) -> Outcome<Vec<u64>> {
 
 /// Frees the parts of the versions that an earlier run was copying when it stopped.
 pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
-    let mut walk = job.store().walk(Table::Uploads.in_bucket(job.bucket));
+    let mut walk = job.walk(Table::Uploads);
     while let Some(upload) = walk.next::<Upload>().await? {
         if upload.value.initiator == INITIATOR {
             abort(job, ObjectPath::of_row(&upload.key), keys::upload_id_of(&upload.key)).await?;

@@ -21,20 +21,37 @@ pub(super) struct Local {
     pub(super) stamp: u64,
     size: u64,
     is_marker: bool,
+    version_id: String,
+    etag: String,
+    /// Whether the source lists this very version, as a backup of this bucket does.
+    is_original: bool,
     /// None if a client or a lifecycle rule wrote it.
     pub(super) origin: Option<Box<Origin>>,
 }
 
 impl From<Object> for Local {
-    fn from(Object { stamp, size, is_marker, origin, .. }: Object) -> Self {
-        Self { stamp, size, is_marker, origin }
+    fn from(object: Object) -> Self {
+        let version_id = object.version();
+        let Object { stamp, size, is_marker, etag, origin, .. } = object;
+        Self { stamp, size, is_marker, version_id, etag, is_original: false, origin }
     }
 }
 
 impl Local {
     /// Its version id in the source.
     pub(super) fn source_id(&self) -> &str {
+        if self.is_original {
+            return &self.version_id;
+        }
         self.origin.as_ref().map_or("", |origin| &origin.version)
+    }
+
+    /// Whether a listing of this bucket shows this version like the one with its id. Listings have whole seconds.
+    fn is_listed_as(&self, listed: &Listed) -> bool {
+        self.stamp / 1_000_000_000 == listed.modified_ms / 1_000
+            && self.size == listed.size
+            && self.is_marker == listed.is_marker
+            && (self.version_id != NULL_VERSION || self.etag == listed.etag)
     }
 
     /// Only the null version can be replaced under the same id.
@@ -44,7 +61,9 @@ impl Local {
                 == (listed.modified_ms, listed.size, listed.is_marker)
                 && (origin.etag.is_empty() || origin.etag == listed.etag)
         };
-        listed.version_id == NULL_VERSION && !self.origin.as_deref().is_some_and(is_equal)
+        listed.version_id == NULL_VERSION
+            && !self.is_original
+            && !self.origin.as_deref().is_some_and(is_equal)
     }
 }
 
@@ -85,6 +104,32 @@ impl<'a> Plan<'a> {
             }
         }
         Self { listed, copies, unlisted, newest }
+    }
+
+    /// A plan that only adds versions. None if the key was written since: if it has a version that is neither listed
+    /// nor a copy of one from the bucket that was created at `created_ms`, or if it was undeleted.
+    pub(super) fn for_restore(
+        listed: &'a [Listed],
+        mut local: Vec<Local>,
+        created_ms: u64,
+    ) -> Option<Self> {
+        let by_id: HashMap<&str, &Listed> = listed.iter().map(|it| (&*it.version_id, it)).collect();
+        for version in &mut local {
+            let is_copy = version.origin.as_ref().is_some_and(|origin| {
+                origin.bucket_created_ms == created_ms && by_id.contains_key(&*origin.version)
+            });
+            if !is_copy {
+                by_id.get(&*version.version_id).filter(|it| version.is_listed_as(it))?;
+                version.is_original = true;
+            }
+        }
+        let has_originals = local.iter().any(|version| version.is_original);
+        let plan = Self::new(listed, local);
+        // Without originals, an interrupted run may just not have reached the marker.
+        let is_undeleted = has_originals
+            && listed.last().is_some_and(|newest| newest.is_marker)
+            && plan.copies.last().is_some_and(Option::is_none);
+        (plan.unlisted.is_empty() && !is_undeleted).then_some(plan)
     }
 
     /// The stamps that put a version between its neighbours, as close to its time as they allow. They leave
@@ -149,7 +194,67 @@ mod tests {
     fn copy_of(listed: &Listed, stamp: u64) -> Local {
         let Listed { version_id: version, modified_ms, etag, .. } = listed.clone();
         let origin = Some(Box::new(Origin { bucket_created_ms: 1, version, modified_ms, etag }));
-        Local { stamp, size: 0, is_marker: false, origin }
+        let is_versioned = listed.version_id != NULL_VERSION;
+        Object { stamp, is_versioned, is_marker: listed.is_marker, origin, ..Object::default() }
+            .into()
+    }
+
+    /// A version that a client wrote in this second, and how a backup lists it.
+    fn written(second: u64, object: Object) -> (Local, Listed) {
+        let object = Object { stamp: second * 1_000_000_000 + 7, ..object };
+        let listed = Listed {
+            is_marker: object.is_marker,
+            etag: object.etag.clone(),
+            ..listed(object.version(), second * 1_000)
+        };
+        (object.into(), listed)
+    }
+
+    /// The positions of the versions that a restore would copy.
+    fn restored(backup: &[Listed], local: &[&Local]) -> Option<Vec<usize>> {
+        let plan = Plan::for_restore(backup, local.iter().copied().cloned().collect(), 1)?;
+        Some((0..backup.len()).filter(|index| plan.copies[*index].is_none()).collect())
+    }
+
+    #[test]
+    fn a_restore_fills_the_gaps_of_a_history_unless_its_key_was_written_or_undeleted_since() {
+        let version = Object { is_versioned: true, ..Object::default() };
+        let marker = Object { is_marker: true, ..version.clone() };
+        let (first, first_listed) = written(1, version.clone());
+        let (second, second_listed) = written(2, version);
+        let (deletion, deletion_listed) = written(3, marker);
+        let backup = [first_listed, second_listed, deletion_listed];
+        assert_eq!(restored(&backup[..2], &[&first, &second]), Some(vec![]));
+        assert_eq!(restored(&backup[..2], &[&second]), Some(vec![0]));
+        assert_eq!(restored(&backup[..2], &[&first, &second, &deletion]), None);
+        assert_eq!(restored(&backup, &[&second, &deletion]), Some(vec![0]));
+        assert_eq!(restored(&backup, &[&first, &second]), None);
+
+        let copy = copy_of(&backup[0], 1_000_000_900);
+        assert_eq!(restored(&backup, &[&copy]), Some(vec![1, 2]));
+        assert_eq!(restored(&backup[..2], &[&copy, &second]), Some(vec![]));
+        let later_backup = [listed(&copy.version_id, 1_000), backup[1].clone()];
+        assert_eq!(restored(&later_backup, &[&copy]), Some(vec![1]));
+    }
+
+    #[test]
+    fn a_restore_replaces_no_null_version_whoever_wrote_or_imported_it() {
+        let with_etag = |etag: &str| Object { etag: etag.to_owned(), ..Object::default() };
+        let (original, backup) = written(5, with_etag("e"));
+        let backup = [backup];
+        assert_eq!(restored(&backup, &[&original]), Some(vec![]));
+        assert_eq!(restored(&backup, &[&written(5, with_etag("other")).0]), None);
+        assert_eq!(restored(&backup, &[&written(6, with_etag("e")).0]), None);
+        assert_eq!(restored(&backup, &[&copy_of(&listed("null", 6_000), 6_000_000_007)]), None);
+
+        let from_minio = |modified_ms| {
+            let version = NULL_VERSION.to_owned();
+            let origin = Origin { bucket_created_ms: 2, version, modified_ms, etag: "e".into() };
+            let object = Object { origin: Some(Box::new(origin)), ..with_etag("e") };
+            written(modified_ms / 1_000, object).0
+        };
+        assert_eq!(restored(&backup, &[&from_minio(5_123)]), Some(vec![]));
+        assert_eq!(restored(&backup, &[&from_minio(6_123)]), None);
     }
 
     #[test]

@@ -48,6 +48,7 @@ impl Import {
 
     /// Imports these buckets, or all if none is named. An error means that it stopped early.
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
+        self.options.validate(&self.source, buckets)?;
         self.check_cluster().await.map_err(|error| error.to_string())?;
         let outcome = tokio::select! {
             outcome = self.import(buckets) => outcome,
@@ -120,7 +121,8 @@ impl Import {
             options: &self.options,
             report: &self.report,
             storage: self.gateway.storage.clone(),
-            bucket: name,
+            source_bucket: name,
+            bucket: self.options.destination.as_deref().unwrap_or(name),
             created_ms,
             is_same_source: self.options.is_same_source,
             has_default_encryption: false,
@@ -132,8 +134,8 @@ impl Import {
         let mut job = self.job(name, created_ms);
         let imported = async {
             let is_unused = self.options.precedes_cut_over
-                || buckets::find(job.store(), name).await == Err(Error::NoSuchBucket);
-            destination::prepare(&mut job, &self.gateway.identities).await?;
+                || buckets::find(job.store(), job.bucket).await == Err(Error::NoSuchBucket);
+            destination::prepare(&mut job, &self.gateway.identities, is_unused).await?;
             if !job.reads_directory() {
                 return bucket::import(&job).await;
             }

@@ -61,10 +61,10 @@ impl SourceSettings {
     pub(super) async fn fetch(job: &Job<'_>) -> Outcome<Self> {
         let mut settings = Self::default();
         let versioning =
-            job.source.setting(job.bucket, "versioning", "VersioningConfiguration").await?;
+            job.source.setting(job.source_bucket, "versioning", "VersioningConfiguration").await?;
         settings.set_versioning(&versioning.unwrap_or_default());
         for (name, root) in COPIED.into_iter().filter(|(name, _)| !job.copies_later(name)) {
-            let admitted = match job.source.setting(job.bucket, name, root).await {
+            let admitted = match job.source.setting(job.source_bucket, name, root).await {
                 Ok(Some(mut document)) => {
                     if root == bucket_default::SETTING {
                         settings.drop_encryption_options(&mut document);
@@ -81,7 +81,7 @@ impl SourceSettings {
             settings.documents.insert(root, admitted);
         }
         for name in REPORTED.into_iter().filter(|name| !job.copies_later(name)) {
-            match job.source.subresource(job.bucket, name).await {
+            match job.source.subresource(job.source_bucket, name).await {
                 Ok(Some(body)) => settings.note(name, &body),
                 Ok(None) => {}
                 Err(error) if error.is_transient() => return Err(error),
@@ -143,6 +143,22 @@ impl SourceSettings {
         Ok(())
     }
 
+    /// A restore changes no setting, so the bucket must have those that the source's versions need.
+    pub(super) fn check_restorable(&self, bucket: &Bucket, overwrites: bool) -> Outcome<()> {
+        let has_locks = self.documents.contains_key(object_lock::SETTING);
+        let lacking = if has_locks && !object_lock::is_enabled(bucket) {
+            "object lock"
+        } else if !overwrites && self.versioning.is_some() && bucket.versioning.is_none() {
+            "versioning"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Refused(format!(
+            "the source's bucket has {lacking}, and this one does not: enable it, or name a new \
+             bucket with --to"
+        )))
+    }
+
     /// It never removes a setting, nor suspends versioning, on which local writers and replication may rely.
     pub(super) fn apply(&self, bucket: &mut Bucket) {
         for (root, document) in &self.documents {
@@ -178,7 +194,7 @@ impl SourceSettings {
             found.push(match (self.documents.get(root), bucket.settings.get(root)) {
                 (Some(Ok(theirs)), Some(ours)) if theirs == ours => match root {
                     lifecycle::SETTING => {
-                        "the lifecycle rules are disabled: enable them after the cut-over"
+                        "the lifecycle rules are disabled: review them, and enable them after the last import"
                             .to_owned()
                     }
                     _ => continue,
@@ -209,6 +225,12 @@ fn disabled(mut document: Element) -> Element {
     let fields = document.children.iter_mut().flat_map(|rule| &mut rule.children);
     fields.filter(|it| it.name == "Status").for_each(|it| "Disabled".clone_into(&mut it.text));
     document
+}
+
+pub(super) fn has_enabled_lifecycle_rules(bucket: &Bucket) -> bool {
+    let rules = bucket.settings.get(lifecycle::SETTING).map(|xml| Element::parse(xml.as_bytes()));
+    let is_enabled = |rule: &Element| rule.text_of("Status") == Some("Enabled");
+    rules.and_then(Result::ok).is_some_and(|rules| rules.children.iter().any(is_enabled))
 }
 
 /// Whether the rules are those that were imported, and have been enabled since.

@@ -25,7 +25,7 @@ use super::{
     source::{ByteStream, Opened, SourceVersion},
 };
 
-/// Returns whether the bytes are equal. If so, the rest is equal afterwards.
+/// Returns whether the bytes are equal. If so, the rest is equal afterwards, or a restore fails.
 pub(super) async fn verify(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
@@ -38,14 +38,29 @@ pub(super) async fn verify(
         if found.size != copy.size || !has_same_bytes(job, &version.key, &copy, body).await? {
             return Ok(false);
         }
-        Box::pin(update(job, &version.key, copy, &found)).await?;
+        if job.options.restores() {
+            require_same_attributes(&copy, &found)?;
+        } else {
+            Box::pin(update(job, &version.key, copy, &found)).await?;
+        }
         source.report_acl().await?;
     }
     job.report.counts.lock().verified += 1;
     Ok(true)
 }
 
-async fn has_same_bytes(
+/// A restore updates nothing: it could release a lock that was placed since.
+fn require_same_attributes(ours: &Object, found: &Description) -> Outcome<()> {
+    let mut differences = Description::of_object(ours).differences(found).into_iter();
+    match differences.find(|it| !matches!(it, Difference::Etag | Difference::Checksum)) {
+        Some(aspect) => Err(Failure::Refused(format!(
+            "it differs from the source's in its {aspect}, and is left as it is"
+        ))),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn has_same_bytes(
     job: &Job<'_>,
     key: &str,
     copy: &Object,

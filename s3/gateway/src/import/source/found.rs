@@ -20,6 +20,13 @@ pub(in crate::import) struct History {
     pub(super) records: Vec<Version>,
 }
 
+impl History {
+    /// The position of the current version. None if the key is deleted.
+    pub(in crate::import) fn current(&self) -> Option<usize> {
+        self.listed.len().checked_sub(1).filter(|newest| !self.listed[*newest].is_marker)
+    }
+}
+
 pub(in crate::import) type ByteStream = BoxStream<'static, Outcome<Bytes>>;
 
 pub(in crate::import) struct Opened {

@@ -85,9 +85,15 @@ impl<'a> OnlineKeys<'a> {
 
     async fn fetch(&mut self, cursor: &Cursor) -> Outcome<()> {
         let job = self.job;
+        let prefix = job.prefix();
         let page = job
-            .retry(async |_| Ok(self.remote.list_versions(job.bucket, "", cursor).await?))
+            .retry(async |_| {
+                Ok(self.remote.list_versions(job.source_bucket, prefix, cursor).await?)
+            })
             .await?;
+        if page.versions.iter().any(|version| !version.key.starts_with(prefix)) {
+            return Err(RemoteError::invalid_response("a listed key lacks the prefix").into());
+        }
         let may_hide_keys = page.may_hide_keys && !page.versions.is_empty();
         for (applies, warning) in
             [(may_hide_keys, HIDDEN_KEYS), (page.has_storage_classes, STORAGE_CLASSES)]
@@ -123,7 +129,7 @@ async fn check_permissions(job: &Job<'_>, remote: &Remote, version: &Listed) -> 
         if has_locks { &["tagging", "retention", "legal-hold"] } else { &["tagging"] };
     for name in names {
         let request =
-            Request::object(Method::GET, job.path(&version.key), Some(&version.version_id));
+            Request::object(Method::GET, job.source_path(&version.key), Some(&version.version_id));
         if let Err(error) = remote.send(request.query(name, "")).await
             && error.status() == Some(StatusCode::FORBIDDEN)
         {
@@ -145,7 +151,7 @@ pub(in crate::import) struct OnlineVersion<'a> {
 impl OnlineVersion<'_> {
     pub(super) async fn open(&self, method: Method) -> Outcome<Opened> {
         let Self { job, remote, listed } = self;
-        let read = remote.read(method, job.path(&listed.key), Some(&listed.version_id));
+        let read = remote.read(method, job.source_path(&listed.key), Some(&listed.version_id));
         let (found, response) = read.await.map_err(Failure::of_read)?;
         // The ETag alone does not tell: SeaweedFS lists another one than it serves.
         let modified_secs = response.header("last-modified").and_then(parse_http_date);
@@ -160,7 +166,7 @@ impl OnlineVersion<'_> {
 
     fn request(&self, method: Method, found: &Description) -> Request {
         let Listed { key, version_id, .. } = self.listed;
-        Request::object(method, self.job.path(key), Some(version_id))
+        Request::object(method, self.job.source_path(key), Some(version_id))
             .header("if-match", format_args!("\"{}\"", found.etag))
     }
 
@@ -211,7 +217,7 @@ impl OnlineVersion<'_> {
     pub(super) async fn report_acl(&self) -> Outcome<()> {
         let Self { job, remote, listed: Listed { key, version_id, .. } } = self;
         let request =
-            Request::object(Method::GET, job.path(key), Some(version_id)).query("acl", "");
+            Request::object(Method::GET, job.source_path(key), Some(version_id)).query("acl", "");
         let acl = async { remote.send(request).await?.document("AccessControlPolicy").await };
         let subject = Subject::Version(key, version_id);
         match acl.await {

@@ -1,0 +1,78 @@
+//! Writes the source's current version of a key as a new upload, unless the current version here equals it.
+//!
+//! The comparison is the only state, so a repeated run adds nothing. A key that is deleted in the source is left alone.
+
+use dulse_s3_store::{
+    error::Error,
+    metadata::{encryption::digests::listed_etag, objects, rows::Object},
+    remote::description::{Description, Difference},
+};
+use http::Method;
+
+use super::{
+    copy::copy_object,
+    failure::{Failure, Outcome},
+    job::Job,
+    report::Subject,
+    source::{History, SourceVersion},
+    verify::has_same_bytes,
+};
+
+/// Fails only if the bucket's import cannot go on.
+pub(super) async fn import(job: &Job<'_>, history: &History) -> Outcome<()> {
+    let Some(index) = history.current() else { return Ok(()) };
+    let source = SourceVersion::new(job, history, index);
+    if let Err(failure) = job.retry(async |_| make_current(job, &source).await).await {
+        let version = source.listed();
+        job.tolerate(Subject::Version(&version.key, &version.version_id), failure).await?;
+    }
+    Ok(())
+}
+
+async fn make_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<()> {
+    if !Box::pin(is_current(job, source)).await? {
+        Box::pin(copy_object(job, source, None)).await?;
+        job.report.counts.lock().copied += 1;
+        if job.options.verifies && !Box::pin(is_current(job, source)).await? {
+            let text = "the new version differs from the source's, or a client has replaced it";
+            return Err(Failure::Refused(text.to_owned()));
+        }
+    }
+    if job.options.verifies {
+        source.report_acl().await?;
+        job.report.counts.lock().verified += 1;
+    }
+    Ok(())
+}
+
+/// Whether the key's current version has the source's bytes, metadata and tags.
+async fn is_current(job: &Job<'_>, source: &SourceVersion<'_>) -> Outcome<bool> {
+    let key = &source.listed().key;
+    let ours = match objects::find(job.store(), job.path(key), None).await {
+        Err(Error::NoSuchKey { .. }) => return Ok(false),
+        found => found?.value,
+    };
+    let theirs = source.open(Method::HEAD).await?.found;
+    if differs_visibly(&ours, &theirs) {
+        return Ok(false);
+    }
+    if !job.options.verifies
+        && listed_etag(&job.store().keyring, job.path(key), &ours) == theirs.etag
+    {
+        return Ok(true);
+    }
+    // Equal bytes have another ETag if their part boundaries differ.
+    has_same_bytes(job, key, &ours, source.open(Method::GET).await?.body).await
+}
+
+/// Locks do not count: a new version would not release those of the old one.
+fn differs_visibly(ours: &Object, theirs: &Description) -> bool {
+    let is_encrypted_otherwise = match &ours.encryption {
+        // No version that the source serves has a customer's key.
+        Some(envelope) => envelope.master_key().is_none(),
+        None => theirs.is_encrypted,
+    };
+    let counts =
+        |it: &Difference| matches!(it, Difference::Size | Difference::Metadata | Difference::Tags);
+    is_encrypted_otherwise || Description::of_object(ours).differences(theirs).iter().any(counts)
+}
