@@ -132,9 +132,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind"
+          summary: "The mirror or backup {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind"
           description: >-
-            Newer writes would be lost with this site. `dulse status` shows its last error. Remove a retired mirror
+            Newer writes would be lost with this site. `dulse status` shows its last error. Remove a retired one
             with `dulse cluster forget-mirror`.
 
       - alert: DulseEventsLate

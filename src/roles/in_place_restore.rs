@@ -3,8 +3,12 @@
 //! The volumes are already in place and are admitted like any foreign ones. The manifest keeps its name until
 //! the catalog is complete, so a start that is interrupted resumes.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
+use dulse_backup_directory::{GENERATIONS, Generation};
 use dulse_backup_rounds::{Contents, Restore, await_served};
 use dulse_client::backup::{BackupDir, inventory};
 use dulse_process::{Exit, failed};
@@ -24,7 +28,7 @@ pub(crate) struct InPlaceRestore(Vec<(PathBuf, Contents)>);
 
 /// The same, once they have claimed the cluster.
 pub(crate) struct StartedRestore {
-    restores: Vec<Restore>,
+    restores: Vec<(PathBuf, Restore)>,
     data: DataArgs,
 }
 
@@ -34,20 +38,16 @@ impl InPlaceRestore {
         let mut found = Vec::new();
         for path in dirs.iter().map(|dir| &dir.path).filter(|path| BackupDir::is_at(path)) {
             let dir = BackupDir::open(path).map_err(failed)?;
-            let contents = Contents::of(&dir).map_err(failed)?;
+            let generation = Generation::open(path, None).map_err(failed)?;
+            let damaged =
+                |error| with_remedy(Exit::Failed(format!("the backup is damaged: {error}")));
+            let contents = Contents::of(&generation).map_err(damaged)?;
             let has_catalog = contents.manifest.catalog.is_some();
             if !dir.is_served() {
                 if has_catalog {
-                    let damaged = |error| Exit::Failed(format!("the backup is damaged: {error}"));
-                    contents.check_files(path).map_err(damaged).map_err(with_remedy)?;
+                    contents.check_files(&generation).map_err(damaged)?;
                 }
-                contents.gaps().iter().for_each(|gap| tracing::warn!("{gap}"));
-                if let Some(note) = contents.deleted_note() {
-                    tracing::warn!(
-                        "{note}: their files are moved to backup.deleted in {}",
-                        path.display()
-                    );
-                }
+                log_consequences(path, &contents, generation.others)?;
             }
             dir.hand_over().map_err(failed)?;
             found.extend(has_catalog.then(|| (path.clone(), contents)));
@@ -67,13 +67,13 @@ impl InPlaceRestore {
         let mut restores = Vec::new();
         for (path, contents) in self.0 {
             tracing::info!("restoring the backup in {}", path.display());
-            let restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents, &path);
+            let restore = Restore::new(admin.cluster.connect()?, admin.catalog()?, contents);
             while let Err(error) = inventory(&restore.client).await {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;
             }
             restore.begin().await.map_err(with_remedy)?;
-            restores.push(restore);
+            restores.push((path, restore));
         }
         Ok(StartedRestore { restores, data: DataArgs { tokens: listen.tokens.clone(), admin } })
     }
@@ -82,7 +82,7 @@ impl InPlaceRestore {
 impl StartedRestore {
     /// Runs once the volume server is ready.
     pub(crate) async fn finish(self) -> Result<(), Exit> {
-        for restore in &self.restores {
+        for (path, restore) in &self.restores {
             // One volume that cannot be opened must not keep the others from being served.
             for volume in &restore.manifest.volumes {
                 if let Err(Exit::Failed(message)) = await_served(&restore.client, volume.id).await {
@@ -97,11 +97,32 @@ impl StartedRestore {
                     "cannot quarantine unreferenced needles: run `dulse s3 check --quarantine`"
                 ),
             }
-            BackupDir::mark_restored(&restore.dir).map_err(failed)?;
+            BackupDir::mark_restored(path).map_err(failed)?;
             tracing::info!("the backup is restored, with its S3 catalog and access keys");
         }
         Ok(())
     }
+}
+
+fn log_consequences(
+    path: &Path,
+    contents: &Contents,
+    older_generations: usize,
+) -> Result<(), Exit> {
+    contents.gaps().iter().for_each(|gap| tracing::warn!("{gap}"));
+    if let Some(note) = contents.deleted_note() {
+        tracing::warn!("{note}: their files are moved to backup.deleted in {}", path.display());
+    }
+    for rules in contents.lifecycle_rules()? {
+        tracing::warn!("{rules} are enabled again, as they were at the time of the backup");
+    }
+    if older_generations > 0 {
+        tracing::warn!(
+            "the older generations of this backup cannot be restored any more: delete {} to free their space",
+            path.join(GENERATIONS).display()
+        );
+    }
+    Ok(())
 }
 
 fn with_remedy(exit: Exit) -> Exit {

@@ -3,6 +3,8 @@
 //! A mount point without its disk looks like a new directory, and a server that initialized it would start a
 //! second cluster on the root file system. Only a record outside the disk can tell the two apart. The record
 //! is optional: without one, or without a place for it, a directory is taken for what it seems to be.
+//!
+//! A backup's disk is recorded in the same way, so that a run does not fill the disk below it.
 
 use std::{
     fs, io,
@@ -11,7 +13,10 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::disk::{create_dir, parent};
+use dulse_shared::{
+    disk::{create_dir, parent},
+    platform::is_bind_mount,
+};
 use dulse_volume::disk::{IDENTITY_FILE, RealDisk, durable_replace, read_small_file};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -20,6 +25,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const REPLACEMENT_FILE: &str = "replacement";
 /// In every directory that a master has used.
 pub(crate) const MASTER_DATABASE: &str = "raft.redb";
+const FSTAB: &str = "/etc/fstab";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One file for each directory, so that processes need no lock.
@@ -80,6 +86,57 @@ pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
     }
 }
 
+/// Refuses a backup directory below a mount point without its disk. What the directory holds is no evidence: an
+/// earlier release may have left a backup beneath the mount point.
+pub(crate) fn check_backup_disk(dir: &Path) -> Result<(), String> {
+    check_backup_disk_with(dir, &fs::read_to_string(FSTAB).unwrap_or_default())
+}
+
+/// `fstab` protects the first run, and one that has no state directory.
+fn check_backup_disk_with(dir: &Path, fstab: &str) -> Result<(), String> {
+    let Some(present) = mount_point(dir) else { return Ok(()) };
+    let Some(resolved) = resolve(dir) else { return Ok(()) };
+    for point in resolved.ancestors().take_while(|it| *it != present && !is_bind_mount(it)) {
+        let is_its_record = |path: &PathBuf| load(path).is_some_and(|it| it.mount_point == point);
+        let (evidence, removal) = if is_in_fstab(fstab, point) {
+            (format!("{FSTAB} lists it"), "remove that line".to_owned())
+        } else if let Some(record) = record_path(point).filter(is_its_record) {
+            ("a disk was there before".to_owned(), format!("delete {}", record.display()))
+        } else {
+            continue;
+        };
+        return Err(format!(
+            "cannot back up into {}: nothing is mounted at {}, although {evidence}; mount the disk, or \
+             {removal} if it is gone for good",
+            dir.display(),
+            point.display()
+        ));
+    }
+    Ok(())
+}
+
+fn is_in_fstab(fstab: &str, point: &Path) -> bool {
+    let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let mut points = entries.filter_map(|line| line.split_whitespace().nth(1));
+    points.any(|listed| {
+        let listed = PathBuf::from(listed.replace("\\040", " "));
+        // A symbolic link may lead to it. Other mount points are not touched, because they may hang.
+        listed == point
+            || (listed.file_name() == point.file_name()
+                && resolve(&listed).as_deref() == Some(point))
+    })
+}
+
+/// The canonical form of a path whose last components may not exist.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    path.ancestors().find_map(|existing| {
+        let mut resolved = existing.canonicalize().ok()?;
+        resolved.extend(path.strip_prefix(existing).ok()?);
+        Some(resolved)
+    })
+}
+
 /// What to do about a directory that seems to lack its disk.
 pub(super) fn remedy(dir: &Path) -> String {
     format!(
@@ -99,7 +156,23 @@ pub(super) fn mount_point(path: &Path) -> Option<PathBuf> {
 
 /// Records where a directory's disk is mounted now. A failure is only logged.
 pub(super) fn record(dir: &Path) {
-    let (Some(path), Some(mount_point)) = (record_path(dir), mount_point(dir)) else { return };
+    if let Err(error) = try_record(dir) {
+        tracing::warn!(
+            "{error}; start this server only after its disks are mounted, or set XDG_STATE_HOME to a \
+             writable directory"
+        );
+    }
+}
+
+/// Records the mount point of a backup. One record covers all directories on its disk, such as one for each day.
+pub(crate) fn record_backup_disk(dir: &Path) -> Result<(), String> {
+    mount_point(dir).map_or(Ok(()), |point| try_record(&point))
+}
+
+fn try_record(dir: &Path) -> Result<(), String> {
+    let (Some(path), Some(mount_point)) = (record_path(dir), mount_point(dir)) else {
+        return Ok(());
+    };
     let record = Record { dir: absolute(dir), mount_point };
     let updated = match (load(&path), is_worth_recording(&record, &path)) {
         (Some(stored), true) if stored == record => Ok(()),
@@ -107,14 +180,10 @@ pub(super) fn record(dir: &Path) {
         (Some(_), false) => fs::remove_file(&path),
         (None, false) => Ok(()),
     };
-    if let Err(error) = updated {
-        tracing::warn!(
-            "cannot record the mount point of {} in {}: {error}; start this server only after its \
-             disks are mounted, or set XDG_STATE_HOME to a writable directory",
-            dir.display(),
-            parent(&path).display()
-        );
-    }
+    updated.map_err(|error| {
+        let records = parent(&path).display();
+        format!("cannot record the mount point of {} in {records}: {error}", dir.display())
+    })
 }
 
 /// A record that would vanish with the mount is useless, and those of temporary directories would pile up.
@@ -130,11 +199,12 @@ fn absolute(dir: &Path) -> PathBuf {
 
 fn record_path(dir: &Path) -> Option<PathBuf> {
     // The XDG specification has relative paths ignored.
-    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|at| at.is_absolute());
-    let home = || variable("HOME").map(|home| home.join(".local/state"));
+    let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|at| at.is_absolute());
+    // A timer or service may lack HOME. `home_dir` then finds the same directory in the user database.
+    let home = || Some(std::env::home_dir().filter(|at| at.is_absolute())?.join(".local/state"));
     let hash = digest(&SHA256, absolute(dir).as_os_str().as_encoded_bytes());
     let name: String = hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
-    Some(variable("XDG_STATE_HOME").or_else(home)?.join(format!("dulse/mounts/{name}.json")))
+    Some(named.or_else(home)?.join(format!("dulse/mounts/{name}.json")))
 }
 
 /// `None` also for a damaged record, which the next one replaces.
@@ -168,5 +238,23 @@ mod tests {
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join(REPLACEMENT_FILE), "").unwrap();
         assert_eq!(check(&dir, Some(&disk)), Ok(()));
+    }
+
+    #[test]
+    fn a_backup_is_refused_below_a_line_of_fstab_that_is_not_mounted() {
+        let scratch = tempfile::tempdir().unwrap();
+        let base = scratch.path().canonicalize().unwrap();
+        let line = format!("UUID=1234\t{}/my\\040disk/  ext4 nofail 0 2", base.display());
+        let fstab = format!("/dev/sda1 / ext4 defaults 0 1\n/dev/sda2 none swap sw\n{line}\n");
+        let check = |dir: &str| check_backup_disk_with(&base.join(dir), &fstab);
+        assert!(check("my disk/dulse").unwrap_err().contains("/etc/fstab lists it"));
+        fs::create_dir_all(base.join("my disk/dulse")).unwrap();
+        fs::write(base.join("my disk/dulse/backup.json"), "").unwrap();
+        std::os::unix::fs::symlink(base.join("my disk"), base.join("link")).unwrap();
+        for dir in ["my disk", "my disk/dulse", "link/new"] {
+            assert!(check(dir).is_err(), "{dir}");
+        }
+        assert_eq!(check("my disk 2/dulse"), Ok(()));
+        assert_eq!(check_backup_disk_with(&base.join("my disk"), &format!(" #{line}")), Ok(()));
     }
 }

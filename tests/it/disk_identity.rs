@@ -1,7 +1,7 @@
 //! A disk is recognized wherever it is mounted, and missed when it is not.
 
 mod hanging;
-mod mount;
+pub mod mount;
 mod stalls;
 
 use std::{fs, path::Path, process::Command};

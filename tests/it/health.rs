@@ -15,7 +15,7 @@ mod remedies;
 #[cfg(target_os = "linux")]
 mod replication;
 #[cfg(target_os = "linux")]
-mod safety;
+pub mod safety;
 #[cfg(target_os = "linux")]
 mod servers;
 #[cfg(target_os = "linux")]

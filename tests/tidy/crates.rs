@@ -10,6 +10,7 @@ use crate::source::root;
 /// The binary is above them all.
 pub(crate) const CRATES: &[(&str, &[&str])] = &[
     ("routing", &["master", "volume", "s3", "client", "shared/process"]),
+    ("backup/server", &["backup/rounds"]),
     ("backup/rounds", &["volume", "s3", "client", "catalog/changes", "shared/process"]),
     ("client/benchmark", &["s3", "client", "shared/process"]),
     ("client", &["backup/directory"]),

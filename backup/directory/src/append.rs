@@ -3,9 +3,8 @@
 //! They count only once a manifest has the new lengths. Until then, opening the directory removes them.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -13,7 +12,7 @@ use std::{
 use dulse_shared::wire::FileDigest;
 use tokio::task::spawn_blocking;
 
-use super::{BackupDir, FileEntry, VolumeEntry, digest, download::Download};
+use super::{BackupDir, FileEntry, VolumeEntry, digest, download::Download, files::is_shared};
 
 /// Verifies the records in a directory's `.dat` file beyond the entry's length, and appends their rows to its
 /// index. Returns the digest of the volume's live needles, or `InvalidData` if the records are unusable.
@@ -31,8 +30,7 @@ pub(crate) struct Appender {
 impl Appender {
     /// Whether its files also belong to another backup, as after `cp -al`.
     pub(crate) fn is_shared(&self) -> bool {
-        let is_linked = |path| fs::metadata(path).is_ok_and(|file| file.nlink() > 1);
-        self.entry.paths(&self.dir).into_iter().any(is_linked)
+        self.entry.paths(&self.dir).iter().any(|path| is_shared(path))
     }
 
     /// Returns the longer entry, and the result of its [`IndexTail`].

@@ -12,9 +12,10 @@ use tokio::io::{AsyncWriteExt, BufWriter};
 use super::{
     CatalogEntry,
     digest::{self, BUFFER_BYTES},
-    directory::{CATALOG, read_manifest},
     files::remove,
-    layers::{CatalogRows, OWNER_ONLY, Rows, read_verified},
+    layers::{CatalogFiles, CatalogRows, OWNER_ONLY},
+    names::CATALOG,
+    published::read_manifest,
 };
 
 const FIRST_INCREMENT: &str = "catalog.1.jsonl";
@@ -52,7 +53,7 @@ impl CatalogRows {
             }
             found => found?.1.increments,
         };
-        read_verified(Rows::Catalog, dir, &increments.unwrap_or_default().catalog_files(entry))
-            .map(Self)
+        CatalogFiles::open(dir, &increments.unwrap_or_default().catalog_files(entry))?
+            .verified_rows()
     }
 }

@@ -6,11 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    BackupDir, CatalogEntry,
-    layers::{Layers, Rows, read_verified},
-    manifest::Increments,
-};
+use super::{BackupDir, CatalogEntry, layers::Layers, manifest::Increments, names::Rows};
 
 #[derive(Clone, Debug)]
 pub struct CatalogState {
@@ -50,14 +46,5 @@ impl CatalogState {
             .chain(&self.references.files)
             .map(|(path, _)| path.clone())
             .collect()
-    }
-}
-
-impl BackupDir {
-    /// Verifies the checksums of the index that the next run would use.
-    #[doc(hidden)]
-    pub fn verify_reference_index(&self) -> io::Result<()> {
-        let increments = self.manifest_with_annex()?.1.increments.unwrap_or_default();
-        read_verified(Rows::References, self.path(), &increments.references).map(drop)
     }
 }

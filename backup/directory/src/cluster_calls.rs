@@ -1,31 +1,21 @@
 //! The calls that backup and restore make to the leader and to volume servers.
 
-use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use axum::body::Body;
 use dulse_client_core::{
     admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
-    progress_bar::Bar,
 };
-use dulse_protocol::status::BackupReport;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
     wire::{
         ClusterIntent, HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume,
-        RestoredSetting, VolumeSpec, VolumeUpload, mirror::MirrorReport, route,
+        RestoredSetting, VolumeSpec, mirror::MirrorReport, route,
     },
 };
-use futures_util::TryStreamExt;
-use tokio::{fs::File, io::AsyncReadExt, sync::watch, time::timeout};
-use tokio_util::io::ReaderStream;
-
-use super::digest::BUFFER_BYTES;
 
 /// The leader commits one command; a volume server reads a file for each volume.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
-/// After the last byte a server syncs the volume, and may have to read all of it.
-const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// The cluster's settings and volumes; none if the leader's version cannot report them.
 pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError> {
@@ -88,55 +78,10 @@ pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(),
     client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
 }
 
-/// Records in the cluster's status that a complete backup, which took this long, has just been published.
-#[doc(hidden)]
-pub async fn record_backup(client: &Client, took: Duration) -> Result<(), ClientError> {
-    let report = BackupReport { round_ms: took.as_millis() as u64 };
-    match client.post_to_the_leader(BackupReport::ROUTE, &report, CALL_LIMIT).await {
-        // The status of an older leader shows no backups.
-        Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(()),
-        response => response,
-    }
-}
-
 /// Has the leader choose a server for a volume, unless one has a replica.
 pub async fn assign_volume(
     client: &Client,
     request: &RestoreVolume,
 ) -> Result<RestoreTarget, ClientError> {
     client.post_to_the_leader(route::RESTORE_VOLUME, request, CALL_LIMIT).await
-}
-
-/// Sends a volume's files to the server that it was assigned to.
-pub async fn upload_volume(
-    client: &Client,
-    cluster_url: &str,
-    upload: &VolumeUpload,
-    [dat, idx, vif]: [PathBuf; 3],
-) -> io::Result<()> {
-    let header = serde_json::to_vec(upload)?;
-    let len = u32::try_from(header.len()).map_err(io::Error::other)?;
-    let bytes = io::Cursor::new([&len.to_be_bytes()[..], &header].concat())
-        .chain(File::open(dat).await?)
-        .chain(File::open(idx).await?)
-        .chain(File::open(vif).await?);
-    let (counter, mut sent) = watch::channel(0);
-    let _open_after_last_chunk = counter.clone();
-    let chunks = ReaderStream::with_capacity(bytes, BUFFER_BYTES)
-        .inspect_ok(move |chunk| counter.send_modify(|sent| *sent += chunk.len() as u64));
-    let total = upload.files.iter().map(|file| file.bytes).sum();
-    let bar = Bar::new(&format!("volume {}", upload.config.id), Some(total));
-    let stalled = async {
-        while let Ok(Ok(())) = timeout(UPLOAD_IDLE_LIMIT, sent.changed()).await {
-            bar.advance(*sent.borrow());
-        }
-    };
-    let response =
-        client.peers().stream(cluster_url, route::RESTORE_REPLICA, Body::from_stream(chunks));
-    let uploaded = tokio::select! {
-        response = response => response.map_err(io::Error::other),
-        () = stalled => Err(io::ErrorKind::TimedOut.into()),
-    };
-    bar.clear();
-    uploaded
 }

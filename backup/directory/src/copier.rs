@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::{
-    VolumeEntry, append::IndexTail, download::Download, files::remove,
+    VolumeEntry, append::IndexTail, download::Download, files::remove, progress,
     snapshot_header::SnapshotHeader, volume_set::VolumeSet,
 };
 
@@ -83,13 +83,16 @@ impl<'a> Copier<'a> {
     pub(crate) async fn update(mut self, specs: &[VolumeSpec]) -> BTreeMap<VolumeId, Transferred> {
         let this = &self;
         let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
-        let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(PARALLEL_TAILS);
+        // Each append checks the free space only for itself, and together they must spare another's reserve.
+        let parallel = if self.set.left_free_bytes > 0 { 1 } else { PARALLEL_TAILS };
+        let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(parallel);
         let mut tails: Vec<_> = tails.collect().await;
         tails.sort_by_key(|(_, spec)| spec.id);
         let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
         for (tail, spec) in tails {
             if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
                 && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
+                && !self.set.has_retired_copy.contains(&spec.id)
             {
                 bloated.push((spec.clone(), *volume_bytes));
             }
@@ -120,8 +123,8 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Only publishing frees the old copy, and that needs space for new records. So this comes last, and
-    /// leaves as much as it takes.
+    /// Only publishing or expiry frees the old copy, and publishing needs space for new records. So this comes
+    /// last, and leaves as much as it takes.
     async fn shed_garbage(&mut self, spec: &VolumeSpec, volume_bytes: u64) -> Transferred {
         let replaced = match self.set.require_space(volume_bytes.saturating_mul(2)) {
             Ok(()) => self.replace_from_any(spec).await,
@@ -152,13 +155,14 @@ impl<'a> Copier<'a> {
     async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<Tail> {
         let request = self.request(spec.id, false);
         let has_full_index = request.copy.is_some_and(|copy| copy.cursor.digest.is_some());
-        let copy = self.set.intact(spec.id).filter(|(it, _)| it.collection == spec.collection);
+        let copy = self.set.reusable(spec.id).filter(|(it, _)| it.collection == spec.collection);
         let Some((entry, dir)) = copy.filter(|_| has_full_index) else {
             return Ok(Tail::NeedsWhole);
         };
         let mut verdict = Err(unreachable());
         for server in self.holders(spec.id).await? {
             let tail = self.follow(&server.cluster_url, &request, entry).await;
+            progress::advance();
             verdict = match (verdict, tail.map_err(from(server))) {
                 (_, current @ Ok(Tail::Current { .. })) => return current,
                 (earlier @ Ok(Tail::Diverged), _) | (earlier @ Ok(_), Err(_)) => earlier,
@@ -261,7 +265,7 @@ impl<'a> Copier<'a> {
 
     /// How an unchanged volume is recognized if its server or its copy is from before cursors.
     fn has_same_snapshot(&self, entry: &VolumeEntry, header: &SnapshotHeader) -> bool {
-        self.set.intact(entry.id).is_some_and(|(known, _)| {
+        self.set.reusable(entry.id).is_some_and(|(known, _)| {
             (&known.collection, &known.snapshot, known.files[0].bytes)
                 == (&entry.collection, &entry.snapshot, header.dat_len)
         })

@@ -8,11 +8,14 @@ use std::{
 
 use dulse_shared::wire::FileDigest;
 
+use super::progress;
+
 pub(crate) const BUFFER_BYTES: usize = 256 << 10;
 
 pub(crate) fn append(digest: &mut FileDigest, bytes: &[u8]) {
     digest.bytes += bytes.len() as u64;
     digest.crc32c = crc32c::crc32c_append(digest.crc32c, bytes);
+    progress::advance();
 }
 
 pub(crate) fn of_file(path: &Path) -> io::Result<FileDigest> {

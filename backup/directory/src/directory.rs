@@ -1,18 +1,17 @@
-//! A backup directory, and how one backup in it succeeds another.
+//! A backup directory that is locked for changes, and how one backup in it succeeds another.
 //!
 //! A run appends to volumes, and writes all else below `backup.next/`. A crash leaves one of two states:
 //!
-//! 1. There is no `backup.next/backup.json`. Opening the directory truncates the volumes to the
+//! 1. `backup.next/` has no manifest. Opening the directory truncates the volumes to the
 //!    lengths in the manifest, which gives the previous backup.
-//! 2. There is one: its rename published the new backup, whose files are all synced. Opening the
-//!    directory moves the remaining ones up, the manifest last.
+//! 2. It has one: that rename published the new backup, whose files are all synced. Opening the directory
+//!    retires the files that older generations need, and moves the new ones up, the manifest last.
 //!
 //! Pruning publishes the previous backup without some volumes in the same way, from `backup.pruned/`.
 
 use std::{
     fs::{self, File},
-    io::{self, Read},
-    os::unix::fs::MetadataExt,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -20,29 +19,20 @@ use dulse_shared::disk::{self, replace_file};
 
 use super::{
     Decisions, Manifest, VolumeEntry,
-    files::{at, remove},
+    files::{UNSHARED, at, is_shared, remove, unshare},
     manifest::Annex,
+    names::{
+        CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, REMOVAL, SERVER_IDENTITY, SIDECAR,
+        STAGED_MANIFEST_WITH_HISTORY, STAGING, VERSION_GUARD,
+    },
+    older_files::retire,
+    published::{read_manifest, read_staged},
 };
 
-pub(crate) const MANIFEST: &str = "backup.json";
-pub(crate) const CATALOG: &str = "catalog.jsonl";
-pub(crate) const STAGING: &str = "backup.next";
-const PRUNING: &str = "backup.pruned";
 /// Where a server that starts on the directory leaves the volumes that the cluster had deleted.
 const DELETED: &str = "backup.deleted";
-/// A file in the place of `dulse server`'s master directory. It stops versions that would serve the volumes
-/// and ignore the catalog.
-pub(crate) const VERSION_GUARD: &str = "master";
 /// The manifest's name in a directory that has become a server's.
 const RESTORED_MANIFEST: &str = "backup.restored.json";
-/// Only a server's directory has this file.
-const SERVER_IDENTITY: &str = "dulse.json";
-/// The extension of the file that a server adds to each volume before it writes to it.
-const SIDECAR: &str = "dulse";
-/// The added extension of an empty staged file that stands for the removal of a published one.
-pub(crate) const REMOVAL: &str = "removed";
-/// A volume takes about a kilobyte.
-const MAX_MANIFEST_BYTES: u64 = 1 << 30;
 
 /// A backup directory, locked against servers and other commands until it is dropped.
 #[derive(Debug)]
@@ -87,6 +77,9 @@ impl BackupDir {
     }
 
     fn truncate_unpublished(&self) -> io::Result<()> {
+        if self.path.join(UNSHARED).exists() {
+            remove(&self.path.join(UNSHARED))?;
+        }
         // An unreadable manifest is reported later, by the caller that needs it.
         let Ok((manifest, Annex { cursors, .. })) = self.manifest_with_annex() else {
             return Ok(());
@@ -129,30 +122,44 @@ impl BackupDir {
     }
 
     /// Makes the staged files the backup. Nothing else may be staged.
-    pub(crate) fn publish(&self, manifest: &str) -> io::Result<()> {
-        self.publish_from(&self.staging(), manifest)
+    pub(crate) fn publish(&self, manifest: &Manifest, annex: &Annex) -> io::Result<()> {
+        self.publish_from(&self.staging(), manifest, annex)
     }
 
     /// Replaces the manifest by one without these volumes, and removes their files. Staged files stay.
-    pub(crate) fn drop_volumes(&self, manifest: &str, volumes: &[VolumeEntry]) -> io::Result<()> {
+    pub(crate) fn drop_volumes(
+        &self,
+        manifest: &Manifest,
+        annex: &Annex,
+        volumes: &[VolumeEntry],
+    ) -> io::Result<()> {
         let staging = self.path.join(PRUNING);
         remove(&staging)?;
         disk::create_dir(&staging)?;
         for path in volumes.iter().flat_map(|volume| volume.paths(&staging)) {
             File::create(path.with_added_extension(REMOVAL))?;
         }
-        self.publish_from(&staging, manifest)
+        self.publish_from(&staging, manifest, annex)
     }
 
-    fn publish_from(&self, staging: &Path, manifest: &str) -> io::Result<()> {
+    fn publish_from(&self, staging: &Path, manifest: &Manifest, annex: &Annex) -> io::Result<()> {
+        let text = manifest.encode(annex)?;
+        let mut name = MANIFEST;
+        if annex.history.is_some() {
+            name = STAGED_MANIFEST_WITH_HISTORY;
+            replace_file(&staging.join(MANIFEST_COPY), text.as_bytes())?;
+        }
         disk::fsync_dir(staging)?;
-        replace_file(&staging.join(MANIFEST), manifest.as_bytes())?;
+        replace_file(&staging.join(name), text.as_bytes())?;
         self.promote(staging)
     }
 
     fn promote(&self, staging: &Path) -> io::Result<()> {
-        if !staging.join(MANIFEST).try_exists()? {
+        let Some((manifest_name, _, annex)) = read_staged(staging, &self.path)? else {
             return Ok(());
+        };
+        if let Some(history) = &annex.history {
+            retire(&self.path, staging, history)?;
         }
         for file in fs::read_dir(staging)?.collect::<io::Result<Vec<_>>>()? {
             let target = self.path.join(file.file_name());
@@ -160,12 +167,12 @@ impl BackupDir {
                 remove(&target.with_extension(""))?;
                 disk::fsync_dir(&self.path)?;
                 fs::remove_file(file.path())?;
-            } else if file.file_name() != MANIFEST {
+            } else if file.file_name() != manifest_name {
                 fs::rename(file.path(), target)?;
             }
         }
         disk::fsync_dir(&self.path)?;
-        fs::rename(staging.join(MANIFEST), self.path.join(MANIFEST))?;
+        fs::rename(staging.join(manifest_name), self.path.join(MANIFEST))?;
         fs::remove_dir(staging)?;
         disk::fsync_dir(&self.path)
     }
@@ -181,7 +188,10 @@ impl BackupDir {
             self.set_aside(&volume)?;
         }
         for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
-            self.unshare(&path).map_err(at(&path))?;
+            // The other backup would get the server's writes, and truncate them as an unfinished run's.
+            if is_shared(&path) {
+                unshare(&path, u64::MAX).map_err(at(&path))?;
+            }
         }
         let guard = self.path.join(VERSION_GUARD);
         if guard.is_file() {
@@ -203,40 +213,9 @@ impl BackupDir {
         Ok(())
     }
 
-    /// Replaces a file that has other hard links by a copy. The backup that it shares them with would get the
-    /// server's writes, and truncate them as an unfinished run's.
-    fn unshare(&self, path: &Path) -> io::Result<()> {
-        if !fs::metadata(path).is_ok_and(|file| file.nlink() > 1) {
-            return Ok(());
-        }
-        disk::create_dir(&self.staging())?;
-        let copy = self.staging().join("unshared.tmp");
-        remove(&copy)?;
-        fs::copy(path, &copy)?;
-        File::open(&copy)?.sync_all()?;
-        fs::rename(copy, path)?;
-        disk::fsync_dir(&self.path)
-    }
-
     /// Records that the server has finished restoring: the directory is no longer a backup.
     pub fn mark_restored(path: &Path) -> io::Result<()> {
         fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
         disk::fsync_dir(path)
     }
-}
-
-pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
-    let (path, mut text) = (dir.join(MANIFEST), Vec::new());
-    if !path.try_exists()? {
-        let mut message =
-            format!("{} holds no finished backup: {MANIFEST} is missing", dir.display());
-        if dir.join(CATALOG).exists() {
-            message += " (copy it from the original; without it, a server can start on a copy of the volume \
-                            files alone, and `dulse s3 rebuild` recovers the objects)";
-        }
-        return Err(io::Error::new(io::ErrorKind::NotFound, message));
-    }
-    let read =
-        File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
-    read.and_then(|_| Manifest::decode(&text, dir)).map_err(at(&path))
 }

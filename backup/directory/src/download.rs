@@ -35,6 +35,8 @@ use super::{
 
 /// The download fails if the server sends nothing for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
+/// A download is synced after this many bytes. One sync of a whole volume on a slow disk would look like a hang.
+const SYNC_INTERVAL_BYTES: u64 = 256 << 20;
 /// A header with the longest history of epochs has 40 KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
@@ -110,6 +112,7 @@ impl Download {
     ) -> io::Result<FileDigest> {
         let mut file = tokio::fs::File::options().append(true).create(true).open(path).await?;
         let (mut buffer, mut body) = (vec![0; BUFFER_BYTES], (&mut self.0).take(len));
+        let mut synced_bytes = written.bytes;
         let received = async {
             while body.limit() > 0 {
                 let read = timeout(IDLE_LIMIT, body.read(&mut buffer)).await??;
@@ -119,6 +122,11 @@ impl Download {
                 file.write_all(&buffer[..read]).await.map_err(at(path))?;
                 digest::append(&mut written, &buffer[..read]);
                 progress(written.bytes);
+                if written.bytes - synced_bytes >= SYNC_INTERVAL_BYTES {
+                    file.flush().await.map_err(at(path))?;
+                    file.sync_data().await.map_err(at(path))?;
+                    synced_bytes = written.bytes;
+                }
             }
             Ok(())
         };

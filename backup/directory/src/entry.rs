@@ -1,8 +1,7 @@
 //! What a manifest records of a volume and of a file, and the checks of the files against that.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -12,7 +11,10 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{digest, files::at};
+use super::{
+    digest,
+    files::{at, truncate},
+};
 
 /// One volume of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -48,10 +50,13 @@ impl VolumeEntry {
 
     /// The paths of [`Self::files`] in a directory.
     pub fn paths(&self, dir: &Path) -> [PathBuf; 3] {
+        self.file_names().map(|name| dir.join(name))
+    }
+
+    pub(crate) fn file_names(&self) -> [String; 3] {
         let Self { id, collection, .. } = self;
         let separator = if collection.is_default() { "" } else { "_" };
-        ["dat", "idx", "vif"]
-            .map(|suffix| dir.join(format!("{collection}{separator}{id}.{suffix}")))
+        ["dat", "idx", "vif"].map(|suffix| format!("{collection}{separator}{id}.{suffix}"))
     }
 
     /// Checks that its files exist and have their lengths.
@@ -63,8 +68,7 @@ impl VolumeEntry {
     pub(crate) fn truncate(&self, dir: &Path) -> io::Result<()> {
         for (entry, path) in self.files.iter().zip(self.paths(dir)) {
             if fs::metadata(&path).is_ok_and(|found| found.len() > entry.bytes) {
-                let file = File::options().write(true).open(&path).map_err(at(&path))?;
-                file.set_len(entry.bytes).and_then(|()| file.sync_all()).map_err(at(&path))?;
+                truncate(&path, entry.bytes).map_err(at(&path))?;
             }
         }
         Ok(())
@@ -85,10 +89,13 @@ impl From<FileDigest> for FileEntry {
 
 impl FileEntry {
     pub(crate) fn check_length(self, path: &Path) -> io::Result<()> {
-        let found = fs::metadata(path).map_err(at(path))?.len();
+        fs::metadata(path).and_then(|found| self.check_found_length(found.len())).map_err(at(path))
+    }
+
+    pub(crate) fn check_found_length(self, found: u64) -> io::Result<()> {
         if found != self.bytes {
             let message = format!("length mismatch: expected {} bytes, found {found}", self.bytes);
-            return Err(at(path)(io::Error::other(message)));
+            return Err(io::Error::other(message));
         }
         Ok(())
     }

@@ -1,6 +1,16 @@
-//! File operations whose errors name the path.
+//! The file operations that the other modules share.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::MetadataExt,
+    path::Path,
+};
+
+use dulse_shared::disk;
+
+/// A file's copy until it replaces the file. One name will do, because only the holder of the lock copies.
+pub(crate) const UNSHARED: &str = ".dulse-unshared";
 
 /// Adds the path to an error.
 pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
@@ -13,4 +23,35 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
         _ => Ok(()),
     }
+}
+
+/// Whether a file also belongs to another backup, as after `cp -al`. Such a file is never changed in place.
+pub(crate) fn is_shared(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|file| file.nlink() > 1)
+}
+
+/// Shortens a file durably. The backup that it is shared with may have published the bytes that go.
+pub(crate) fn truncate(path: &Path, len: u64) -> io::Result<()> {
+    if is_shared(path) {
+        return unshare(path, len);
+    }
+    let file = File::options().write(true).open(path)?;
+    file.set_len(len)?;
+    file.sync_all()
+}
+
+/// Replaces a file by a copy of its first `len` bytes, which has no other hard link.
+pub(crate) fn unshare(path: &Path, len: u64) -> io::Result<()> {
+    let copy_path = path.with_file_name(UNSHARED);
+    remove(&copy_path)?;
+    let original = File::open(path)?;
+    let mut copy = File::create_new(&copy_path)?;
+    let permissions = original.metadata()?.permissions();
+    let copied = copy
+        .set_permissions(permissions)
+        .and_then(|()| io::copy(&mut original.take(len), &mut copy))
+        .and_then(|_| copy.sync_all());
+    copied.inspect_err(|_| drop(remove(&copy_path)))?;
+    fs::rename(copy_path, path)?;
+    disk::fsync_dir(disk::parent(path))
 }

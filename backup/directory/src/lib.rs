@@ -5,32 +5,54 @@
 //! Internal: only the names that `dulse_client::backup` exports are stable.
 
 mod append;
+mod backup_file;
 mod catalog_file;
 mod catalog_state;
+mod checksums;
 mod cluster_calls;
 mod copier;
+mod damage;
 mod digest;
 mod directory;
 mod download;
 mod entry;
 mod files;
+mod generation;
+mod history;
 mod layers;
+mod listing;
 mod manifest;
+mod names;
+mod older_files;
+mod preparation;
+pub mod progress;
+mod publication;
+mod published;
 mod reference_spool;
+mod retention;
+mod selection;
 mod snapshot_header;
+mod upload;
 mod volume_set;
 mod writer;
 
 pub use append::IndexTail;
+pub use backup_file::{BackupFile, FileReader};
 pub use catalog_state::CatalogState;
-pub use cluster_calls::{
-    assign_volume, inventory, record_backup, report_mirror, reserve_ids, restore_settings,
-    upload_volume,
-};
+pub use checksums::{AllGenerations, Mismatch};
+pub use cluster_calls::{assign_volume, inventory, report_mirror, reserve_ids, restore_settings};
 pub use copier::CopyOptions;
+pub use damage::Damage;
 pub use directory::BackupDir;
 pub use entry::{FileEntry, VolumeEntry};
-pub use layers::{CatalogRows, Layers, Line};
+pub use generation::{Generation, is_served};
+pub use layers::{CatalogFiles, CatalogRows, Layers, Line};
+pub use listing::{ListedGeneration, Listing, forget_generations};
 pub use manifest::{CatalogEntry, Decisions, Manifest, NeedleSet, Series};
+pub use names::GENERATIONS;
+pub use publication::Retained;
 pub use reference_spool::ReferenceSpool;
+pub use retention::{GenerationInfo, GenerationState, Retention, time_text};
+pub use selection::At;
+pub use upload::{upload_files, upload_volume};
 pub use writer::{BackupWriter, CopySummary, Verify};

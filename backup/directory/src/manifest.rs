@@ -1,6 +1,6 @@
 //! The manifest, `backup.json`: every file of a backup, and the cluster settings that go with them.
 //!
-//! The file is `{"format": 5, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
+//! The file is `{"format": 6, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
 mod legacy;
 
@@ -17,9 +17,16 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::entry::{FileEntry, VolumeEntry, check_checksum};
+use super::{
+    entry::{FileEntry, VolumeEntry, check_checksum},
+    history::History,
+    names::Rows,
+    retention::{GenerationInfo, GenerationState},
+};
 
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
+/// The release before feature level 6 reads it.
+const FORMAT_WITHOUT_HISTORY: u32 = 5;
 /// The release before feature level 5 reads it.
 const FORMAT_WITHOUT_INCREMENTS: u32 = 4;
 /// The release before feature level 4 reads it.
@@ -132,6 +139,25 @@ pub(crate) struct Annex {
     pub(crate) decisions: Option<Decisions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) increments: Option<Increments>,
+    /// None if the directory keeps one generation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
+}
+
+impl Annex {
+    /// Leaves out what only the next run needs.
+    pub(crate) fn for_older_generation(&self) -> Self {
+        let increments = self.increments.as_ref().map(|increments| Increments {
+            catalog: increments.catalog.clone(),
+            ..Increments::default()
+        });
+        Self {
+            master_keys: self.master_keys.clone(),
+            decisions: self.decisions.clone(),
+            increments,
+            ..Self::default()
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -147,7 +173,10 @@ impl Manifest {
         let backup = serde_json::to_string_pretty(&Written { manifest: self, annex })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
         let format = match annex.decisions {
-            _ if annex.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => FORMAT,
+            _ if annex.history.is_some() => FORMAT,
+            _ if annex.increments.as_ref().is_some_and(|it| !it.catalog.is_empty()) => {
+                FORMAT_WITHOUT_HISTORY
+            }
             Some(_) => FORMAT_WITHOUT_INCREMENTS,
             None if annex.cursors.is_empty() => FORMAT_WITHOUT_CURSORS,
             None => FORMAT_WITHOUT_DECISIONS,
@@ -178,5 +207,42 @@ impl Manifest {
     /// Whether S3's volumes are in the backup without the catalog that describes them.
     pub fn lacks_catalog(&self) -> bool {
         self.catalog.is_none() && self.volumes.iter().any(|volume| volume.collection.is_s3())
+    }
+
+    /// The catalog's base and increments. Empty in a backup of volumes only.
+    pub(crate) fn catalog_layers(&self, annex: &Annex) -> Vec<FileEntry> {
+        let increments = annex.increments.iter().flat_map(|increments| &increments.catalog);
+        self.catalog.iter().map(|base| &base.file).chain(increments).copied().collect()
+    }
+
+    /// The files that a restore needs, by name.
+    pub(crate) fn stored_files(&self, annex: &Annex) -> Vec<(String, FileEntry)> {
+        let volumes = self
+            .volumes
+            .iter()
+            .flat_map(|volume| volume.file_names().into_iter().zip(volume.files));
+        let names = (0..).map(|number| Rows::Catalog.file_name(number));
+        volumes.chain(names.zip(self.catalog_layers(annex))).collect()
+    }
+
+    /// Whether the run copied every volume, and every needle whose loss nobody has accepted.
+    pub(crate) fn is_complete(&self, annex: &Annex) -> bool {
+        // A run that lacks further needles is published only if it accepts them too, or is the first.
+        let is_accepted =
+            annex.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
+        self.failed_volumes.is_empty()
+            && !self.lacks_catalog()
+            && self.catalog.is_none_or(|catalog| catalog.missing == 0 || is_accepted)
+    }
+
+    /// The history of a directory that has only this backup, as generation 1.
+    pub(crate) fn single_history(&self, annex: &Annex) -> History {
+        let state = if self.is_complete(annex) {
+            GenerationState::Complete
+        } else {
+            GenerationState::Incomplete
+        };
+        let generation = GenerationInfo { number: 1, started_ms: self.started_ms, state };
+        History::of_single(generation, self.stored_files(annex).into_iter().map(|(name, _)| name))
     }
 }

@@ -50,6 +50,14 @@ pub(crate) struct VolumeSet {
     growable: BTreeSet<VolumeId>,
     /// Volumes that were dropped on purpose.
     pub(crate) pruned: BTreeSet<VolumeId>,
+    /// The volumes whose published copy verification has found damaged, until they are copied again.
+    pub(crate) damaged: BTreeSet<VolumeId>,
+    /// The published volumes whose files are missing or truncated.
+    pub(crate) unusable: BTreeSet<VolumeId>,
+    /// The volumes of which older generations keep an earlier copy.
+    pub(crate) has_retired_copy: BTreeSet<VolumeId>,
+    /// Free space that belongs to others.
+    pub(crate) left_free_bytes: u64,
     /// Free space that volumes leave, so that the run can still be published.
     reserve_bytes: u64,
 }
@@ -61,6 +69,7 @@ impl VolumeSet {
         cluster: &str,
         previous: Option<&Manifest>,
         cursors: Cursors,
+        damaged: BTreeSet<VolumeId>,
     ) -> io::Result<Self> {
         let catalog_bytes = previous.and_then(|it| it.catalog).map_or(0, |it| it.file.bytes);
         let mut set = Self {
@@ -70,6 +79,10 @@ impl VolumeSet {
             growable: cursors.keys().copied().collect(),
             cursors,
             pruned: BTreeSet::new(),
+            damaged,
+            unusable: BTreeSet::new(),
+            has_retired_copy: BTreeSet::new(),
+            left_free_bytes: 0,
             reserve_bytes: catalog_bytes.saturating_mul(2).max(MIN_RESERVE_BYTES),
         };
         for entry in previous.iter().flat_map(|previous| &previous.volumes) {
@@ -95,7 +108,11 @@ impl VolumeSet {
         }
         match with_checksums(entry.clone(), dir.clone()).await {
             Ok(kept) => drop(self.copies.insert(id, (kept, dir))),
-            Err(error) => eprintln!("the previous backup of volume {id} is unusable: {error}"),
+            Err(error) => {
+                eprintln!("the previous backup of volume {id} is unusable: {error}");
+                self.damaged.remove(&id);
+                self.unusable.insert(id);
+            }
         }
         Ok(())
     }
@@ -109,6 +126,7 @@ impl VolumeSet {
     }
 
     fn insert_staged(&mut self, entry: VolumeEntry, cursor: Option<TailCursor>) {
+        self.damaged.remove(&entry.id);
         self.cursors.remove(&entry.id);
         self.cursors.extend(cursor.map(|cursor| (entry.id, cursor)));
         self.copies.insert(entry.id, (entry, self.dir.staging()));
@@ -146,6 +164,11 @@ impl VolumeSet {
         self.copies.get(&id).filter(|(entry, _)| entry.snapshot.is_some())
     }
 
+    /// A volume's copy, if it verified and has not been found damaged since.
+    pub(crate) fn reusable(&self, id: VolumeId) -> Option<&(VolumeEntry, PathBuf)> {
+        self.intact(id).filter(|_| !self.damaged.contains(&id))
+    }
+
     /// What a server needs to tell whether its volume descends from the copy.
     pub(crate) fn describe(&self, id: VolumeId) -> Option<KnownCopy> {
         let copy = self.copies.get(&id);
@@ -173,7 +196,7 @@ impl VolumeSet {
     /// Refuses a download that cannot fit, before it is transferred.
     pub(crate) fn require_space(&self, bytes: u64) -> io::Result<()> {
         let Space { total_bytes, free_bytes: free, .. } = space_at(self.dir.path())?;
-        let needed = bytes.saturating_add(self.reserve_bytes);
+        let needed = bytes.saturating_add(self.reserve_bytes).saturating_add(self.left_free_bytes);
         // Some network file systems report no size.
         if needed <= free || total_bytes == 0 {
             return Ok(());
@@ -191,6 +214,7 @@ impl VolumeSet {
         };
         for (id, (entry, _)) in self.copies.extract_if(.., is_dropped) {
             self.pruned.insert(id);
+            self.damaged.remove(&id);
             remove(&staging.join(format!("{id}.{RECEIPT}")))?;
             entry.paths(&staging).iter().try_for_each(|path| remove(path))?;
         }

@@ -1,8 +1,10 @@
 //! One backup run: adds what changed to the previous backup, then publishes it.
 
+mod finish;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -13,7 +15,6 @@ use dulse_client_core::{
 };
 use dulse_shared::{
     clock::Clock,
-    disk::{self, replace_file},
     id::VolumeId,
     wire::{FeatureLevel, Inventory, VolumeSpec},
 };
@@ -23,24 +24,28 @@ use super::{
     catalog_state::CatalogState,
     cluster_calls::{intent, inventory, volumes_of_servers},
     copier::{Copier, CopyOptions},
-    directory::{CATALOG, REMOVAL, STAGING, VERSION_GUARD},
-    files::remove,
-    layers::is_layer,
+    damage::Damage,
     manifest::{Annex, Increments, MasterKeyEntry},
-    volume_set::{PART, VolumeSet},
+    preparation::prepare,
+    published::Published,
+    retention::Retention,
+    volume_set::VolumeSet,
 };
 
 /// Reads the volume in a directory; an error says what is wrong with it.
 pub type Verify = fn(&Path) -> Result<(), String>;
-
-const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores its S3 catalog.\n";
 
 /// A backup that is not published yet.
 #[derive(Debug)]
 pub struct BackupWriter {
     client: Client,
     dir: Arc<BackupDir>,
-    previous: Option<Manifest>,
+    previous: Option<Published>,
+    /// None if the directory keeps one generation.
+    retention: Option<Retention>,
+    /// The note of damage as it was read, and what it means for the previous backup.
+    damage_note: Damage,
+    damage: Damage,
     /// Its volumes are filled in when it is published.
     next: Manifest,
     set: VolumeSet,
@@ -52,7 +57,6 @@ pub struct BackupWriter {
     master_keys: Vec<MasterKeyEntry>,
     /// None before feature level 4.
     decisions: Option<Decisions>,
-    previous_increments: Option<Increments>,
     /// None if the catalog is one staged export.
     catalog_state: Option<CatalogState>,
 }
@@ -80,16 +84,25 @@ impl BackupWriter {
             || sink(path)(io::Error::new(io::ErrorKind::NotConnected, "the cluster has no id yet"));
         let cluster = client.health().await?.cluster.ok_or_else(unnamed)?;
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
-        let (dir, (previous, annex)) = (Arc::new(dir), previous.unzip());
-        let Annex { cursors, decisions, increments, .. } = annex.unwrap_or_default();
-        let set = VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors);
-        let set = set.await.map_err(sink(path))?;
+        let dir = Arc::new(dir);
+        let damage_note = Damage::load(path).map_err(sink(path))?;
+        let damage =
+            previous.as_ref().map(|it| damage_note.clone().applied_to(it)).unwrap_or_default();
+        let Annex { cursors, decisions, history, .. } =
+            previous.as_ref().map(|previous| previous.annex.clone()).unwrap_or_default();
+        let manifest = previous.as_ref().map(|previous| &previous.manifest);
+        let set = VolumeSet::open(dir.clone(), &cluster, manifest, cursors, damage.volumes.clone());
+        let mut set = set.await.map_err(sink(path))?;
+        set.has_retired_copy.extend(previous.iter().flat_map(Published::volumes_with_retired_copy));
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
         Ok(Self {
             client: client.clone(),
             dir,
             previous,
+            retention: history.map(|history| history.retention),
+            damage_note,
+            damage,
             next,
             set,
             options: CopyOptions::default(),
@@ -97,7 +110,6 @@ impl BackupWriter {
             errors: BTreeMap::new(),
             master_keys: Vec::new(),
             decisions,
-            previous_increments: increments,
             catalog_state: None,
         })
     }
@@ -109,7 +121,31 @@ impl BackupWriter {
 
     /// The backup that this one replaces.
     pub fn previous(&self) -> Option<&Manifest> {
-        self.previous.as_ref()
+        self.previous.as_ref().map(|previous| &previous.manifest)
+    }
+
+    /// The retention that the directory remembers, or that was set. None if it keeps one generation.
+    #[doc(hidden)]
+    pub fn retention(&self) -> Option<Retention> {
+        self.retention
+    }
+
+    /// Makes the directory keep generations. The cluster must be at feature level 6.
+    #[doc(hidden)]
+    pub fn set_retention(&mut self, retention: Retention) {
+        self.retention = Some(retention);
+    }
+
+    /// Makes downloads leave this much free space, besides what the run needs for publishing.
+    #[doc(hidden)]
+    pub fn leave_free(&mut self, bytes: u64) {
+        self.set.left_free_bytes = bytes;
+    }
+
+    /// Describes the damage that verification has found in the previous backup, which this run copies again.
+    #[doc(hidden)]
+    pub fn known_damage(&self) -> Option<String> {
+        self.damage.describe()
     }
 
     /// Lists a version of an S3 master key that the backup needs in its manifest.
@@ -156,7 +192,14 @@ impl BackupWriter {
 
     /// Removes the volumes that this run drops from the previous backup at once, so that the run has their space.
     /// S3's go only with `includes_s3`: the catalog may still need them, which shows only at the end.
+    /// A directory with generations keeps them all, because its latest one names them. The way out of a full
+    /// disk is to forget the others, and to pass `includes_s3`.
     pub async fn prune_early(&mut self, includes_s3: bool) -> Result<(), ClientError> {
+        let has_older = self.previous.as_ref().is_some_and(|it| !it.history.older().is_empty());
+        let gives_up_latest = self.options.prune && includes_s3 && !has_older;
+        if self.retention.is_some() && !gives_up_latest {
+            return Ok(());
+        }
         let Some(listed) = inventory(&self.client).await? else { return Ok(()) };
         self.check_cluster(&listed)?;
         let spared = self.volumes().filter(|(entry, _)| entry.collection.is_s3() && !includes_s3);
@@ -167,30 +210,40 @@ impl BackupWriter {
 
     fn drop_pruned(&mut self) -> io::Result<()> {
         let is_pruned = |entry: &VolumeEntry| self.set.pruned.contains(&entry.id);
-        if !self.previous.iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
+        if !self.previous().iter().flat_map(|previous| &previous.volumes).any(is_pruned) {
             return Ok(());
         }
-        let (mut manifest, mut annex) = self.dir.manifest_with_annex()?;
+        let Published { mut manifest, mut annex, mut history, .. } =
+            Published::read(self.dir.path())?;
         let dropped: Vec<_> = manifest.volumes.extract_if(.., |entry| is_pruned(entry)).collect();
-        for VolumeEntry { id, collection, .. } in &dropped {
-            annex.cursors.remove(id);
-            manifest.failed_volumes.extend(collection.is_s3().then_some(id));
+        for volume in &dropped {
+            annex.cursors.remove(&volume.id);
+            manifest.failed_volumes.extend(volume.collection.is_s3().then_some(volume.id));
+            history.drop_from_latest(&volume.file_names(), volume.collection.is_s3());
         }
-        self.dir.drop_volumes(&manifest.encode(&annex)?, &dropped)?;
-        self.previous = Some(manifest);
+        annex.history = annex.history.map(|_| history);
+        self.dir.drop_volumes(&manifest, &annex, &dropped)?;
+        self.previous = Some(Published::read(self.dir.path())?);
         Ok(())
     }
 
     /// Stages a catalog export. Its references are for the caller to count.
     pub async fn write_catalog(&self, export: Export) -> Result<CatalogEntry, ClientError> {
+        if self.set.left_free_bytes > 0 {
+            self.set.require_space(0).map_err(sink(self.dir.path()))?;
+        }
         catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
     }
 
     /// None unless the previous run left one.
     #[doc(hidden)]
     pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
-        let (base, increments) =
-            (self.previous.as_ref()?.catalog?, self.previous_increments.clone()?);
+        let Published { manifest, annex, .. } = self.previous.as_ref()?;
+        let base = manifest.catalog?;
+        let increments = annex.increments.clone()?;
+        if self.damage.catalog {
+            return Some(Err(io::Error::other("verification has found its copy damaged")));
+        }
         Some(CatalogState::open(&self.dir, self.dir.path(), &base, increments))
     }
 
@@ -251,6 +304,7 @@ impl BackupWriter {
                 }
             }
         }
+        self.fail_damaged_without_source(&specs);
         if !has_cursors {
             self.set.cursors.clear();
         }
@@ -268,6 +322,19 @@ impl BackupWriter {
         let failed = self.next.failed_volumes.len() + unlisted;
         let (copied, bytes) = (self.received.len(), self.received.values().sum());
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
+    }
+
+    /// Damage in a volume that only the backup has cannot be repaired.
+    fn fail_damaged_without_source(&mut self, specs: &[VolumeSpec]) {
+        for id in &self.set.damaged {
+            if specs.iter().all(|spec| spec.id != *id) && !self.next.failed_volumes.contains(id) {
+                eprintln!(
+                    "volume {id} is damaged in the backup, and the cluster no longer has it: save what you \
+                     need with `dulse export`, then drop it with --prune"
+                );
+                self.next.failed_volumes.push(*id);
+            }
+        }
     }
 
     /// An S3 volume never counts as deleted, because the catalog may reference its needles.
@@ -326,7 +393,7 @@ impl BackupWriter {
     /// A volume that lost only its index may be the last copy, so it is neither forgotten nor replaced by a
     /// corrupt one.
     fn refuse_dropping_volumes(&self) -> io::Result<()> {
-        for entry in self.previous.iter().flat_map(|previous| &previous.volumes) {
+        for entry in self.previous().iter().flat_map(|previous| &previous.volumes) {
             let [dat, ..] = entry.paths(self.dir.path());
             let next = self.set.copies.get(&entry.id);
             let is_kept =
@@ -345,64 +412,10 @@ impl BackupWriter {
 
     /// Fails if the previous backup has a catalog, whose needles newer volumes might lack.
     pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
-        if self.previous.as_ref().is_some_and(|previous| previous.catalog.is_some()) {
+        if self.previous().is_some_and(|previous| previous.catalog.is_some()) {
             let message = "the existing backup has an S3 catalog and the new one would not: \
                            specify a new directory";
             return Err(self.refusal(message));
-        }
-        Ok(())
-    }
-
-    /// Replaces the previous backup atomically.
-    pub fn publish(mut self, catalog: Option<CatalogEntry>) -> Result<Manifest, ClientError> {
-        if catalog.is_none() {
-            self.allow_volumes_only()?;
-        }
-        self.next.catalog = catalog;
-        self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
-        self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
-        let annex = Annex {
-            master_keys: self.master_keys.clone(),
-            cursors: self.set.cursors.clone(),
-            decisions: self.decisions.take(),
-            increments: self.catalog_state.as_ref().map(CatalogState::increments),
-        };
-        let published =
-            self.complete_staging().and_then(|()| self.dir.publish(&self.next.encode(&annex)?));
-        published.map_err(sink(self.dir.path()))?;
-        Ok(self.next)
-    }
-
-    /// Leaves exactly the files that the new backup adds, replaces or removes.
-    fn complete_staging(&self) -> io::Result<()> {
-        let staging = self.staging();
-        let mut needed: BTreeSet<PathBuf> =
-            self.volumes().flat_map(|(entry, dir)| entry.paths(dir)).collect();
-        match &self.catalog_state {
-            Some(state) => needed.extend(state.paths()),
-            None => needed.extend(self.next.catalog.map(|_| staging.join(CATALOG))),
-        }
-        for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
-            if !needed.contains(&file.path()) {
-                remove(&file.path())?;
-            }
-        }
-        for name in layers_in(self.dir.path())? {
-            if !needed.contains(&self.dir.path().join(&name))
-                && !needed.contains(&staging.join(&name))
-            {
-                fs::File::create(staging.join(name).with_added_extension(REMOVAL))?;
-            }
-        }
-        for old in self.previous.iter().flat_map(|previous| &previous.volumes) {
-            if self.next.volume(old.id).is_none_or(|new| new.collection != old.collection) {
-                for path in old.paths(&staging) {
-                    fs::File::create(path.with_added_extension(REMOVAL))?;
-                }
-            }
-        }
-        if self.next.catalog.is_some_and(|catalog| catalog.references > 0) {
-            replace_file(&staging.join(VERSION_GUARD), GUARD_TEXT)?;
         }
         Ok(())
     }
@@ -411,48 +424,6 @@ impl BackupWriter {
 /// The volumes that the cluster has, or may have.
 fn ids_of(listed: &Inventory) -> impl Iterator<Item = VolumeId> {
     listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.iter().copied())
-}
-
-/// Opens a directory for a run, with its previous backup. Refuses one that contains unrelated files.
-fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Annex)>)> {
-    let refused = |why: &str| {
-        let message =
-            format!("{why}: specify a new directory, or one with a backup of this cluster");
-        Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
-    };
-    disk::create_dir(path)?;
-    let dir = BackupDir::open(path)?;
-    if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
-        return refused("a server keeps its volumes there");
-    }
-    let previous = match dir.manifest_with_annex() {
-        Ok((previous, annex)) if previous.cluster == cluster => Some((previous, annex)),
-        Ok(_) => return refused("it has a backup of another cluster"),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),
-        Err(_) if has_other_files(path)? => return refused("it has other files"),
-        Err(_) => None,
-    };
-    disk::create_dir(&dir.staging())?;
-    let layers = layers_in(&dir.staging())?.into_iter().map(|name| dir.staging().join(name));
-    for interrupted in layers.chain([path.join(PART), dir.staging().join(PART)]) {
-        remove(&interrupted)?;
-    }
-    Ok((dir, previous))
-}
-
-fn layers_in(dir: &Path) -> io::Result<Vec<String>> {
-    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    Ok(files
-        .iter()
-        .filter_map(|file| file.file_name().into_string().ok())
-        .filter(|name| is_layer(name))
-        .collect())
-}
-
-fn has_other_files(dir: &Path) -> io::Result<bool> {
-    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    Ok(files.iter().any(|file| file.file_name() != "lost+found" && file.file_name() != STAGING))
 }
 
 fn sink(path: &Path) -> impl Fn(io::Error) -> ClientError {

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io, path::Path, sync::Arc};
 
-use dulse_backup_directory::BackupWriter;
+use dulse_backup_directory::{BackupWriter, progress};
 use dulse_catalog::{Export, Row};
 use dulse_catalog_changes::{Reader, Snapshot};
 use dulse_process::{Exit, failed};
@@ -68,6 +68,7 @@ async fn spool(snapshot: &mut Snapshot, scratch: &Path) -> io::Result<File> {
     let incomplete = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
     while let Some(change) = snapshot.next_change().await.map_err(incomplete)? {
         file.write_all(&serde_json::to_vec(&change)?).await?;
+        progress::advance();
     }
     file.flush().await?;
     file.rewind().await?;

@@ -4,17 +4,19 @@
 //! no needle. Every commit expects its revision and advances it, so each row is written once, whatever is
 //! retried, delayed or run in parallel. Buckets come last: none is visible without all of its objects.
 
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use dulse_backup_directory::{CatalogFiles, Manifest, time_text};
 use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Row, Scan};
-use dulse_client::backup::{CatalogRows, Manifest};
-use dulse_process::{Exit, failed};
+use dulse_process::{Exit, damaged, failed};
 use dulse_s3::backup::{
     RESTORE_KEY, RestorePhase, access_key_range, bucket_range, identity_ranges, restore_phase,
     restored_value,
 };
 use dulse_shared::{backoff::Backoff, clock::Clock};
 use serde::{Deserialize, Serialize};
+
+use super::lifecycle_rules::with_rules_disabled;
 
 /// Three quarters of what a commit may hold.
 const BATCH_BYTES: usize = 96 << 10;
@@ -74,9 +76,11 @@ pub(crate) async fn refuse_unfinished_restore(catalog: &dyn Catalog) -> Result<(
 }
 
 fn unfinished(Progress { cluster, started_ms, .. }: &Progress) -> Exit {
+    let time = time_text(*started_ms);
     Exit::Failed(format!(
         "an earlier restore is unfinished (its backup.json has cluster {cluster} and start time {started_ms}): run `dulse \
-         cluster restore` with that backup, or start over on empty directories"
+         cluster restore` with that backup, and with `--at {time}` if it has a later generation, or start over on empty \
+         directories"
     ))
 }
 
@@ -84,7 +88,9 @@ fn unfinished(Progress { cluster, started_ms, .. }: &Progress) -> Exit {
 pub struct CatalogImport<'a> {
     pub catalog: &'a dyn Catalog,
     pub manifest: &'a Manifest,
-    pub dir: &'a Path,
+    /// None in a backup of volumes only.
+    pub files: Option<&'a CatalogFiles>,
+    pub disables_lifecycle: bool,
 }
 
 impl CatalogImport<'_> {
@@ -116,6 +122,7 @@ impl CatalogImport<'_> {
         let ImportState::Running { position: done, .. } = self.state().await? else {
             return Ok(0);
         };
+        self.files.map(CatalogFiles::verify).transpose().map_err(damaged)?;
         let (mut position, wall_ms) = (0, Clock::System.wall_ns() / 1_000_000);
         for phase in [RestorePhase::Contents, RestorePhase::Buckets] {
             let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -125,9 +132,12 @@ impl CatalogImport<'_> {
                 if position <= done || restore_phase(&key) != Some(phase) {
                     continue;
                 }
-                let Some(value) = restored_value(&key, value, wall_ms).map_err(failed)? else {
+                let Some(mut value) = restored_value(&key, value, wall_ms).map_err(failed)? else {
                     continue;
                 };
+                if self.disables_lifecycle {
+                    value = with_rules_disabled(&key, value)?;
+                }
                 if bytes + key.len() + value.len() > BATCH_BYTES {
                     self.write(&batch, phase).await?;
                     (batch, bytes) = (Vec::new(), 0);
@@ -144,7 +154,7 @@ impl CatalogImport<'_> {
     }
 
     fn rows(&self) -> Result<impl Iterator<Item = Result<(String, Arc<str>), Exit>>, Exit> {
-        let rows = self.manifest.catalog.map(|entry| CatalogRows::open(self.dir, &entry));
+        let rows = self.files.map(|files| files.rows_from(""));
         Ok(rows.transpose().map_err(failed)?.into_iter().flatten().map(|row| row.map_err(failed)))
     }
 

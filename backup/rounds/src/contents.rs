@@ -1,9 +1,12 @@
 //! What a restore takes from a backup, whether it uploads the volumes or serves them in place.
 
-use std::{io, path::Path};
+use std::io;
 
-use dulse_client::backup::{BackupDir, CatalogRows, Manifest, VolumeEntry};
+use dulse_backup_directory::{CatalogFiles, Generation, GenerationState, Manifest, VolumeEntry};
+use dulse_process::Exit;
 use dulse_shared::{id::VolumeId, plural::counted, wire::RestoredSetting};
+
+use super::lifecycle_rules::EnabledRules;
 
 /// Deleted volumes that a message names.
 const MAX_NAMED: usize = 20;
@@ -12,12 +15,15 @@ pub struct Contents {
     /// Without the deleted volumes.
     pub manifest: Manifest,
     pub settings: Vec<RestoredSetting>,
+    pub(crate) catalog: Option<CatalogFiles>,
     deleted: Vec<VolumeId>,
 }
 
 impl Contents {
-    pub fn of(dir: &BackupDir) -> io::Result<Self> {
-        let (mut manifest, intent) = (dir.manifest()?, dir.decisions()?.intent);
+    /// Fails if a file of the catalog is missing or truncated.
+    pub fn of(generation: &Generation) -> io::Result<Self> {
+        let mut manifest = generation.manifest.clone();
+        let intent = &generation.decisions.intent;
         let deleted = manifest.volumes.extract_if(.., |volume| intent.deleted.contains(&volume.id));
         let deleted = deleted.map(|volume| volume.id).collect();
         let of_volume = |volume: &VolumeEntry| {
@@ -32,7 +38,7 @@ impl Contents {
             )
             .chain(manifest.volumes.iter().filter_map(of_volume))
             .collect();
-        Ok(Self { manifest, settings, deleted })
+        Ok(Self { manifest, settings, catalog: generation.unverified_catalog()?, deleted })
     }
 
     pub fn forget_replication(&mut self) {
@@ -40,10 +46,30 @@ impl Contents {
     }
 
     /// Checks what can be checked without reading the volumes.
-    pub fn check_files(&self, dir: &Path) -> io::Result<()> {
-        let Manifest { catalog, volumes, .. } = &self.manifest;
-        let catalog = catalog.iter().map(|catalog| CatalogRows::open(dir, catalog).map(drop));
-        catalog.chain(volumes.iter().map(|volume| volume.check_lengths(dir))).collect()
+    pub fn check_files(&self, generation: &Generation) -> io::Result<()> {
+        self.catalog.iter().try_for_each(CatalogFiles::verify)?;
+        self.manifest
+            .volumes
+            .iter()
+            .try_for_each(|volume| generation.volume_files(volume).map(drop))
+    }
+
+    /// Reads the volumes if they are known to be damaged, so that a restore fails before it claims a cluster.
+    pub fn check_known_damage(&self, generation: &Generation) -> io::Result<()> {
+        if generation.state == GenerationState::Damaged {
+            for volume in &self.manifest.volumes {
+                generation
+                    .volume_files(volume)?
+                    .iter()
+                    .try_for_each(|file| file.verify().map(drop))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The buckets whose lifecycle rules were enabled at the time of the backup.
+    pub fn lifecycle_rules(&self) -> Result<Vec<EnabledRules>, Exit> {
+        self.catalog.as_ref().map_or(Ok(Vec::new()), EnabledRules::in_backup)
     }
 
     /// What the cluster had, and a restore does not bring back.

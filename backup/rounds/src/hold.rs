@@ -1,9 +1,12 @@
 //! A run's hold on S3's garbage collection.
 //!
-//! Its number is stored first, so that the next run can end the hold of one that was killed.
+//! Its number is stored first, so that the next run can end the hold of one that was killed. Only progress
+//! renews it, so it lapses if the destination hangs. The work is not cancelled then: a write that still hangs could
+//! land in a file that the next run has truncated.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
+use dulse_backup_directory::progress;
 use dulse_catalog::{Catalog, Problem};
 use dulse_process::{Exit, failed};
 use dulse_s3::backup::GcHold;
@@ -12,6 +15,9 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// In the staging directory. It is not synced: a hold whose number is lost lapses by itself.
 const HOLDER: &str = "hold";
+/// Renewals go on for this long after the last progress, because one sync can take minutes on a slow disk.
+const STALL_LIMIT: Duration = Duration::from_secs(10 * 60);
+const MAX_IDLE_RENEWALS: u64 = STALL_LIMIT.as_secs() / GcHold::RENEW_INTERVAL.as_secs();
 
 pub(crate) async fn release_abandoned(catalog: &dyn Catalog, staging: &Path) -> Result<(), Exit> {
     match fs::read_to_string(staging.join(HOLDER)).ok().and_then(|text| text.parse().ok()) {
@@ -30,7 +36,8 @@ pub(crate) async fn while_held<T>(
     fs::write(&path, holder.to_string())
         .map_err(|error| Exit::Failed(format!("cannot write {}: {error}", path.display())))?;
     let hold = GcHold::acquire_as(catalog, holder).await.map_err(failed)?;
-    let renewed = with_renewals(work, GcHold::RENEW_INTERVAL, async || hold.renew().await);
+    let renew = async || hold.renew().await;
+    let renewed = with_renewals(work, GcHold::RENEW_INTERVAL, progress::count, renew);
     let done = renewed.await.map_err(lost_hold)?;
     let released = hold.release().await.map_err(lost_hold);
     done.and_then(|done| released.map(|()| done))
@@ -41,6 +48,7 @@ pub(crate) async fn while_held<T>(
 async fn with_renewals<T>(
     work: impl Future<Output = T>,
     interval: Duration,
+    count_progress: impl Fn() -> u64,
     renew: impl AsyncFn() -> Result<(), Problem>,
 ) -> Result<T, Problem> {
     let (is_running, mut finished) = oneshot::channel::<()>();
@@ -50,8 +58,21 @@ async fn with_renewals<T>(
         Ok(done)
     };
     let renewals = async {
+        let mut last_count = count_progress();
+        let mut idle_intervals = 0;
         while timeout(interval, &mut finished).await.is_err() {
-            renew().await?;
+            let count = count_progress();
+            idle_intervals = if count == last_count { idle_intervals + 1 } else { 0 };
+            last_count = count;
+            if idle_intervals <= MAX_IDLE_RENEWALS {
+                renew().await?;
+            } else if idle_intervals == MAX_IDLE_RENEWALS + 1 {
+                eprintln!(
+                    "the backup has made no progress for {} minutes, so it stops renewing its hold on \
+                     S3 garbage collection: check its disk",
+                    STALL_LIMIT.as_secs() / 60
+                );
+            }
         }
         Ok(())
     };
@@ -67,9 +88,35 @@ fn lost_hold(problem: Problem) -> Exit {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use tokio::sync::{Mutex, Notify};
 
     use super::*;
+
+    #[tokio::test]
+    async fn renewals_outlast_a_slow_sync_but_not_a_stall_and_resume_with_progress() {
+        let stalled_intervals = MAX_IDLE_RENEWALS + 10;
+        let intervals = Cell::new(0);
+        let renewed_at = Mutex::new(Vec::new());
+        let has_resumed = Notify::new();
+        // The first call precedes the first interval.
+        let count_progress =
+            || u64::from(intervals.replace(intervals.get() + 1) > stalled_intervals);
+        let renew = async || {
+            let interval = intervals.get() - 1;
+            renewed_at.lock().await.push(interval);
+            if interval > stalled_intervals {
+                has_resumed.notify_one();
+            }
+            Ok(())
+        };
+        let renewed =
+            with_renewals(has_resumed.notified(), Duration::from_millis(1), count_progress, renew);
+        assert_eq!(timeout(Duration::from_secs(60), renewed).await, Ok(Ok(())));
+        let expected = Vec::from_iter((1..=MAX_IDLE_RENEWALS).chain([stalled_intervals + 1]));
+        assert_eq!(renewed_at.lock().await[..expected.len()], expected);
+    }
 
     #[tokio::test]
     async fn a_renewal_may_wait_for_a_call_of_the_work() {
@@ -84,7 +131,7 @@ mod tests {
             drop(shared_call.lock().await);
             Ok(())
         };
-        let renewed = with_renewals(work, Duration::from_millis(1), renew);
+        let renewed = with_renewals(work, Duration::from_millis(1), || 0, renew);
         assert_eq!(timeout(Duration::from_secs(10), renewed).await, Ok(Ok("done")));
     }
 }

@@ -1,42 +1,29 @@
 //! Which needles the files of a backed-up volume hold.
 
-use std::{collections::HashMap, io, path::Path, sync::Arc};
+use std::{collections::HashMap, io, path::Path};
 
+use dulse_backup_directory::progress;
 use dulse_client::backup::VolumeEntry;
 use dulse_process::one_line;
 use dulse_shared::id::{Fid, NeedleKey};
 use dulse_volume::{
-    disk::{Disk, OpenMode, RealDisk, VolumeName, read_exact_at},
+    disk::read_exact_at,
     engine::{
         check::{Finding, check_files},
         counters::Counters,
-        log::{
-            Snapshot, load_rows,
-            sidecar::{Checkpoint, FileFacts},
-        },
+        log::load_rows,
         map::{Entry, Loader, NeedleMap},
         open::Files,
     },
-    format::{CURRENT_VERSION, HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
+    format::{CURRENT_VERSION, HEADER_LEN, IndexRow, NeedleHeader, RowSize},
 };
 
-/// Opens a volume's files for reading.
-pub fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let name = VolumeName { collection: volume.collection.clone(), id: volume.id };
-    Files::open(&disk, dir, &name, OffsetWidth::default(), OpenMode::Read).map_err(io::Error::other)
-}
-
-/// What stands in for the sidecar that a backup lacks. Without it, all records would count as another
-/// program's, whose metadata has no checksum.
-fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
-    let snapshot: Snapshot = serde_json::from_str(volume.snapshot.as_ref()?).ok()?;
-    Some(FileFacts { checkpoint: Checkpoint::of_copy(volume.files[0].bytes), ..snapshot.file })
-}
+use super::volume_files::{facts_of, open_files};
 
 /// Returns the first corruption in a volume.
 pub fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
-    let scanned = ScannedNeedles::read(volume, dir).map_err(|error| one_line(&error))?;
+    let scanned = open_files(volume, dir).and_then(|files| ScannedNeedles::read(volume, files));
+    let scanned = scanned.map_err(|error| one_line(&error))?;
     scanned.damage.first().map_or(Ok(()), |damage| Err(damage.to_string()))
 }
 
@@ -89,6 +76,7 @@ impl IndexedNeedles {
             }
         };
         load_rows(&*files.idx, files.width, 0..volume.files[1].bytes, enter)?;
+        progress::advance();
         Ok(Self(loader.finish(|_, _, _| {})))
     }
 
@@ -115,9 +103,8 @@ pub struct ScannedNeedles {
 }
 
 impl ScannedNeedles {
-    pub fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
-        let files = open_files(volume, dir)?;
-        let checked = check_files(&files.subject(facts_of(volume)), &mut drop)?;
+    pub fn read(volume: &VolumeEntry, files: Files) -> io::Result<Self> {
+        let checked = check_files(&files.subject(facts_of(volume)), &mut |_| progress::advance())?;
         let mut damage = checked.findings.as_slice().to_vec();
         // A server rebuilds an index that lags behind.
         damage.retain(|finding| !matches!(finding, Finding::Index { .. }));

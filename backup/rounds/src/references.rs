@@ -6,7 +6,10 @@ use dulse_client::backup::{CatalogRows, NeedleSet, ReferenceSpool, VolumeEntry};
 use dulse_s3::{KeyVersion, backup::References};
 use dulse_shared::id::{Fid, VolumeId};
 
-use super::needles::{IndexedNeedles, KeyFilter, ScannedNeedles};
+use super::{
+    needles::{IndexedNeedles, KeyFilter, ScannedNeedles},
+    volume_files::open_files,
+};
 
 /// Missing needles that are named; the others are counted.
 const MAX_EXAMPLES: usize = 5;
@@ -67,7 +70,7 @@ impl ReferenceCheck {
         if volume.snapshot.is_some() && self.is_indexed(volume, dir)? {
             return self.check(volume.id, |_| Ok(true));
         }
-        let needles = ScannedNeedles::read(volume, dir)?;
+        let needles = ScannedNeedles::read(volume, open_files(volume, dir)?)?;
         self.check(volume.id, |fid| needles.contains(fid))
     }
 

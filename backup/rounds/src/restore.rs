@@ -1,11 +1,8 @@
 //! The steps that `dulse cluster restore` shares with a server that starts on a copy of a backup.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use dulse_backup_directory::CatalogFiles;
 use dulse_catalog::Catalog;
 use dulse_client::{
     Client,
@@ -37,19 +34,26 @@ const KEY_MARGIN: u64 = 1 << 32;
 pub struct Restore {
     pub client: Client,
     pub manifest: Manifest,
-    pub dir: PathBuf,
+    /// Whether the buckets come back with their lifecycle rules disabled.
+    pub disables_lifecycle: bool,
+    catalog_files: Option<CatalogFiles>,
     settings: Vec<RestoredSetting>,
     catalog: Arc<dyn Catalog>,
 }
 
 impl Restore {
-    pub fn new(client: Client, catalog: Arc<dyn Catalog>, contents: Contents, dir: &Path) -> Self {
-        let Contents { manifest, settings, .. } = contents;
-        Self { client, catalog, manifest, settings, dir: dir.to_owned() }
+    pub fn new(client: Client, catalog: Arc<dyn Catalog>, contents: Contents) -> Self {
+        let Contents { manifest, settings, catalog: catalog_files, .. } = contents;
+        Self { client, catalog, manifest, settings, catalog_files, disables_lifecycle: false }
     }
 
     pub fn import(&self) -> CatalogImport<'_> {
-        CatalogImport { catalog: &*self.catalog, manifest: &self.manifest, dir: &self.dir }
+        CatalogImport {
+            catalog: &*self.catalog,
+            manifest: &self.manifest,
+            files: self.catalog_files.as_ref(),
+            disables_lifecycle: self.disables_lifecycle,
+        }
     }
 
     /// Claims the cluster, and gives it the backup's settings. From then on, a volume with an id of the backup's is the backup's.

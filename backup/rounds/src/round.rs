@@ -5,14 +5,11 @@
 use std::{str::FromStr, sync::Arc, time::Duration};
 
 use clap::Args;
+use dulse_backup_directory::{
+    BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Retained, Retention, Series,
+};
 use dulse_catalog::Catalog;
 use dulse_catalog_changes::{Reader, trim};
-use dulse_client::{
-    Client,
-    backup::{
-        BackupWriter, CatalogEntry, CopyOptions, CopySummary, Manifest, Series, record_backup,
-    },
-};
 use dulse_process::{Exit, failed};
 use dulse_s3::{
     KeyVersion,
@@ -29,6 +26,7 @@ use super::{
     hold::{release_abandoned, while_held},
     needles::verify_volume,
     references::ReferenceReport,
+    retention_args::{NAMED_DEFAULT, RetentionArgs},
     suspects::CopiedVolumes,
     tail::index_tail,
 };
@@ -100,6 +98,10 @@ pub struct Rounds {
     new_series: Series,
     /// The id of the series that this round continues.
     series_id: u64,
+    /// Replaces the retention that the directory remembers.
+    retention: Option<Retention>,
+    /// For a directory that remembers none.
+    default_retention: Option<Retention>,
     /// How long the last round paused garbage collection.
     pub held: Duration,
 }
@@ -109,6 +111,8 @@ pub struct Published {
     pub summary: CopySummary,
     pub is_outdated: bool,
     report: ReferenceReport,
+    /// None if the directory keeps one generation.
+    retained: Option<Retained>,
 }
 
 impl Rounds {
@@ -122,12 +126,23 @@ impl Rounds {
             accepted_series: None,
             new_series: Series { id: rand::random(), run: 0 },
             series_id: 0,
+            retention: None,
+            default_retention: None,
             held: Duration::ZERO,
         }
     }
 
+    /// Makes the directory keep generations, which needs feature level 6. A named backup keeps some without flags.
+    pub fn keeping(self, flags: &RetentionArgs, is_named_backup: bool) -> Self {
+        let default_retention = is_named_backup.then_some(NAMED_DEFAULT);
+        Self { retention: flags.retention(), default_retention, ..self }
+    }
+
     pub async fn begin(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.set_options(self.options.clone());
+        if let Some(retention) = self.retention.or(writer.retention()).or(self.default_retention) {
+            writer.set_retention(retention);
+        }
         refuse_unfinished_restore(&*self.catalog).await?;
         release_abandoned(&*self.catalog, &writer.staging()).await?;
         self.continue_series(writer).await?;
@@ -167,14 +182,16 @@ impl Rounds {
         for version in &report.master_keys {
             writer.require_master_key(&version.name, &version.fingerprint);
         }
-        let manifest = writer.publish(Some(export)).map_err(failed)?;
+        let is_catalog_complete = report.newly_missing == 0 && !is_outdated;
+        let (manifest, retained) =
+            writer.publish_generation(Some(export), is_catalog_complete).map_err(failed)?;
         // Gateways trim the log too, but a cluster may have none.
         if position.is_some()
             && let Err(error) = reader.keep_only(position).and_then(|()| trim(catalog)).await
         {
             eprintln!("note: the catalog keeps more of its change log until the next run: {error}");
         }
-        Ok(Published { manifest, summary, is_outdated, report })
+        Ok(Published { manifest, summary, is_outdated, report, retained })
     }
 
     /// Refuses to replace a backup by one that lacks needles, unless the operator has accepted their loss.
@@ -185,6 +202,11 @@ impl Rounds {
     ) -> Result<(), Exit> {
         let no_space = writer.errors().find(|(_, error)| is_out_of_space(error));
         let message = match no_space {
+            Some((id, error)) if writer.retention().is_some() => format!(
+                "volume {id} does not fit, so all generations are kept and none is added: enlarge the \
+                 disk, or forget some with `dulse cluster generations DIR --forget`; once only the latest is \
+                 left, --prune --allow-missing drops the volumes that the cluster no longer has ({error})"
+            ),
             Some((id, error)) => format!(
                 "volume {id} does not fit, so the previous backup is kept: enlarge its disk, pass --prune \
                  to drop the volumes that the cluster no longer has, or use a new directory ({error})"
@@ -225,25 +247,31 @@ impl Published {
         &self.report.master_keys
     }
 
+    /// Says which generations the directory has now. None if it keeps one.
+    pub fn retention_note(&self) -> Option<String> {
+        let Retained { number, retention, kept, expired } = self.retained.as_ref()?;
+        let kept = counted(kept.len(), "generation");
+        let mut note =
+            format!("this is generation {number}; the directory has {kept} ({retention})");
+        if !expired.is_empty() {
+            let expired: Vec<String> = expired.iter().map(u64::to_string).collect();
+            note += &format!("; expired: {}", expired.join(", "));
+        }
+        Some(note)
+    }
+
     /// What it lacks of the writes that were acknowledged before the round.
     pub fn shortfall(&self) -> Option<String> {
         if let Some(first) = self.manifest.failed_volumes.first() {
             let volumes = counted(self.summary.failed, "volume");
             Some(format!(
-                "{volumes} could not be copied, such as volume {first}: see the mirror's log"
+                "{volumes} could not be copied, such as volume {first}: see the command's output"
             ))
         } else if self.report.newly_missing > 0 {
             Some(self.report.to_string())
         } else {
             self.is_outdated.then(|| OUTDATED.to_owned())
         }
-    }
-}
-
-/// Reports a complete round to the masters. The backup is good whether or not they learn of it.
-pub async fn show_in_status(client: &Client, took: Duration) {
-    if let Err(error) = record_backup(client, took).await {
-        eprintln!("note: `dulse status` will not show this backup: {error}");
     }
 }
 

@@ -9,13 +9,17 @@ use std::{
     path::Path,
 };
 
+use dulse_backup_directory::progress;
 use dulse_client::backup::VolumeEntry;
 use dulse_volume::{
     engine::{map::Entry, records::Scanner},
     format::{IndexRow, Offset, RowSize},
 };
 
-use super::needles::{IndexedNeedles, KeyFilter, open_files};
+use super::{
+    needles::{IndexedNeedles, KeyFilter},
+    volume_files::open_files,
+};
 
 /// A [`dulse_client::backup::IndexTail`] that returns what the new records add to the digest.
 pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
@@ -38,6 +42,7 @@ pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
         idx.write_all(&bytes)?;
         latest.insert(row.key, Entry { offset, size: row.size });
         changed.insert(row.key);
+        progress::advance();
     }
     idx.flush()?;
     Ok(IndexedNeedles::read(volume, dir, &changed)?.digest_change(&latest))

@@ -8,11 +8,11 @@ use dulse_client_core::{
     error::ClientError,
     files::client::Client,
 };
-use dulse_protocol::status::Safety;
+use dulse_protocol::status::{DestinationKind, DestinationStatus, Safety};
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
-    wire::{FindingCode, S3Status, mirror::MirrorStatus},
+    wire::{FindingCode, S3Status},
 };
 
 use super::{
@@ -88,12 +88,16 @@ fn render(status: &HealthReport) -> String {
     add_table(&mut text, head, servers.collect());
     add_inventory(&mut text, inventory);
     add_event_targets(&mut text, event_targets);
-    add_table(&mut text, ["MIRROR", "STATE", "AGE"], mirrors.iter().map(mirror_row).collect());
+    for (head, kind) in [("BACKUP", DestinationKind::Backup), ("MIRROR", DestinationKind::Mirror)] {
+        let rows = mirrors.iter().filter(|it| it.kind == kind).map(destination_row);
+        add_table(&mut text, [head, "STATE", "AGE"], rows.collect());
+    }
     text
 }
 
-fn mirror_row(mirror: &MirrorStatus) -> [String; 3] {
-    [mirror.name.clone(), mirror.state.clone(), format!("{} s", mirror.age_secs)]
+fn destination_row(destination: &DestinationStatus) -> [String; 3] {
+    let status = &destination.status;
+    [status.name.clone(), destination.state_text(), format!("{} s", status.age_secs)]
 }
 
 /// The headline comes first if it says more than the verdict.

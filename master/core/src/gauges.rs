@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use dulse_master_raft::finding::Finding;
+use dulse_protocol::status::DestinationStatus;
 use dulse_shared::{
     net::metrics::{Metrics, encode_family, encode_gauge},
-    wire::{Condition, mirror::MirrorStatus},
+    wire::Condition,
 };
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -85,15 +86,19 @@ fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fm
     encode_family(encoder, "certificate_expiry_timestamp_seconds", help, "server", earliest)
 }
 
-fn encode_mirrors(encoder: &mut DescriptorEncoder, mirrors: &[MirrorStatus]) -> fmt::Result {
-    let ages = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.age_secs));
-    let help = "Time since the last complete round of each mirror began";
+fn encode_mirrors(
+    encoder: &mut DescriptorEncoder,
+    destinations: &[DestinationStatus],
+) -> fmt::Result {
+    let mirrors = destinations.iter().map(|destination| &destination.status);
+    let ages = mirrors.clone().map(|mirror| (mirror.name.clone(), mirror.age_secs));
+    let help = "Time since the last complete round of each mirror or named backup began";
     encode_family(encoder, "mirror_age_seconds", help, "mirror", ages)?;
-    let limits = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.max_age_secs));
+    let limits = mirrors.map(|mirror| (mirror.name.clone(), mirror.max_age_secs));
     encode_family(
         encoder,
         "mirror_max_age_seconds",
-        "The --max-age of each mirror",
+        "The --max-age of each mirror or named backup",
         "mirror",
         limits,
     )

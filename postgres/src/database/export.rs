@@ -16,8 +16,9 @@ use super::{
 
 /// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
 const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
-/// An export may be idle in its transaction while it waits for its consumer.
-const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
+/// An export may be idle in its transaction while it waits for its consumer. The database ends the snapshot of one
+/// that has stalled, such as a backup onto a disk that hangs, because it holds back vacuum.
+const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
 /// Sorts after every key that S3 writes.
 const END: &str = "\u{10ffff}\u{10ffff}";
 const EXPORT_ROWS: usize = 500;

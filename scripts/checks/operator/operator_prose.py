@@ -145,7 +145,7 @@ def _move_volume_away(site: Site, node: Node, volume: str) -> None:
 
 
 def _recover(site: Site, survivor: Node) -> None:
-    """As docs/reference/backup.md says."""
+    """As docs/reference/recovery.md says."""
     with site.stopped(*site.masters()):
         (survivor.master_directory / DIVERGENCE_MARKER).unlink(missing_ok=True)
         if site.dulse("cluster", "recover", "--survivor", str(survivor.directory), "--yes").code == 0:

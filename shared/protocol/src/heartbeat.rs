@@ -51,6 +51,8 @@ pub struct ServerFacts {
     pub is_beside_master: bool,
     /// The device number of each directory.
     pub file_systems: Vec<u64>,
+    /// The running kernel, within which those numbers are unique.
+    pub boot_id: Option<String>,
     /// For each directory. The trash does not count as free.
     pub free_bytes: Vec<u64>,
     /// For each directory that has not failed.

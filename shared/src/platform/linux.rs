@@ -1,6 +1,7 @@
 //! What Linux tells about itself and its file systems.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     os::fd::AsRawFd,
@@ -35,6 +36,26 @@ pub fn is_bind_mount(path: &Path) -> bool {
     };
     let mut points = table.lines().filter_map(|line| line.split(' ').nth(1));
     points.any(|point| Path::new(&point.replace("\\040", " ")) == path)
+}
+
+/// The mount points of the btrfs file system that holds the canonical `path`; none for other file systems. `stat`
+/// gives each subvolume its own device number, although they share their disks and space.
+pub fn subvolume_mounts(path: &Path) -> Vec<PathBuf> {
+    subvolume_mounts_in(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default(), path)
+}
+
+pub(super) fn subvolume_mounts_in(mount_info: &str, path: &Path) -> Vec<PathBuf> {
+    // A later mount hides an earlier one at the same point.
+    let mut btrfs_devices = BTreeMap::new();
+    for line in mount_info.lines() {
+        if let [_, _, device, _, point, ..] = line.split(' ').collect::<Vec<_>>()[..] {
+            let point = PathBuf::from(point.replace("\\040", " "));
+            btrfs_devices.insert(point, line.contains(" - btrfs ").then_some(device));
+        }
+    }
+    let own = path.ancestors().find_map(|point| btrfs_devices.get(point)).copied().flatten();
+    btrfs_devices.retain(|_, device| device.is_some() && *device == own);
+    btrfs_devices.into_keys().collect()
 }
 
 /// The machine's physical memory.

@@ -37,6 +37,11 @@ pub fn is_bind_mount(_path: &Path) -> bool {
     false
 }
 
+/// macOS has no btrfs.
+pub fn subvolume_mounts(_path: &Path) -> Vec<PathBuf> {
+    Vec::new()
+}
+
 pub fn host_name() -> Option<String> {
     sysctl("kern.hostname")
 }

@@ -42,3 +42,17 @@ fn a_directory_and_a_file_in_it_report_the_same_file_system() {
     assert_eq!(space_of(&file).unwrap().total_bytes, space.total_bytes);
     assert!(space_at(&dir.path().join("missing")).is_err());
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_subvolumes_of_one_btrfs_belong_together() {
+    let table = "60 1 0:34 /root / rw,relatime shared:1 - btrfs /dev/vda3 rw\n\
+                 61 60 0:34 /home /my\\040home rw,relatime - btrfs /dev/vda3 rw\n\
+                 62 60 0:34 /srv /srv rw,relatime - btrfs /dev/vda3 rw\n\
+                 63 62 8:17 / /srv rw,relatime - ext4 /dev/sdb1 rw\n\
+                 64 60 0:51 / /mnt rw,relatime - btrfs /dev/sdc rw\n";
+    let mounts = |path: &str| linux::subvolume_mounts_in(table, path.as_ref());
+    assert_eq!(mounts("/my home/backup"), ["/", "/my home"].map(std::path::Path::new));
+    assert_eq!(mounts("/mnt/backup"), [std::path::Path::new("/mnt")]);
+    assert!(mounts("/srv/backup").is_empty());
+}

@@ -270,4 +270,7 @@ finding_codes! {
         "Correct its `--rack` or `--data-center`, add servers beside it, or change the replication";
     ReplicasMisplaced = "REPLICAS_MISPLACED", AtRisk,
         "Correct the servers' `--rack` or `--data-center`, or run the commands in the message";
+    // Backups
+    S3GcPaused = "S3_GC_PAUSED", Notice,
+        "Wait for the backup or download to end, or stop it";
 }

@@ -74,9 +74,7 @@ impl MirrorReport {
         if (1..=max).contains(&name.len()) && name.chars().all(Self::is_name_character) {
             return Ok(name.to_owned());
         }
-        Err(format!(
-            "a mirror's --name must have 1 to {max} letters, digits or characters of ._-:/"
-        ))
+        Err(format!("--name must have 1 to {max} letters, digits or characters of ._-:/"))
     }
 }
 

@@ -1,19 +1,32 @@
 //! `dulse cluster backup`: one round.
 
-use std::path::PathBuf;
+use std::{
+    io::{self, Write},
+    path::PathBuf,
+    time::Duration,
+};
 
 use clap::Args;
 use dulse_backup_rounds::{
-    LossArgs, OUTDATED, Rounds, remind_of_master_key, show_in_status, verify_volume,
+    LossArgs, OUTDATED, Published, RetentionArgs, Rounds, remind_of_master_key, verify_volume,
 };
 use dulse_client::{
+    Client,
     backup::{BackupWriter, inventory},
     command::{Outcome, report_backup},
 };
 use dulse_process::{Exit, failed, restrict_file_permissions};
-use dulse_shared::clock::Clock;
+use dulse_protocol::status::DestinationKind;
+use dulse_shared::{
+    clock::Clock,
+    wire::{FeatureLevel, mirror::MirrorReport},
+};
 
-use crate::flags::S3AdminArgs;
+use super::{
+    destination,
+    reporter::{Record, Reporter, feature_level, require_generations},
+};
+use crate::flags::{S3AdminArgs, parse_interval};
 
 /// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
 ///
@@ -21,12 +34,21 @@ use crate::flags::S3AdminArgs;
 /// interrupted leaves the previous backup restorable.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
-    dulse cluster backup /mnt/backup\n  \
-    dulse server --dir /mnt/copy-of-backup")]
+    dulse cluster backup /mnt/backup/dulse --name nightly --max-age 2d\n  \
+    dulse cluster backup /mnt/offsite/dulse --name offsite --keep-last 3 --keep-daily 14 --keep-monthly 12")]
 pub(crate) struct BackupArgs {
-    /// The backup directory; it is created if needed.
+    /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
+    /// List the backup and its failures in the cluster's status under this name. Unless the directory was given
+    /// --keep flags, it then keeps the last 3 and 7 daily generations.
+    #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
+    name: Option<String>,
+    /// Age above which the cluster reports the named backup as late.
+    #[arg(long, value_name = "TIME", default_value = "8d", value_parser = parse_interval, requires = "name")]
+    max_age: Duration,
+    #[command(flatten)]
+    retention: RetentionArgs,
     #[command(flatten)]
     losses: LossArgs,
     #[command(flatten)]
@@ -35,26 +57,72 @@ pub(crate) struct BackupArgs {
 
 impl BackupArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
+        self.retention.validate()?;
         restrict_file_permissions();
-        let (client, catalog) = (self.admin.cluster.connect()?, self.admin.catalog()?);
-        let mut writer = BackupWriter::open(&client, &self.dir).await.map_err(failed)?;
-        if inventory(&client).await.map_err(failed)?.is_none() {
-            return self.volumes_only(writer).await;
+        let client = self.admin.cluster.connect()?;
+        if self.name.is_some() {
+            require_generations(feature_level(&client).await?, "--name")?;
         }
+        let record = self.name.clone().map_or(Record::Shared, Record::Named);
+        let mut reporter = Reporter::new(client.clone(), DestinationKind::Backup, record);
+        // Before any check of the directory, so that a first run's refusal has a record too.
+        reporter.started(self.max_age).await;
+        let result = self.back_up(&client, &mut reporter).await;
+        match &result {
+            Ok(_) => {}
+            Err(Exit::Failed(error)) => reporter.failed(error).await,
+            // Its message may quote a password.
+            Err(_) => reporter.failed("a setting is invalid: see the command's output").await,
+        }
+        result
+    }
+
+    /// Reports a run that publishes a backup, complete or not.
+    async fn back_up(&self, client: &Client, reporter: &mut Reporter) -> Result<Outcome, Exit> {
+        destination::refuse_remote(&self.dir)?;
+        destination::refuse_unmounted(&self.dir)?;
+        let catalog = self.admin.catalog()?;
+        if self.retention.is_given() {
+            require_generations(feature_level(client).await?, "the --keep flags")?;
+        }
+        let mut writer = BackupWriter::open(client, &self.dir).await.map_err(failed)?;
+        reporter.opened(&self.dir, &mut writer).await?;
+        let Some(listed) = inventory(client).await.map_err(failed)? else {
+            return self.volumes_only(writer).await;
+        };
         let begun = Clock::System.boot();
-        let mut rounds = Rounds::new(catalog, &self.losses, true);
+        let mut rounds =
+            Rounds::new(catalog, &self.losses, true).keeping(&self.retention, self.name.is_some());
         rounds.begin(&mut writer).await?;
         let published = rounds.finish(writer).await?;
+        self.print(&published, listed.settings.feature_level)?;
+        if let Some(shortfall) = published.shortfall() {
+            reporter.failed(&shortfall).await;
+            return Ok(Outcome::Partial);
+        }
+        reporter.completed(Clock::System.since(begun)).await;
+        Ok(Outcome::Done)
+    }
+
+    fn print(&self, published: &Published, level: FeatureLevel) -> Result<(), Exit> {
         report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
+        if let Some(note) = published.retention_note() {
+            // The backup is published, whether or not its log can be written.
+            drop(writeln!(io::stdout(), "{note}"));
+        } else {
+            let first =
+                if level < FeatureLevel::GENERATIONS { "finalize the upgrade, and " } else { "" };
+            eprintln!(
+                "note: {} keeps only the latest backup, so the next run also applies a mistaken delete; \
+                 to keep more, {first}pass --name NAME or --keep-daily N",
+                self.dir.display()
+            );
+        }
         published.master_keys().iter().for_each(remind_of_master_key);
         if published.is_outdated {
             eprintln!("{OUTDATED}");
         }
-        if published.shortfall().is_some() {
-            return Ok(Outcome::Partial);
-        }
-        show_in_status(&client, Clock::System.since(begun)).await;
-        Ok(Outcome::Done)
+        Ok(())
     }
 
     async fn volumes_only(&self, mut writer: BackupWriter) -> Result<Outcome, Exit> {

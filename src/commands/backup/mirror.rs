@@ -1,6 +1,6 @@
 //! `dulse cluster mirror`: backup rounds in a loop, each reported to the masters.
 //!
-//! The directory is unlocked between rounds, so that it can be verified, copied and restored from.
+//! The directory is unlocked between rounds, so that it can be copied.
 
 use std::{
     collections::BTreeSet,
@@ -10,13 +10,14 @@ use std::{
 };
 
 use clap::Args;
-use dulse_backup_rounds::{LossArgs, Published, Rounds, remind_of_master_key, show_in_status};
+use dulse_backup_rounds::{LossArgs, Published, RetentionArgs, Rounds, remind_of_master_key};
 use dulse_client::{
     Client, ClientError,
-    backup::{BackupDir, BackupWriter, inventory, report_mirror},
+    backup::{BackupDir, BackupWriter, report_mirror},
     command::Outcome,
 };
 use dulse_process::{Exit, failed, restrict_file_permissions};
+use dulse_protocol::status::DestinationKind;
 use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
@@ -30,6 +31,10 @@ use dulse_shared::{
 };
 use tokio::time::sleep;
 
+use super::{
+    destination,
+    reporter::{Record, Reporter, feature_level, require_generations},
+};
 use crate::flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval};
 
 /// Garbage collection runs only between rounds.
@@ -38,14 +43,16 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Keep a backup up to date, usually at a second site.
 ///
-/// Each round copies the volumes' new records and the S3 catalog's changes, so deletes are mirrored too. From
-/// the first round on, the directory is always a backup that `dulse server --dir` can serve.
+/// Each round copies the volumes' new records and the S3 catalog's changes, so deletes are mirrored too: the
+/// --keep flags preserve earlier generations. From the first round on, the directory is always a backup that
+/// `dulse server --dir` can serve.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse cluster mirror /srv/mirror --name site-b\n  \
+    dulse cluster mirror /srv/mirror --name site-b --keep-daily 7\n  \
     dulse cluster mirror /srv/mirror --once --prune")]
 pub(crate) struct MirrorArgs {
-    /// The backup directory; it is created if needed.
+    /// The local backup directory; it is created if needed.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
     /// The mirror's name in the cluster's status and metrics [default: HOST:DIR].
@@ -61,6 +68,8 @@ pub(crate) struct MirrorArgs {
     #[arg(long, conflicts_with = "interval")]
     once: bool,
     #[command(flatten)]
+    retention: RetentionArgs,
+    #[command(flatten)]
     losses: LossArgs,
     #[command(flatten)]
     key_file: KeyFileArgs,
@@ -68,7 +77,7 @@ pub(crate) struct MirrorArgs {
     admin: S3AdminArgs,
 }
 
-/// Remove a retired mirror from the cluster's status and metrics. Its directory is not changed.
+/// Remove a retired mirror or named backup from the cluster's status and metrics. Its directory is not changed.
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse cluster forget-mirror site-b")]
 pub(crate) struct ForgetMirrorArgs {
@@ -89,8 +98,8 @@ enum Failure {
 
 struct Mirror<'a> {
     args: &'a MirrorArgs,
-    name: String,
     client: Client,
+    reporter: Reporter,
     rounds: Rounds,
     has_published: bool,
     logged_keys: BTreeSet<KeyVersion>,
@@ -99,13 +108,18 @@ struct Mirror<'a> {
 impl MirrorArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         self.validate()?;
+        self.retention.validate()?;
+        destination::refuse_remote(&self.dir)?;
         self.key_file.read()?;
         restrict_file_permissions();
+        let record = self.record()?;
+        let client = self.admin.cluster.connect()?;
+        let rounds = Rounds::new(self.admin.catalog()?, &self.losses, self.once);
         let mut mirror = Mirror {
             args: self,
-            name: self.name.clone().map_or_else(|| self.default_name(), Ok)?,
-            client: self.admin.cluster.connect()?,
-            rounds: Rounds::new(self.admin.catalog()?, &self.losses, self.once),
+            reporter: Reporter::new(client.clone(), DestinationKind::Mirror, record),
+            client,
+            rounds: rounds.keeping(&self.retention, false),
             has_published: false,
             logged_keys: BTreeSet::new(),
         };
@@ -132,9 +146,12 @@ impl MirrorArgs {
         Err(Exit::Usage(message.to_owned()))
     }
 
-    /// Otherwise its round counts as a backup.
-    fn is_listed(&self) -> bool {
-        !self.once || self.name.is_some()
+    fn record(&self) -> Result<Record, Exit> {
+        Ok(match &self.name {
+            Some(name) => Record::Named(name.clone()),
+            None if self.once => Record::SharedAndExisting(self.default_name()?),
+            None => Record::Named(self.default_name()?),
+        })
     }
 
     fn default_name(&self) -> Result<String, Exit> {
@@ -151,14 +168,9 @@ impl Mirror<'_> {
         self.require_level().await?;
         let result = self.copy().await;
         match &result {
-            Ok(took) => {
-                self.report(MirrorEvent::Completed { round_ms: took.as_millis() as u64 }).await;
-                if !self.args.is_listed() {
-                    show_in_status(&self.client, *took).await;
-                }
-            }
+            Ok(took) => self.reporter.completed(*took).await,
             Err(Failure::Passing(error) | Failure::Final(Exit::Failed(error))) => {
-                self.report(MirrorEvent::Failed { error: error.clone() }).await;
+                self.reporter.failed(error).await;
             }
             Err(Failure::Final(_)) => {}
         }
@@ -169,9 +181,8 @@ impl Mirror<'_> {
     async fn copy(&mut self) -> Result<Duration, Failure> {
         let mut writer = self.open().await?;
         let begun = Clock::System.boot();
-        if self.args.is_listed() {
-            self.report(MirrorEvent::Started { max_age_secs: self.args.max_age.as_secs() }).await;
-        }
+        self.reporter.started(self.args.max_age).await;
+        self.reporter.opened(&self.args.dir, &mut writer).await?;
         self.rounds.begin(&mut writer).await?;
         self.rounds.prefetch(&mut writer).await?;
         let published = self.rounds.finish(writer).await?;
@@ -206,8 +217,11 @@ impl Mirror<'_> {
 
     /// Older servers cannot tell a volume that lost data from one that changed.
     async fn require_level(&self) -> Result<(), Failure> {
-        let listed = inventory(&self.client).await.map_err(failed)?;
-        if listed.is_some_and(|it| it.settings.feature_level >= FeatureLevel::CONVERGENCE) {
+        let level = feature_level(&self.client).await?;
+        if self.args.retention.is_given() {
+            require_generations(level, "the --keep flags").map_err(Failure::Final)?;
+        }
+        if level >= FeatureLevel::CONVERGENCE {
             return Ok(());
         }
         let message = "a mirror needs feature level 3: upgrade the cluster and run `dulse cluster \
@@ -219,6 +233,7 @@ impl Mirror<'_> {
     async fn open(&self) -> Result<BackupWriter, Failure> {
         let (dir, mut is_waiting) = (&self.args.dir, false);
         loop {
+            destination::refuse_unmounted(dir).map_err(Failure::Final)?;
             if (self.has_published || is_waiting) && !BackupDir::is_at(dir) {
                 return Err(Failure::Final(Exit::Failed(format!(
                     "{} holds no backup now: a server has started on it, or it was removed or unmounted",
@@ -248,14 +263,6 @@ impl Mirror<'_> {
             sleep(LOCK_POLL_INTERVAL).await;
         }
     }
-
-    /// A report that is lost makes the mirror look older than it is, which is no reason to stop copying.
-    async fn report(&self, event: MirrorEvent) {
-        let report = MirrorReport { name: self.name.clone(), event };
-        if let Err(error) = report_mirror(&self.client, &report).await {
-            eprintln!("cannot update the mirror's status: {error}");
-        }
-    }
 }
 
 impl From<Exit> for Failure {
@@ -267,7 +274,8 @@ impl From<Exit> for Failure {
     }
 }
 
-fn print_round(Published { manifest, summary, .. }: &Published, took: Duration) {
+fn print_round(published: &Published, took: Duration) {
+    let Published { manifest, summary, .. } = published;
     let mut line = format!(
         "published in {took:.1?}: {} for {} of {}, and a catalog of {}",
         ByteSize(summary.bytes),
@@ -279,6 +287,7 @@ fn print_round(Published { manifest, summary, .. }: &Published, took: Duration) 
         let retained = counted(summary.retained, "volume");
         line += &format!("; --prune would drop {retained} that the cluster no longer has");
     }
+    line.extend(published.retention_note().map(|note| format!("; {note}")));
     // A log that cannot be written must not stop the mirror.
     drop(writeln!(io::stdout(), "{line}"));
 }
@@ -287,7 +296,7 @@ impl ForgetMirrorArgs {
     pub(crate) async fn run(self) -> Result<Outcome, Exit> {
         let report = MirrorReport { name: self.name, event: MirrorEvent::Forgotten };
         report_mirror(&self.admin.connect()?, &report).await.map_err(failed)?;
-        println!("the mirror {} is no longer listed, unless it runs again", report.name);
+        println!("{} is no longer listed, unless it runs again", report.name);
         Ok(Outcome::Done)
     }
 }

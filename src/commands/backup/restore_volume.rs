@@ -1,82 +1,152 @@
-//! `dulse volume restore`, and sending one volume of a backup to a running cluster.
+//! `dulse volume restore`: puts whole volumes or single files of a backup into a running cluster.
 
-use std::path::{Path, PathBuf};
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
-use dulse_backup_rounds::{await_served, descends_from, open_files, require_inventory};
+use dulse_backup_directory::Generation;
+use dulse_backup_rounds::{GenerationArgs, await_served, descends_from, require_inventory};
+use dulse_backup_server::{FidRestore, Restored};
 use dulse_catalog::Catalog;
 use dulse_client::{
     Client,
-    backup::{Manifest, VolumeEntry, assign_volume, upload_volume},
+    backup::{Manifest, VolumeEntry},
     command::Outcome,
 };
-use dulse_process::{Exit, damaged, failed};
+use dulse_process::Exit;
 use dulse_shared::{
-    id::VolumeId,
-    wire::{RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload},
+    id::{Fid, VolumeId},
+    wire::{RestoreTarget, RestoreVolume},
 };
-use tokio::task::spawn_blocking;
 
-use super::verify::open_backup;
-use crate::flags::S3AdminArgs;
+use super::upload::{request_for, send_volume};
+use crate::flags::{DataArgs, parse_fid};
 
-/// Put lost or deleted volumes back from a backup, as they were then.
+/// Put lost or deleted volumes, or single files by their fids, back from a backup, as they were then.
 ///
-/// A volume of which a server still has a replica is left alone.
+/// A volume of which a server still has a replica is left alone. A file keeps its fid, name, type,
+/// metadata and chunks, and its TTL starts again. Its volumes must take writes.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
+    dulse volume restore 3,01637037d6 --from /mnt/backup --at 2026-12-31\n  \
     dulse volume restore 3 --from /mnt/backup\n  \
     dulse volume restore 3 7 --from /mnt/backup --may-lose")]
 pub(crate) struct RestoreVolumeArgs {
-    /// The volumes.
-    #[arg(value_name = "ID", required = true)]
-    volumes: Vec<VolumeId>,
+    /// Volume ids, or fids.
+    #[arg(value_name = "ID", required = true, value_parser = parse_target)]
+    targets: Vec<Target>,
     /// The backup directory.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// Discard replicas on unreachable servers; writes to them since the backup are lost.
+    #[command(flatten)]
+    generation: GenerationArgs,
+    /// Lose writes since the backup: discard a volume's replicas on unreachable servers, and overwrite a
+    /// file that has changed.
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
-    admin: S3AdminArgs,
+    data: DataArgs,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    Volume(VolumeId),
+    File(Fid),
+}
+
+fn parse_target(text: &str) -> Result<Target, String> {
+    if text.contains(',') {
+        return parse_fid(text).map(Target::File);
+    }
+    text.parse::<VolumeId>().map(Target::Volume).map_err(|error| error.to_string())
 }
 
 impl RestoreVolumeArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
-        let (dir, manifest) = open_backup(&self.from)?;
-        let absent =
-            |id| Exit::Failed(format!("the backup {} has no volume {id}", dir.path().display()));
-        let volumes = self.volumes.iter().map(|id| manifest.volume(*id).ok_or_else(|| absent(id)));
-        let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
-        let client = self.admin.cluster.connect()?;
-        check_origin(&client, &*self.admin.catalog()?, &manifest).await?;
-        let mut outcome = Outcome::Done;
+        let generation = self.generation.open(&self.from)?;
+        let mut volumes = Vec::new();
+        let mut fids = Vec::new();
+        for target in &self.targets {
+            match *target {
+                Target::File(fid) => fids.push(fid),
+                Target::Volume(id) => volumes.push(self.entry_of(&generation, id)?),
+            }
+        }
+        let admin = &self.data.admin;
+        let client = admin.cluster.connect()?;
+        check_origin(&client, &*admin.catalog()?, &generation.manifest).await?;
+        // Volumes first, because a file may be in one of them.
+        let mut is_complete = true;
         for volume in volumes {
-            let id = volume.id;
-            let request =
-                RestoreVolume { may_lose: self.may_lose, ..request_for(volume, dir.path())? };
-            match send_volume(&client, volume, dir.path(), &request).await? {
-                RestoreTarget::Present { url } => {
-                    eprintln!(
-                        "volume {id} is not restored: {url} has a replica; see `dulse volume repair {id}`"
-                    );
-                    outcome = Outcome::Partial;
+            is_complete &= self.restore_volume(&client, &generation, volume).await?;
+        }
+        if !fids.is_empty() {
+            is_complete &= self.restore_files(client, generation, &fids).await?;
+        }
+        Ok(if is_complete { Outcome::Done } else { Outcome::Partial })
+    }
+
+    fn entry_of<'a>(
+        &self,
+        generation: &'a Generation,
+        id: VolumeId,
+    ) -> Result<&'a VolumeEntry, Exit> {
+        generation.manifest.volume(id).ok_or_else(|| {
+            Exit::Failed(format!("the backup {} has no volume {id}", self.from.display()))
+        })
+    }
+
+    /// Returns whether the volume was restored.
+    async fn restore_volume(
+        &self,
+        client: &Client,
+        generation: &Generation,
+        volume: &VolumeEntry,
+    ) -> Result<bool, Exit> {
+        let id = volume.id;
+        let request = RestoreVolume { may_lose: self.may_lose, ..request_for(generation, volume)? };
+        let url = match send_volume(client, generation, volume, &request).await? {
+            RestoreTarget::Assigned { url, .. } => url,
+            RestoreTarget::Present { url } => {
+                eprintln!(
+                    "volume {id} is not restored: {url} has a replica; see `dulse volume repair {id}`"
+                );
+                return Ok(false);
+            }
+        };
+        await_served(client, id).await?;
+        println!("volume {id} is restored on {url}");
+        if generation.manifest.failed_volumes.contains(&id) {
+            eprintln!("volume {id} is older than the rest of the backup, or corrupt");
+        }
+        if volume.collection.is_s3() {
+            println!("run `dulse s3 check --quarantine` for objects that changed since the backup");
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the cluster now has all the files as the backup has them.
+    async fn restore_files(
+        &self,
+        client: Client,
+        generation: Arc<Generation>,
+        fids: &[Fid],
+    ) -> Result<bool, Exit> {
+        let files = FidRestore::new(generation, client, self.data.tokens.keys()?, self.may_lose);
+        let mut is_complete = true;
+        for fid in fids {
+            match files.restore(*fid).await {
+                Ok(Restored::Unchanged) => println!("{fid} already has the backup's content"),
+                Ok(Restored::Written { ttl }) if ttl.is_none() => println!("{fid} is restored"),
+                Ok(Restored::Written { ttl }) => {
+                    println!("{fid} is restored, and its TTL of {ttl} starts again");
                 }
-                RestoreTarget::Assigned { url, .. } => {
-                    await_served(&client, id).await?;
-                    println!("volume {id} is restored on {url}");
-                    if manifest.failed_volumes.contains(&id) {
-                        eprintln!("volume {id} is older than the rest of the backup, or corrupt");
-                    }
-                    if volume.collection.is_s3() {
-                        println!(
-                            "run `dulse s3 check --quarantine` for objects that changed since the backup"
-                        );
-                    }
+                Err(cause) => {
+                    eprintln!("{fid} is not restored: {cause}");
+                    is_complete = false;
                 }
             }
         }
-        Ok(outcome)
+        Ok(is_complete)
     }
 }
 
@@ -92,37 +162,8 @@ async fn check_origin(
         return Ok(());
     }
     Err(Exit::Failed(format!(
-        "cannot restore the volume: the backup belongs to another cluster: {origin}, not {own}"
+        "cannot restore: the backup belongs to another cluster: {origin}, not {own}. If this cluster was \
+         restored from an earlier generation, pass that one with --at, or copy later files from `dulse \
+         cluster serve-backup`"
     )))
-}
-
-pub(super) fn request_for(entry: &VolumeEntry, dir: &Path) -> Result<RestoreVolume, Exit> {
-    let superblock = open_files(entry, dir).map_err(damaged)?.superblock;
-    let VolumeEntry { id, collection, placement, disk, files, .. } = entry.clone();
-    let placement = placement.unwrap_or(superblock.placement);
-    let volume = VolumeSpec { id, collection, placement, ttl: superblock.ttl, disk };
-    Ok(RestoreVolume { volume, bytes: files.iter().map(|file| file.bytes).sum(), may_lose: false })
-}
-
-/// Uploads a volume unless a server has it. Damaged files are refused before the cluster changes.
-pub(super) async fn send_volume(
-    client: &Client,
-    volume: &VolumeEntry,
-    dir: &Path,
-    request: &RestoreVolume,
-) -> Result<RestoreTarget, Exit> {
-    let (entry, path) = (volume.clone(), dir.to_owned());
-    let files =
-        spawn_blocking(move || entry.verify(&path)).await.map_err(failed)?.map_err(damaged)?;
-    let target = assign_volume(client, request).await.map_err(failed)?;
-    if let RestoreTarget::Assigned { url, cluster_url, cluster, config } = target.clone() {
-        let upload = VolumeUpload { cluster, config, files };
-        upload_volume(client, &cluster_url, &upload, volume.paths(dir)).await.map_err(|error| {
-            Exit::Failed(format!(
-                "cannot upload volume {} to {url}: {error}; repeat the command to resume",
-                volume.id
-            ))
-        })?;
-    }
-    Ok(target)
 }

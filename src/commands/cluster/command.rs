@@ -17,7 +17,10 @@ use super::{
 };
 use crate::{
     commands::{
-        backup::{BackupArgs, ForgetMirrorArgs, MirrorArgs, RestoreArgs, VerifyArgs},
+        backup::{
+            BackupArgs, ForgetMirrorArgs, GenerationsArgs, MirrorArgs, RestoreArgs, ServeArgs,
+            VerifyArgs,
+        },
         runtime::to_exit,
     },
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
@@ -163,7 +166,9 @@ pub(crate) enum ClusterCommand {
     Backup(BackupArgs),
     Mirror(MirrorArgs),
     ForgetMirror(ForgetMirrorArgs),
+    Generations(GenerationsArgs),
     VerifyBackup(VerifyArgs),
+    ServeBackup(ServeArgs),
     Restore(RestoreArgs),
     /// Recover a cluster that has lost a majority of its masters.
     ///
@@ -262,6 +267,8 @@ impl ClusterCommand {
             Self::Mirror(args) => Ok(args.run().await?),
             Self::ForgetMirror(args) => Ok(args.run().await?),
             Self::VerifyBackup(args) => Ok(args.run().await?),
+            Self::Generations(args) => Ok(args.run()?),
+            Self::ServeBackup(args) => Ok(args.run().await?),
             Self::Restore(args) => Ok(args.run().await?),
             Self::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {
                 let consent = Consent::of(dry_run, yes);

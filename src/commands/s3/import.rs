@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
+use dulse_backup_server::is_key_of_served_backup;
 use dulse_process::Exit;
 use dulse_s3::{
     AccessAdmin, Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys,
@@ -101,6 +102,11 @@ impl ImportArgs {
         let options = self.options();
         options.validate(&source, &self.buckets).map_err(Exit::Usage)?;
         let restores = options.restores();
+        if !restores && self.source_access_key.as_deref().is_some_and(is_key_of_served_backup) {
+            let message = "the source is a served backup, whose settings would replace those of your buckets: \
+                           name one bucket, and pass --to BUCKET (its own name will do), --prefix or --overwrite";
+            return Err(Exit::Usage(message.to_owned()));
+        }
         let data = S3Data::connect_with(&self.data, self.key_file.read()?, Some(&tasks)).await?;
         if let Source::Directory(drive, _) = &source.0 {
             let found = survey(drive, &self.buckets, self.users, |line| eprintln!("{line}")).await;

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use dulse_client::backup::BackupDir;
 use reqwest::Method;
 
 use super::traced_disk::{Image, STRACE_FLAGS, TracedDisk, materialize};
@@ -25,13 +26,13 @@ use crate::{
     strace::can_trace,
 };
 
-/// Runs a round. Returns each state that a kill, a torn write or a power loss could have left.
-fn crash_states(server: &Server, dir: &Path) -> BTreeSet<Image> {
+/// Runs `dulse WORDS DIR`. Returns each state that a kill, a torn write or a power loss could have left.
+pub(super) fn crash_states(server: &Server, words: &str, dir: &Path) -> BTreeSet<Image> {
     let dir = dir.canonicalize().unwrap();
     let (mut disk, trace) = (TracedDisk::of(&dir), tempfile::NamedTempFile::new().unwrap());
     let mut strace = run_by(server, "strace");
     strace.args(STRACE_FLAGS).arg("-o").arg(trace.path()).arg(program());
-    let done = run(strace.args(ROUND.split(' ')).arg("--prune").arg(&dir));
+    let done = run(strace.args(words.split(' ')).arg(&dir));
     assert!(done.status.success(), "{done:?}");
     let mut states = BTreeSet::new();
     for line in fs::read_to_string(trace).unwrap().lines() {
@@ -83,7 +84,7 @@ fn scenario_every_state_of_a_round_restores() {
     let torn = dir.path().join("s3_4.dat");
     fs::write(&torn, [fs::read(&torn).unwrap(), vec![7; 50]].concat()).unwrap();
 
-    let states = crash_states(&server, dir.path());
+    let states = crash_states(&server, &format!("{ROUND} --prune"), dir.path());
     let (backups, mut counts) = ([previous.path(), dir.path()].map(published_files), [0, 0, 0]);
     let without_pruned = |files: &BTreeMap<String, Vec<u8>>| {
         let mut files = files.clone();
@@ -93,6 +94,7 @@ fn scenario_every_state_of_a_round_restores() {
     for (number, state) in states.iter().enumerate() {
         let crashed = materialize(state);
         assert_intact(crashed.path());
+        drop(BackupDir::open(crashed.path()).unwrap());
         let found = published_files(crashed.path());
         let is_pruned = without_pruned(&found) == without_pruned(&backups[0]);
         let which = backups.iter().position(|backup| *backup == found).or(is_pruned.then_some(2));

@@ -2,7 +2,8 @@
 //!
 //! Each fixture holds the object `/photos/cat`, uploaded as `meow` with a public ACL and then made private.
 //! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run. Format 4 has
-//! a collection that was deleted. Format 5 has that change of the ACL in an increment.
+//! a collection that was deleted. Format 5 has that change of the ACL in an increment. Format 6 is that change too, after
+//! a generation with the public ACL and a collection that was then pruned, and one that was forgotten.
 
 use std::{fs, path::Path};
 
@@ -14,6 +15,7 @@ use crate::{
         administer, assert_failure, assert_intact, at, back_up, call_master, copy_of, fails,
         store_cat, succeeds, verify,
     },
+    backup::generations::states,
     harness::Server,
     http::get,
     s3_client::Caller,
@@ -48,8 +50,9 @@ fn a_backup_of_format_1_restores_and_is_continued() {
     // This cluster stands in for the one that the fixture is a backup of.
     let cluster = call_master(&in_place, "/admin/inventory", &json!(null))["cluster"].take();
     edit_manifest(dir.path(), |manifest| manifest["cluster"] = cluster);
-    succeeds(&in_place, "cluster backup", dir.path());
+    succeeds(&in_place, "cluster backup --keep-last=2", dir.path());
     assert_intact(dir.path());
+    assert_eq!(states(dir.path()), "1 incomplete, 2 complete");
     let restored = Server::builder().dir(dir.path()).start();
     assert_eq!(at(&restored, &Caller::of(&in_place)).get("/photos/cat").text(), "meow");
 }
@@ -77,6 +80,17 @@ fn a_backup_of_format_5_restores_once() {
 }
 
 #[test]
+fn a_backup_of_format_6_restores_once_and_has_its_older_generation() {
+    restores_once(6);
+    let dir = fixture(6);
+    assert_eq!(states(dir.path()), "1 complete, 3 complete");
+    let server = Server::builder().start();
+    let restored = succeeds(&server, "cluster restore --at=1", dir.path());
+    assert!(restored.contains("with 2 volumes"), "{restored}");
+    assert_eq!(get(&format!("{}/photos/cat", server.s3_url())).text(), "meow");
+}
+
+#[test]
 fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
     let server = Server::builder().start();
     let root = store_cat(&server, b"meow");
@@ -87,12 +101,14 @@ fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
         manifest["backup"].as_object_mut().unwrap().remove("decisions").unwrap();
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
-    assert!(succeeds(&server, "cluster backup", dir.path()).contains(" 0 of them copied"));
+    let continued = succeeds(&server, "cluster backup --keep-last=3", dir.path());
+    assert!(continued.contains(" 0 of them copied"), "{continued}");
     let dat = fs::File::open(dir.path().join("s3_1.dat")).unwrap();
     let before = dat.metadata().unwrap().len();
     root.put("/photos/dog", "woof".into());
     succeeds(&server, "cluster backup", dir.path());
     assert!(dat.metadata().unwrap().len() > before);
+    assert_eq!(states(dir.path()), "1 complete, 2 complete, 3 complete");
     assert_intact(dir.path());
 }
 
@@ -122,7 +138,7 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
-    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(6));
-    assert_failure(verify(dir.path()), "format 6 is unknown");
-    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 6 is unknown");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(7));
+    assert_failure(verify(dir.path()), "format 7 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 7 is unknown");
 }

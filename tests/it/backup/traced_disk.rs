@@ -29,14 +29,22 @@ pub struct TracedDisk {
 }
 
 impl TracedDisk {
-    /// Starts from a directory that has only files.
     pub fn of(root: &Path) -> Self {
-        let entries = fs::read_dir(root).unwrap().map(|entry| {
-            let path = entry.unwrap().path();
-            let written = fs::read(&path).unwrap();
-            (path, Some(File { synced: written.clone(), written }))
-        });
-        Self { root: root.to_owned(), entries: entries.collect() }
+        let mut disk = Self { root: root.to_owned(), entries: BTreeMap::new() };
+        disk.load(root);
+        disk
+    }
+
+    fn load(&mut self, dir: &Path) {
+        for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                self.load(&path);
+                self.entries.insert(path, None);
+            } else {
+                let written = fs::read(&path).unwrap();
+                self.entries.insert(path, Some(File { synced: written.clone(), written }));
+            }
+        }
     }
 
     /// Applies one line of the trace. A backup's writes are all appends.

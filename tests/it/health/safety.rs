@@ -4,13 +4,16 @@ use serde_json::{Value, json};
 
 use super::{LIMIT, await_healthy, health, machines::Machines, page};
 use crate::{
-    backup::commands::{administer, back_up, call_master, fails, succeeds},
+    backup::{
+        commands::{administer, back_up, call_master, fails, succeeds},
+        destinations::other_file_system,
+    },
     harness::{Server, eventually},
     masters::submit,
     scrubs::damage,
 };
 
-fn await_answer(master: &Server, question: &str, words: &str) -> Value {
+pub fn await_answer(master: &Server, question: &str, words: &str) -> Value {
     eventually(words, LIMIT, || {
         let safety = health(master)["safety"].take();
         safety[question]["text"].as_str().unwrap().contains(words).then_some(safety)
@@ -27,15 +30,25 @@ fn assert_both_show(safety: &Value, page: &str, status: &str) {
 
 #[test]
 fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
+    let Some(elsewhere) = other_file_system() else { return };
     let mut server = Server::builder().start();
     submit(&server.master_url(), "the only copy");
     await_healthy(&server);
     let (status, first_screen) = (administer(&server, "status"), page(&server));
     assert!(status.starts_with("safety    one copy, no backup\nnext "), "{status}");
-    assert!([&status, &first_screen].iter().all(|it| it.contains("dulse cluster backup DIR")));
+    assert!([&status, &first_screen].iter().all(|it| it.contains("cluster backup DIR --name")));
     assert_both_show(&health(&server)["safety"], &first_screen, &status);
 
-    let _backup = back_up(&server);
+    let _beside_the_data = back_up(&server);
+    let safety = await_answer(&server, "backup", "shares a file system with the data");
+    assert_eq!(safety["headline"]["text"], "one copy, no backup");
+    assert!(
+        safety["backup"]["level"] == "warning" && safety["backup_age_secs"].is_u64(),
+        "{safety}"
+    );
+
+    succeeds(&server, "cluster backup", elsewhere.path());
+    let _does_not_displace_it = back_up(&server);
     server.kill9();
     server.restart();
     let safety = await_answer(&server, "headline", "healthy");
@@ -48,7 +61,8 @@ fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_newest_backup_or_mirror_round_counts() {
-    let (server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
+    let Some(dir) = other_file_system() else { return };
+    let server = Server::builder().start();
     submit(&server.master_url(), "the only copy");
     let rows = [["#backup", include_str!("../../fixtures/last-backup-1.json")]];
     call_master(&server, "/leader/catalog/commit", &json!({"expect": [], "rows": rows}));

@@ -14,6 +14,40 @@ const TIME_LIMIT: &str = "15m";
 /// Reads what the page on clusters has stored.
 const READ_BACK: &str = r#"dulse get "$fid" | cmp - hello.txt
     aws s3 cp s3://photos/hello.txt - | cmp - hello.txt"#;
+const ADD_MASTER_KEY: &str = r#"dulse s3 master-key add --key-file /etc/dulse/keys
+    echo 's3-key-file = "/etc/dulse/keys"' >> /etc/dulse/dulse.toml
+    scp -rp /etc/dulse 10.0.0.2:/etc/
+    scp -rp /etc/dulse 10.0.0.3:/etc/"#;
+/// The prefix and the bucket of the page on backups. An encrypted upload fails until the master key is active.
+const STORE_MORE: &str = "aws s3 cp hello.txt s3://photos/2026/plain.txt
+    until aws s3 cp --sse AES256 README.md s3://photos/2026/secret.md; do sleep 1; done
+    aws s3 mb s3://documents
+    aws s3api put-bucket-versioning --bucket documents --versioning-configuration Status=Enabled
+    aws s3 cp hello.txt s3://documents/report
+    aws s3 cp README.md s3://documents/report";
+const MAKE_MISTAKES: &str = r#"aws s3 cp README.md s3://photos/hello.txt
+    aws s3 rm --recursive s3://photos/2026/
+    for version in $(aws s3api list-object-versions --bucket documents --query 'Versions[].VersionId' --output text); do
+        aws s3api delete-object --bucket documents --key report --version-id="$version"
+    done
+    aws s3 rb s3://documents
+    dulse delete "$fid"
+    if dulse get "$fid"; then exit 1; fi"#;
+/// Runs the command that the page has given to cron.
+const NIGHTLY_RUN: &str = "sed -n 's/^0 2 .* root //p' /etc/cron.d/dulse-backup > nightly.sh
+    env -u DULSE_CONFIG sh -e nightly.sh > nightly.log
+    grep generation nightly.log";
+/// Reads what [`STORE_MORE`] has stored, and the download of the fid.
+const READ_MORE_BACK: &str = r#"aws s3 cp s3://photos/2026/plain.txt - | cmp - hello.txt
+    aws s3api get-object --bucket photos --key 2026/secret.md secret.md | jq -en 'input.ServerSideEncryption == "AES256"'
+    cmp secret.md README.md
+    set -- $(aws s3api list-object-versions --bucket documents-restored --query 'Versions[].VersionId' --output text)
+    test $# = 2
+    aws s3api get-object --bucket documents-restored --key report --version-id="$1" newer
+    aws s3api get-object --bucket documents-restored --key report --version-id="$2" older
+    cmp newer README.md
+    cmp older hello.txt
+    cmp recovered.txt hello.txt"#;
 
 /// The blocks that a reader runs, in order.
 #[derive(Default)]
@@ -138,9 +172,27 @@ fn scenario_a_single_server_runs_as_a_service() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_cluster_with_tls_is_restored_and_passes_the_checklist() {
-    Steps::three_servers()
-        .page("backup")
+fn scenario_a_cluster_with_tls_undoes_mistakes_is_restored_and_passes_the_checklist() {
+    let cluster = document("docs/guide/cluster.md");
+    let (configure, start) = cluster.split_once("\n## 4. Start the servers\n").unwrap();
+    let backup = document("docs/guide/backup.md");
+    let (back_up, rest) = backup.split_once("\n## Get data back\n").unwrap();
+    let (get_back, rest) = rest.split_once("\n## What a backup keeps\n").unwrap();
+    Steps::default()
+        .install_on("each server")
+        .text(configure)
+        .script(ADD_MASTER_KEY)
+        .text(start)
+        .script(STORE_MORE)
+        .text(back_up)
+        .script(MAKE_MISTAKES)
+        .script(NIGHTLY_RUN)
+        .text(get_back)
+        .script(READ_BACK)
+        .script(READ_MORE_BACK)
+        .script(NIGHTLY_RUN)
+        .text(rest)
+        .script("cmp rehearsal/2026/secret.md README.md")
         .script(READ_BACK)
         .page("monitoring")
         .page("production")

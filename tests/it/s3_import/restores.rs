@@ -170,7 +170,7 @@ fn scenario_a_served_backup_returns_objects_and_histories_to_its_own_cluster() {
     assert_eq!(live.ok("HEAD /bucket/docs/kms", &[], "").header(KEY_ID).unwrap(), "payroll");
     assert_eq!(live.ok("HEAD /bucket/parts", &[], "").header("content-type").unwrap(), "text/x");
     assert_eq!(live.text("/bucket/docs/undeleted"), "text");
-    assert_eq!(elements(&live.text("/bucket?versions&prefix=docs/null"), "Key").len(), 3);
+    assert_eq!(elements(&live.text("/bucket?prefix=docs%2Fnull&versions"), "Key").len(), 3);
 
     restore(&["--to=copy"], 0, &[" 9 copied", "lifecycle rules are disabled"]);
     restore(&["--to=copy", "--verify"], 0, &[" 0 copied, 9 verified"]);

@@ -1,6 +1,6 @@
 //! The facts that accompany a report, and the request that carries both to a master of any release.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::LazyLock, time::Duration};
 
 use dulse_protocol::{
     heartbeat::{self, HeartbeatReply, HeartbeatRequest, HeartbeatResponse, ServerFacts},
@@ -13,6 +13,7 @@ use dulse_shared::{
         public_tls::PublicTls,
         public_url::HOST_PLACEHOLDER,
     },
+    platform,
     wire::{Code, FeatureLevel, Heartbeat, VolumeReport},
 };
 
@@ -23,6 +24,8 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+static BOOT_ID: LazyLock<Option<String>> = LazyLock::new(platform::boot_id);
 
 /// `heartbeat` lists the volumes that have changed, and `reports` all.
 pub(super) fn facts(
@@ -46,6 +49,7 @@ pub(super) fn facts(
         redundant_volumes: context.redundancy.volumes(),
         is_beside_master: context.is_beside_master,
         file_systems: dirs().map(|dir| dir.device()).collect(),
+        boot_id: BOOT_ID.clone(),
         free_bytes: dirs().map(|dir| dir.free_bytes()).collect(),
         disks: dirs()
             .filter(|dir| dir.failure().is_none())

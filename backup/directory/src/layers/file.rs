@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write},
+    io::{self, BufRead, BufReader, BufWriter, Read, Write},
     ops::Range,
     os::unix::fs::OpenOptionsExt,
     path::Path,
@@ -14,6 +14,7 @@ use serde::Deserialize;
 
 use crate::{
     FileEntry,
+    backup_file::{BackupFile, FileReader},
     digest::{self, BUFFER_BYTES},
 };
 
@@ -47,36 +48,34 @@ pub(super) fn write(
     Ok(written.into())
 }
 
-/// Consecutive lines. Only one may read a file at a time.
+/// Consecutive lines.
 #[derive(Debug)]
 pub(super) struct Lines {
-    reader: BufReader<Arc<File>>,
+    reader: BufReader<FileReader>,
     offset: u64,
     /// What the whole file must match, and the digest of the lines so far.
     verification: Option<(FileEntry, FileDigest)>,
 }
 
 impl Lines {
-    fn at(file: &Arc<File>, offset: u64, buffer_bytes: usize) -> io::Result<Self> {
-        (&**file).seek(SeekFrom::Start(offset))?;
-        let reader = BufReader::with_capacity(buffer_bytes, file.clone());
-        Ok(Self { reader, offset, verification: None })
+    fn at(file: &BackupFile, offset: u64, buffer_bytes: usize) -> Self {
+        let reader = BufReader::with_capacity(buffer_bytes, file.reader(offset));
+        Self { reader, offset, verification: None }
     }
 
     /// All lines. They end with an error unless the file matches its entry.
-    pub(super) fn verifying(path: &Path, entry: FileEntry) -> io::Result<Self> {
-        let lines = Self::at(&Arc::new(File::open(path)?), 0, BUFFER_BYTES)?;
-        Ok(Self { verification: Some((entry, FileDigest::default())), ..lines })
+    pub(super) fn verifying(file: &BackupFile) -> Self {
+        let verification = Some((file.entry(), FileDigest::default()));
+        Self { verification, ..Self::at(file, 0, BUFFER_BYTES) }
     }
 
     /// From shortly before a key to the end of the file.
-    pub(super) fn near(path: &Path, key: &str) -> io::Result<Self> {
-        let file = Arc::new(File::open(path)?);
-        let mut range = 0..file.metadata()?.len();
-        while let Some((middle, found)) = middle_key(&file, &range)? {
+    pub(super) fn near(file: &BackupFile, key: &str) -> io::Result<Self> {
+        let mut range = 0..file.entry().bytes;
+        while let Some((middle, found)) = middle_key(file, &range)? {
             range = if *found <= *key { middle..range.end } else { range.start..middle };
         }
-        Self::at(&file, range.start, 8 << 10)
+        Ok(Self::at(file, range.start, 8 << 10))
     }
 
     fn next_bytes(&mut self) -> io::Result<Vec<u8>> {
@@ -103,8 +102,8 @@ fn invalid(error: serde_json::Error) -> io::Error {
 
 /// The offset and the key of the first line that begins in the second half of a range of whole lines. Its value,
 /// which may be long, is not read.
-fn middle_key(file: &Arc<File>, range: &Range<u64>) -> io::Result<Option<(u64, String)>> {
-    let mut lines = Lines::at(file, range.start.midpoint(range.end), PROBE_BYTES)?;
+fn middle_key(file: &BackupFile, range: &Range<u64>) -> io::Result<Option<(u64, String)>> {
+    let mut lines = Lines::at(file, range.start.midpoint(range.end), PROBE_BYTES);
     lines.next_bytes()?;
     let start = lines.offset;
     if start >= range.end {
@@ -117,7 +116,7 @@ fn middle_key(file: &Arc<File>, range: &Range<u64>) -> io::Result<Option<(u64, S
 
 /// Adds those lines of a range to `found` that have one of the sorted `keys`.
 pub(super) fn find(
-    file: &Arc<File>,
+    file: &BackupFile,
     range: Range<u64>,
     keys: &[&str],
     found: &mut Vec<Line>,
@@ -133,7 +132,7 @@ pub(super) fn find(
         find(file, range.start..middle, before, found)?;
         return find(file, middle..range.end, after, found);
     }
-    let mut lines = Lines::at(file, range.start, bytes.min(BUFFER_BYTES as u64) as usize)?;
+    let mut lines = Lines::at(file, range.start, bytes.min(BUFFER_BYTES as u64) as usize);
     while lines.offset < range.end
         && let Some(line) = lines.next_line()?
     {

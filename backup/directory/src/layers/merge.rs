@@ -1,9 +1,9 @@
 //! The lines of several files as one sequence.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{io, sync::Arc};
 
 use super::file::{Line, Lines};
-use crate::{FileEntry, files::at};
+use crate::{backup_file::BackupFile, files::at};
 
 /// The newest line of each key, in key order.
 #[derive(Debug)]
@@ -13,13 +13,10 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    /// Begins at a key. The paths are oldest first.
-    pub(super) fn open<'a>(
-        paths: impl Iterator<Item = &'a PathBuf>,
-        from: &str,
-    ) -> io::Result<Self> {
-        let open = |path: &PathBuf| {
-            let mut lines = Lines::near(path, from)?;
+    /// Begins at a key. The files are oldest first.
+    pub(super) fn open(files: &[BackupFile], from: &str) -> io::Result<Self> {
+        let open = |file| {
+            let mut lines = Lines::near(file, from)?;
             loop {
                 let line = lines.next_line()?;
                 if line.as_ref().is_none_or(|(key, _)| **key >= *from) {
@@ -27,18 +24,16 @@ impl Merge {
                 }
             }
         };
-        Ok(Self {
-            files: paths.map(|path| open(path).map_err(at(path))).collect::<io::Result<_>>()?,
-        })
+        let files = files.iter().map(|file| open(file).map_err(at(file.path())));
+        Ok(Self { files: files.collect::<io::Result<_>>()? })
     }
 
     /// Reads each file once. Its lines can be trusted only after the last, because a wrong checksum shows at the end.
-    pub(super) fn verifying(files: &[(PathBuf, FileEntry)]) -> io::Result<Self> {
-        let open = |path: &PathBuf, entry| {
-            let mut lines = Lines::verifying(path, entry)?;
-            lines.next_line().map(|line| (lines, line))
-        };
-        let files = files.iter().map(|(path, entry)| open(path, *entry).map_err(at(path)));
+    pub(super) fn verifying(files: &[BackupFile]) -> io::Result<Self> {
+        let files = files.iter().map(|file| {
+            let mut lines = Lines::verifying(file);
+            lines.next_line().map(|line| (lines, line)).map_err(at(file.path()))
+        });
         Ok(Self { files: files.collect::<io::Result<_>>()? })
     }
 

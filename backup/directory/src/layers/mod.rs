@@ -4,6 +4,7 @@
 
 mod file;
 mod merge;
+mod reader;
 mod stack;
 #[cfg(test)]
 mod tests;
@@ -11,5 +12,5 @@ mod tests;
 pub use file::Line;
 pub(crate) use file::OWNER_ONLY;
 pub use merge::CatalogRows;
-pub use stack::{Layers, Rows};
-pub(crate) use stack::{is_layer, read_verified};
+pub use reader::CatalogFiles;
+pub use stack::Layers;

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -11,57 +10,19 @@ use std::{
 use super::{
     file::{self, Line},
     merge::{CatalogRows, Merge},
+    reader::CatalogFiles,
 };
 use crate::{
     BackupDir, FileEntry,
+    backup_file::BackupFile,
     files::{at, remove},
+    names::Rows,
 };
 
 /// A file is merged with the newer ones unless it is more than this many times as large as they are together. So
 /// their number is logarithmic, and so is the number of times that a row is rewritten.
 const SIZE_RATIO: u64 = 2;
 const UNFINISHED: &str = "layer.tmp";
-
-/// Which rows the files have.
-#[derive(Clone, Copy, Debug)]
-pub enum Rows {
-    Catalog,
-    /// The needles that the catalog references. A restore does not need them.
-    References,
-}
-
-impl Rows {
-    fn file_name(self, number: usize) -> String {
-        let stem = match self {
-            Self::Catalog => "catalog",
-            Self::References => "references",
-        };
-        if number == 0 { format!("{stem}.jsonl") } else { format!("{stem}.{number}.jsonl") }
-    }
-
-    fn files_in(self, dir: &Path, entries: &[FileEntry]) -> Vec<(PathBuf, FileEntry)> {
-        entries
-            .iter()
-            .enumerate()
-            .map(|(number, entry)| (dir.join(self.file_name(number)), *entry))
-            .collect()
-    }
-}
-
-pub(crate) fn is_layer(file_name: &str) -> bool {
-    let number = file_name.split('.').nth(1).and_then(|number| number.parse().ok()).unwrap_or(0);
-    [Rows::Catalog, Rows::References].iter().any(|rows| rows.file_name(number) == file_name)
-}
-
-/// Opens the files in a directory, after verifying their checksums.
-pub(crate) fn read_verified(rows: Rows, dir: &Path, entries: &[FileEntry]) -> io::Result<Merge> {
-    merge_verified(&rows.files_in(dir, entries))
-}
-
-fn merge_verified(files: &[(PathBuf, FileEntry)]) -> io::Result<Merge> {
-    files.iter().try_for_each(|(path, entry)| entry.verify(path).map(drop))?;
-    Merge::open(files.iter().map(|(path, _)| path), "")
-}
 
 /// All methods block.
 #[derive(Clone, Debug)]
@@ -81,7 +42,8 @@ impl Layers {
         location: &Path,
         entries: &[FileEntry],
     ) -> io::Result<Self> {
-        let files = rows.files_in(location, entries);
+        let paths = (0..).map(|number| location.join(rows.file_name(number)));
+        let files: Vec<(PathBuf, FileEntry)> = paths.zip(entries.iter().copied()).collect();
         files.iter().try_for_each(|(path, entry)| entry.check_length(path))?;
         Ok(Self { rows, files, dir: dir.clone() })
     }
@@ -94,25 +56,18 @@ impl Layers {
         self.files.iter().map(|(_, entry)| entry.bytes).sum()
     }
 
-    /// Those of the sorted `keys` that have a row. Nothing is verified.
-    pub fn get(&self, mut keys: Vec<&str>) -> io::Result<BTreeMap<String, Arc<str>>> {
-        let mut newest = BTreeMap::new();
-        for (path, entry) in self.files.iter().rev() {
-            let (file, mut lines) = (Arc::new(File::open(path).map_err(at(path))?), Vec::new());
-            file::find(&file, 0..entry.bytes, &keys, &mut lines).map_err(at(path))?;
-            newest.extend(lines);
-            keys.retain(|key| !newest.contains_key(*key));
-        }
-        Ok(newest.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
+    /// The values of those of the sorted `keys` that have a row. Nothing is verified.
+    pub fn get(&self, keys: Vec<&str>) -> io::Result<BTreeMap<String, Arc<str>>> {
+        CatalogFiles::new(open_all(&self.files)?).get(keys)
     }
 
     /// The rows from a key on. Nothing is verified.
     pub fn rows_from(&self, key: &str) -> io::Result<CatalogRows> {
-        Merge::open(self.files.iter().map(|(path, _)| path), key).map(CatalogRows)
+        CatalogFiles::new(open_all(&self.files)?).rows_from(key)
     }
 
     pub fn verified_rows(&self) -> io::Result<CatalogRows> {
-        merge_verified(&self.files).map(CatalogRows)
+        CatalogFiles::new(open_all(&self.files)?).verified_rows()
     }
 
     /// Adds an increment from lines in key order.
@@ -137,7 +92,10 @@ impl Layers {
 
     fn merge_from(&mut self, first: usize) -> io::Result<()> {
         match self.files.get(first..) {
-            Some(files @ [_, _, ..]) => self.replace_from(first, &mut Merge::verifying(files)?),
+            Some(files @ [_, _, ..]) => {
+                let mut merged = Merge::verifying(&open_all(files)?)?;
+                self.replace_from(first, &mut merged)
+            }
             _ => Ok(()),
         }
     }
@@ -160,4 +118,8 @@ impl Layers {
         self.files.push((path, entry));
         Ok(())
     }
+}
+
+fn open_all(files: &[(PathBuf, FileEntry)]) -> io::Result<Vec<BackupFile>> {
+    files.iter().map(|(path, entry)| BackupFile::open(path, *entry)).collect()
 }

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fs, sync::Arc};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use super::{Layers, Rows, is_layer};
-use crate::BackupDir;
+use super::Layers;
+use crate::{BackupDir, names::Rows};
 
 fn empty() -> (tempfile::TempDir, Layers) {
     let temporary = tempfile::tempdir().unwrap();
@@ -53,12 +53,4 @@ fn a_merge_gives_no_new_checksum_to_a_damaged_file() {
     layers.push(&mut line("a")).unwrap();
     fs::write(&layers.files[0].0, "[\"a\",\"2\"]\n").unwrap();
     assert!(layers.push(&mut line("b")).unwrap_err().to_string().contains("checksum mismatch"));
-}
-
-#[test]
-fn an_operators_own_files_are_no_layers() {
-    assert!(["catalog.jsonl", "catalog.12.jsonl", "references.1.jsonl"].into_iter().all(is_layer));
-    assert!(
-        !["catalog.old.jsonl", "catalog.1.jsonl.bak", "catalog_1.dat"].into_iter().any(is_layer)
-    );
 }

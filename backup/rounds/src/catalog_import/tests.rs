@@ -56,8 +56,14 @@ async fn an_import_that_dies_at_any_commit_resumes_and_its_late_commits_conflict
     let file = FileEntry { bytes: text.len() as u64, crc32c: None };
     let export = CatalogEntry { file, rows: 11, references: 0, missing: 0 };
     let manifest = Manifest { catalog: Some(export), ..Manifest::default() };
+    let files = CatalogFiles::open(dir.path(), &[file]).unwrap();
     let run = async |catalog: &dyn Catalog| {
-        let import = CatalogImport { catalog, manifest: &manifest, dir: dir.path() };
+        let import = CatalogImport {
+            catalog,
+            manifest: &manifest,
+            files: Some(&files),
+            disables_lifecycle: false,
+        };
         import.begin().await.unwrap();
         import.complete().await.unwrap();
     };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_protocol::status::{Safety, Space};
+use dulse_protocol::status::{DestinationStatus, Safety, Space};
 use dulse_shared::{
     net::{
         address::is_loopback,
@@ -10,7 +10,6 @@ use dulse_shared::{
     },
     wire::{
         CodingStatus, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status, Warning,
-        mirror::MirrorStatus,
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -62,7 +61,7 @@ pub struct HealthReport {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub event_targets: Vec<EventTargetStatus>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub mirrors: Vec<MirrorStatus>,
+    pub mirrors: Vec<DestinationStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure_coding: Option<CodingStatus>,
     /// What the verdict means. Older masters send neither this nor the tolerance.

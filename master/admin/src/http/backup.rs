@@ -6,7 +6,7 @@
 use axum::{Json, Router, extract::State, routing::post};
 use dulse_master_core::{
     cluster::{Cluster, rollback::unknown_volumes},
-    health::{backups, mirrors},
+    health::{backups, file_systems, mirrors},
     http::{
         cluster::{JsonBody, parsed},
         render::JsonReply,
@@ -17,12 +17,12 @@ use dulse_master_core::{
 use dulse_master_raft::cluster_state::{
     Command, Outcome, Recovery, RestoredVolume, desired::DesiredChange,
 };
-use dulse_protocol::status::BackupReport;
+use dulse_protocol::status::{BackupReport, DestinationReport, FileSystem, SharedFileSystem};
 use dulse_shared::{
     id::VolumeId,
     wire::{
         ClusterIntent, ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem,
-        RestoreTarget, RestoreVolume, RestoredSetting, mirror::MirrorReport, route,
+        RestoreTarget, RestoreVolume, RestoredSetting, route,
     },
 };
 
@@ -31,6 +31,7 @@ use crate::commands::restore::set_aside_unused_replicas;
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
         .route(BackupReport::ROUTE, post(report_backup))
+        .route(FileSystem::ROUTE, post(find_file_system))
         .route(route::INTENT, post(intent))
         .route(route::INVENTORY, post(inventory))
         .route(route::MIRROR, post(report_mirror))
@@ -100,9 +101,18 @@ async fn report_backup(
     backups::record(&http.cluster, parsed(body, "backup report")?).await.map(Json)
 }
 
+async fn find_file_system(
+    State(http): State<HttpState>,
+    body: JsonBody<FileSystem>,
+) -> JsonReply<Option<SharedFileSystem>> {
+    let file_system = parsed(body, "file system")?;
+    http.cluster.log.require_leadership()?;
+    Ok(Json(http.cluster.read(|_, topology| file_systems::shared_with(topology, &file_system))))
+}
+
 async fn report_mirror(
     State(http): State<HttpState>,
-    body: JsonBody<MirrorReport>,
+    body: JsonBody<DestinationReport>,
 ) -> JsonReply<()> {
     mirrors::record(&http.cluster, parsed(body, "mirror report")?).await.map(Json)
 }

@@ -139,8 +139,8 @@ fn add_volume_orders(
 }
 
 fn note_facts(topology: &mut Topology, server: ServerId, facts: ServerFacts) -> Change {
-    let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, .. } = facts;
-    let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs };
+    let ServerFacts { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id, .. } = facts;
+    let details = ServerDetails { free_bytes, trash_bytes, certificate_expires_at_secs, boot_id };
     topology.note_details(server, details);
     let change = topology.note_disks(server, facts.disks);
     change.max(topology.note_file_systems(server, facts.file_systems))
@@ -344,9 +344,9 @@ fn other_cluster(
     let url = &heartbeat.url;
     let loss = if is_empty {
         "; this master has no volumes: if it lost its data directory, run `dulse cluster recover \
-         --from HOST:PORT` listing every running volume server (see docs/reference/backup.md)"
+         --from HOST:PORT` listing every running volume server (see docs/reference/recovery.md)"
     } else {
-        "; for the empty volume server of a recovered `dulse server`, see docs/reference/backup.md"
+        "; for the empty volume server of a recovered `dulse server`, see docs/reference/recovery.md"
     };
     format!(
         "volume server {url} belongs to cluster {theirs}, but this master belongs to cluster \

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use dulse_master_raft::{cluster_state::marks::Marks, finding::Finding};
+use dulse_protocol::status::DestinationStatus;
 use dulse_shared::wire::{
     CodingStatus, EventTargetStatus, FindingCode, MasterReport, Member, S3Status,
-    mirror::MirrorStatus,
 };
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub struct Assessment {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub event_targets: Vec<EventTargetStatus>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub mirrors: Vec<MirrorStatus>,
+    pub mirrors: Vec<DestinationStatus>,
     pub masters: Vec<MasterReport>,
     /// Their addresses.
     #[serde(default)]

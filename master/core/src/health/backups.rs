@@ -3,15 +3,21 @@
 //! The masters cannot see the backup itself, so they do not know whether it still exists.
 
 use dulse_master_raft::cluster_state::Command;
-use dulse_protocol::status::BackupReport;
+use dulse_protocol::status::{BackupReport, DestinationKind};
 use dulse_shared::wire::{Code, Commit, FeatureLevel, Problem};
 use serde::{Deserialize, Serialize};
 
-use super::mirrors;
+use super::{
+    file_systems,
+    mirrors::{self, is_default},
+};
 use crate::cluster::Cluster;
 
-/// The row in the embedded catalog. It is not exported, so a restored cluster begins without a backup.
+/// The row of all runs without a name, in the embedded catalog. It is not exported, so a restored cluster begins
+/// without a backup.
 const KEY: &str = "#backup";
+/// From feature level 6 on, the row of those on the data's file system, which must not displace one that protects.
+const SHARED_KEY: &str = "#backup-beside-data";
 /// A weekly backup has been missed by then.
 const LATE_SECS: u64 = 8 * 24 * 3_600;
 /// The difference between masters' clocks that is tolerated.
@@ -19,8 +25,13 @@ const MAX_SKEW_MS: u64 = 60_000;
 
 #[derive(Serialize, Deserialize)]
 struct Row {
-    /// By the leader's clock.
+    /// By the leader's clock. For damage, when it was reported.
     began_at_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_damaged: bool,
+    /// Whether the run's file system was compared with the servers'. From feature level 6 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_checked: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -42,38 +53,99 @@ pub(super) struct Round {
     pub(super) is_late: bool,
 }
 
+/// The backups that protect nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Unsound {
+    /// The newest one on a file system with a volume server's data.
+    pub(super) on_shared_file_system: Option<Round>,
+    /// Whether a recent run without a name has found its directory damaged, and none has completed since.
+    pub(super) is_unnamed_damaged: bool,
+}
+
 /// Stores a report, on the leader.
 pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Problem> {
+    let BackupReport { round_ms, file_system, is_damaged } = report;
     cluster.log.require_leadership()?;
     let message = "backups are recorded from feature level 5: run `dulse cluster finalize-upgrade`";
     cluster.require_level(FeatureLevel::MARKS, message)?;
-    let row = Row { began_at_ms: cluster.wall_ms().saturating_sub(report.round_ms) };
+    if is_damaged {
+        let message =
+            "damage is recorded from feature level 6: run `dulse cluster finalize-upgrade`";
+        cluster.require_level(FeatureLevel::GENERATIONS, message)?;
+    }
+    let key = if file_systems::is_shared(cluster, file_system.as_ref()) { SHARED_KEY } else { KEY };
+    let is_checked = file_system.is_some() && cluster.feature_level() >= FeatureLevel::GENERATIONS;
+    let row =
+        Row { began_at_ms: cluster.wall_ms().saturating_sub(round_ms), is_damaged, is_checked };
     let value = serde_json::to_string(&row)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    let commit = Commit { rows: vec![(KEY.to_owned(), Some(value.into()))], ..Commit::default() };
+    let commit = Commit { rows: vec![(key.to_owned(), Some(value.into()))], ..Commit::default() };
     cluster.log.propose(Command::ChangeCatalog { commits: vec![commit] }).await?;
     Ok(())
 }
 
-/// Do not call it inside [`Cluster::read`].
-pub(super) fn last(cluster: &Cluster) -> LastBackup {
-    let (row, now_ms) = (cluster.log.catalog_row(KEY), cluster.wall_ms());
+/// The newest backup that protects, and those that do not. Do not call it inside [`Cluster::read`].
+pub(super) fn last(cluster: &Cluster) -> (LastBackup, Unsound) {
+    let now_ms = cluster.wall_ms();
     let round = |began_at_ms: u64, late_secs, is_mirror| {
         let age_secs = now_ms.saturating_sub(began_at_ms) / 1_000;
         // One from the future would look new until the clock has caught up.
         let is_past = began_at_ms <= now_ms.saturating_add(MAX_SKEW_MS);
         is_past.then_some(Round { age_secs, is_mirror, is_late: age_secs > late_secs })
     };
-    let backup = row.map(|row| {
-        let Row { began_at_ms } = serde_json::from_str(&row.value).ok()?;
-        round(began_at_ms, LATE_SECS, false)
-    });
-    let mirrors = mirrors::completed(cluster).map(|it| round(it.since_ms, it.max_age_secs, true));
-    let recorded: Vec<Option<Round>> = mirrors.chain(backup).collect();
-    match recorded.iter().flatten().min_by_key(|round| round.age_secs) {
-        Some(round) => LastBackup::Complete(*round),
-        None if !recorded.is_empty() || cluster.cluster_id().is_err() => LastBackup::Unknown,
+    let mut protecting = Vec::new();
+    let mut shared = Vec::new();
+    let mut is_unnamed_damaged = false;
+    for named in mirrors::restorable(cluster) {
+        let rounds = if named.shares_file_system { &mut shared } else { &mut protecting };
+        rounds.push(round(
+            named.since_ms,
+            named.max_age_secs,
+            named.kind == DestinationKind::Mirror,
+        ));
+    }
+    for key in [SHARED_KEY, KEY] {
+        let Some(stored) = cluster.log.catalog_row(key) else { continue };
+        let row = serde_json::from_str::<Row>(&stored.value).ok();
+        let unnamed = row.as_ref().and_then(|row| round(row.began_at_ms, LATE_SECS, false));
+        // A run from before the upgrade was probably into the directory that is now known to be beside the data.
+        let is_doubtful = row.as_ref().is_some_and(|row| !row.is_checked)
+            && unnamed.zip(newest(&shared)).is_some_and(|(own, it)| it.age_secs <= own.age_secs);
+        if row.is_some_and(|row| row.is_damaged) {
+            // No command removes this record, so its warning ends once the directory seems retired.
+            is_unnamed_damaged |= unnamed.is_none_or(|report| !report.is_late);
+        } else if key == SHARED_KEY || is_doubtful {
+            shared.push(unnamed);
+        } else {
+            protecting.push(unnamed);
+        }
+    }
+    let last = match newest(&protecting) {
+        Some(round) => LastBackup::Complete(round),
+        None if !protecting.is_empty() || cluster.cluster_id().is_err() => LastBackup::Unknown,
         None if cluster.feature_level() < FeatureLevel::MARKS => LastBackup::AwaitsUpgrade,
         None => LastBackup::None,
+    };
+    (last, Unsound { on_shared_file_system: newest(&shared), is_unnamed_damaged })
+}
+
+fn newest(rounds: &[Option<Round>]) -> Option<Round> {
+    rounds.iter().flatten().min_by_key(|round| round.age_secs).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_rows_are_read_and_written_unchanged() {
+        let released = include_str!("../../../../tests/fixtures/last-backup-1.json");
+        let damaged = include_str!("../../../../tests/fixtures/last-backup-2.json");
+        for (text, is_damaged) in [(released, false), (damaged, true)] {
+            let row: Row = serde_json::from_str(text).unwrap();
+            assert_eq!(row.is_damaged, is_damaged);
+            assert_eq!(serde_json::to_string(&row).unwrap(), text.trim());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The mirrors that report to this cluster, and their age.
+//! The mirrors and named backups that report to this cluster, and their age.
 //!
 //! Ages follow from stored times, so that of a dead mirror grows. Its troubles are notices, not findings: a
 //! rolling upgrade must not wait for another site.
@@ -6,48 +6,69 @@
 use std::collections::BTreeMap;
 
 use dulse_master_raft::{cluster_state::Command, finding::Finding};
+use dulse_protocol::status::{DestinationKind, DestinationReport, DestinationStatus};
 use dulse_shared::wire::{
     Code, Commit, FeatureLevel, FindingCode, Problem, bounded_sentence,
     mirror::{MirrorEvent, MirrorReport, MirrorStatus},
 };
 use serde::{Deserialize, Serialize};
 
+use super::file_systems;
 use crate::cluster::Cluster;
 
-/// The row of all mirrors, by name, in the embedded catalog. Like all that begin with `#`, it is neither
+/// The row of all destinations, by name, in the embedded catalog. Like all that begin with `#`, it is neither
 /// exported nor migrated.
 const KEY: &str = "#mirrors";
-/// They share one row.
-const MAX_MIRRORS: usize = 16;
+/// All destinations share one row.
+const MAX_DESTINATIONS: usize = 16;
 
+/// The fields that have a default are written from feature level 6 on.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Mirror {
+pub(super) struct Destination {
     /// When its last complete round began, or else its first one, by the leader's clock.
     pub(super) since_ms: u64,
     has_completed: bool,
     pub(super) max_age_secs: u64,
     error: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) kind: DestinationKind,
+    /// Whether its last complete round was on a file system with a volume server's data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) shares_file_system: bool,
+    /// Whether verification has found damage that no complete round has repaired.
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_damaged: bool,
 }
 
-fn load(cluster: &Cluster) -> BTreeMap<String, Mirror> {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn load(cluster: &Cluster) -> BTreeMap<String, Destination> {
     let row = cluster.log.catalog_row(KEY);
     row.and_then(|row| serde_json::from_str(&row.value).ok()).unwrap_or_default()
 }
 
-/// The mirrors that have completed a round. Do not call it inside [`Cluster::read`].
-pub(super) fn completed(cluster: &Cluster) -> impl Iterator<Item = Mirror> {
-    load(cluster).into_values().filter(|mirror| mirror.has_completed)
+/// The destinations that have a complete backup without known damage. Do not call it inside [`Cluster::read`].
+pub(super) fn restorable(cluster: &Cluster) -> impl Iterator<Item = Destination> {
+    load(cluster).into_values().filter(|it| it.has_completed && !it.is_damaged)
 }
 
 /// Stores a report, on the leader.
-pub async fn record(cluster: &Cluster, report: MirrorReport) -> Result<(), Problem> {
+pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<(), Problem> {
     cluster.log.require_leadership()?;
     let message = "mirrors need feature level 3: run `dulse cluster finalize-upgrade`";
     cluster.require_level(FeatureLevel::CONVERGENCE, message)?;
+    if report.kind == DestinationKind::Backup {
+        let message = "named backups need feature level 6: run `dulse cluster finalize-upgrade`";
+        cluster.require_level(FeatureLevel::GENERATIONS, message)?;
+    }
+    report.is_damaged &= cluster.feature_level() >= FeatureLevel::GENERATIONS;
+    let shares_file_system = file_systems::is_shared(cluster, report.file_system.as_ref());
     let _alone = cluster.decisions.lock().await;
-    let mut mirrors = load(cluster);
-    apply(&mut mirrors, report, cluster.wall_ms())?;
-    let value = serde_json::to_string(&mirrors)
+    let mut destinations = load(cluster);
+    apply(&mut destinations, report, shares_file_system, cluster.wall_ms())?;
+    let value = serde_json::to_string(&destinations)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let commit = Commit { rows: vec![(KEY.to_owned(), Some(value.into()))], ..Commit::default() };
     cluster.log.propose(Command::ChangeCatalog { commits: vec![commit] }).await?;
@@ -55,33 +76,49 @@ pub async fn record(cluster: &Cluster, report: MirrorReport) -> Result<(), Probl
 }
 
 fn apply(
-    mirrors: &mut BTreeMap<String, Mirror>,
-    MirrorReport { name, event }: MirrorReport,
+    destinations: &mut BTreeMap<String, Destination>,
+    DestinationReport { report, kind, is_damaged, .. }: DestinationReport,
+    shares_file_system: bool,
     now_ms: u64,
 ) -> Result<(), Problem> {
+    let MirrorReport { name, event } = report;
     let refused = |message: String| Problem::new(Code::BadRequest, message);
     MirrorReport::parse_name(&name).map_err(refused)?;
-    let is_full = mirrors.len() >= MAX_MIRRORS;
-    match (event, mirrors.get_mut(&name)) {
+    let is_full = destinations.len() >= MAX_DESTINATIONS;
+    match (event, destinations.get_mut(&name)) {
         (MirrorEvent::Started { .. }, None) if is_full => {
             return Err(refused(format!(
-                "the status lists at most {MAX_MIRRORS} mirrors: run `dulse cluster forget-mirror`"
+                "the status lists at most {MAX_DESTINATIONS} mirrors and named backups: run `dulse \
+                 cluster forget-mirror`"
             )));
         }
         (MirrorEvent::Started { max_age_secs }, None) => {
-            mirrors.insert(name, Mirror { since_ms: now_ms, max_age_secs, ..Mirror::default() });
+            let new = Destination { since_ms: now_ms, max_age_secs, kind, ..Default::default() };
+            destinations.insert(name, new);
         }
-        (MirrorEvent::Started { max_age_secs }, Some(mirror)) => mirror.max_age_secs = max_age_secs,
-        (MirrorEvent::Completed { round_ms }, Some(mirror)) => {
-            mirror.since_ms = now_ms.saturating_sub(round_ms);
-            (mirror.has_completed, mirror.error) = (true, None);
+        (MirrorEvent::Started { max_age_secs }, Some(destination)) => {
+            destination.max_age_secs = max_age_secs;
+            destination.kind = kind;
         }
-        (MirrorEvent::Failed { error }, Some(mirror)) => {
-            mirror.error = Some(bounded_sentence(&error))
+        (MirrorEvent::Completed { round_ms }, Some(destination)) => {
+            *destination = Destination {
+                since_ms: now_ms.saturating_sub(round_ms),
+                has_completed: true,
+                error: None,
+                shares_file_system,
+                is_damaged: false,
+                ..*destination
+            };
         }
-        (MirrorEvent::Forgotten, Some(_)) => drop(mirrors.remove(&name)),
+        (MirrorEvent::Failed { error }, Some(destination)) => {
+            destination.error = Some(bounded_sentence(&error));
+            destination.is_damaged |= is_damaged;
+        }
+        (MirrorEvent::Forgotten, Some(_)) => drop(destinations.remove(&name)),
         (MirrorEvent::Forgotten, None) => {
-            return Err(refused(format!("there is no mirror {name}: see `dulse status`")));
+            let message =
+                format!("there is no mirror {name}, nor such a backup: see `dulse status`");
+            return Err(refused(message));
         }
         (MirrorEvent::Completed { .. } | MirrorEvent::Failed { .. }, None) => {}
     }
@@ -89,32 +126,102 @@ fn apply(
 }
 
 /// Do not call it inside [`Cluster::read`].
-pub(super) fn read(cluster: &Cluster) -> Vec<MirrorStatus> {
-    let describe = |(name, Mirror { since_ms, has_completed, max_age_secs, error })| {
-        let age_secs = cluster.wall_ms().saturating_sub(since_ms) / 1000;
-        let state = match error {
-            Some(_) => "failing",
-            None if !has_completed => "copying",
-            None if age_secs > max_age_secs => "late",
-            None => "current",
-        };
-        MirrorStatus { name, state: state.to_owned(), age_secs, max_age_secs, error }
-    };
-    load(cluster).into_iter().map(describe).collect()
+pub(super) fn read(cluster: &Cluster) -> Vec<DestinationStatus> {
+    let now_ms = cluster.wall_ms();
+    load(cluster).into_iter().map(|(name, stored)| describe(name, stored, now_ms)).collect()
 }
 
-pub(super) fn notices(mirror: &MirrorStatus) -> impl Iterator<Item = Finding> {
-    let MirrorStatus { name, age_secs, max_age_secs, error, .. } = mirror;
+fn describe(name: String, destination: Destination, now_ms: u64) -> DestinationStatus {
+    let Destination { since_ms, has_completed, max_age_secs, error, kind, .. } = destination;
+    let age_secs = now_ms.saturating_sub(since_ms) / 1000;
+    let is_late = age_secs > max_age_secs;
+    let state = match error {
+        Some(_) => "failing",
+        // A mirror's first round may take far longer than its `--max-age`. A backup's was probably killed.
+        None if is_late && (has_completed || kind == DestinationKind::Backup) => "late",
+        None if has_completed => "current",
+        None => "copying",
+    };
+    let status = MirrorStatus { name, state: state.to_owned(), age_secs, max_age_secs, error };
+    DestinationStatus { status, kind, shares_file_system: destination.shares_file_system }
+}
+
+pub(super) fn notices(destination: &DestinationStatus) -> impl Iterator<Item = Finding> {
+    let MirrorStatus { name, age_secs, max_age_secs, error, .. } = &destination.status;
+    let noun = destination.kind.noun();
+    let round = if destination.kind == DestinationKind::Backup { "run" } else { "round" };
     let late = (age_secs > max_age_secs).then(|| {
         let sentence = format!(
-            "the mirror {name} has no complete round from the last {age_secs} seconds: see its log, \
+            "the {noun} {name} has no complete {round} from the last {age_secs} seconds: see its log, \
              or run `dulse cluster forget-mirror {name}` if it was retired"
         );
         Finding::new(FindingCode::MirrorLate, sentence)
     });
     let failing = error.as_ref().map(|error| {
-        let sentence = format!("the last round of the mirror {name} failed: {error}");
+        let sentence = format!("the last {round} of the {noun} {name} failed: {error}");
         Finding::new(FindingCode::MirrorFailing, sentence)
     });
     late.into_iter().chain(failing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STARTED: MirrorEvent = MirrorEvent::Started { max_age_secs: 60 };
+    const COMPLETED: MirrorEvent = MirrorEvent::Completed { round_ms: 0 };
+
+    fn report(kind: DestinationKind, event: MirrorEvent, is_damaged: bool) -> DestinationReport {
+        let report = MirrorReport { name: "a".to_owned(), event };
+        DestinationReport { report, kind, file_system: None, is_damaged }
+    }
+
+    #[test]
+    fn a_mirror_without_new_facts_is_stored_in_the_released_format() {
+        let mut all = BTreeMap::new();
+        for event in [STARTED, COMPLETED] {
+            apply(&mut all, report(DestinationKind::Mirror, event, false), false, 5).unwrap();
+        }
+        let expected =
+            r#"{"a":{"since_ms":5,"has_completed":true,"max_age_secs":60,"error":null}}"#;
+        assert_eq!(serde_json::to_string(&all).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_stored_row_of_level_6_is_read() {
+        let row = include_str!("../../../../tests/fixtures/mirrors-2.json");
+        let all: BTreeMap<String, Destination> = serde_json::from_str(row).unwrap();
+        let stored = &all["nightly"];
+        assert!(stored.kind == DestinationKind::Backup && stored.shares_file_system);
+        assert!(stored.is_damaged);
+    }
+
+    #[test]
+    fn only_a_complete_run_ends_damage() {
+        let failed = || MirrorEvent::Failed { error: "why".to_owned() };
+        let mut all = BTreeMap::new();
+        for (event, reports_damage, is_damaged) in [
+            (STARTED, false, false),
+            (failed(), false, false),
+            (failed(), true, true),
+            (STARTED, false, true),
+            (failed(), false, true),
+            (COMPLETED, false, false),
+        ] {
+            let report = report(DestinationKind::Backup, event, reports_damage);
+            apply(&mut all, report, false, 0).unwrap();
+            assert_eq!(all["a"].is_damaged, is_damaged);
+        }
+    }
+
+    #[test]
+    fn a_first_backup_that_never_ends_becomes_late() {
+        let state = |kind, now_ms| {
+            let first = Destination { max_age_secs: 60, kind, ..Destination::default() };
+            describe(String::new(), first, now_ms).status.state
+        };
+        assert_eq!(state(DestinationKind::Backup, 60_000), "copying");
+        assert_eq!(state(DestinationKind::Backup, 61_000), "late");
+        assert_eq!(state(DestinationKind::Mirror, 61_000), "copying");
+    }
 }

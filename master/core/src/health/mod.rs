@@ -9,6 +9,7 @@
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
 //! - `safety`: the result in a few sentences.
+//! - `mirrors`: the named destinations of backups. `file_systems`: whether one shares the data's.
 //! - `absences`: the replicas that no running server has.
 //! - `forecast`: when the cluster will be full. It does not affect the verdict.
 
@@ -19,6 +20,7 @@ pub mod backups;
 mod copies;
 pub(crate) mod disks;
 mod event_targets;
+pub mod file_systems;
 pub(crate) mod forecast;
 mod machines;
 mod masters;

@@ -4,22 +4,20 @@
 //! quorum of masters and a place for uploads. What was not observed is called unknown.
 
 use dulse_master_raft::finding::Verdict;
-use dulse_protocol::status::{Level, Safety, Statement};
+use dulse_protocol::status::{DestinationStatus, Level, Safety, Statement};
 use dulse_shared::{
     net::pages::in_words,
     plural::counted,
-    wire::{FindingCode, MasterRole},
+    wire::{FeatureLevel, FindingCode, MasterRole},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     Assessment, Health, Tolerance,
-    backups::{self, LastBackup, Round},
+    backups::{self, LastBackup, Round, Unsound},
     uploads,
 };
 use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
-
-const NEXT_STEP: &str = "Back up the only copy: run `dulse cluster backup DIR` onto another disk.";
 
 /// What the answers need besides the findings and the tolerance.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -27,7 +25,13 @@ pub(super) struct Protection {
     /// Some volume's replication asks for a single replica, and it is not erasure-coded.
     has_single_copies: bool,
     uploads_outlast_any_machine: bool,
+    /// The newest backup that protects.
     last_backup: LastBackup,
+    #[serde(default)]
+    unsound_backups: Unsound,
+    /// Whether the feature level allows `cluster backup --name`.
+    #[serde(default)]
+    can_name_backups: bool,
 }
 
 impl Protection {
@@ -36,10 +40,13 @@ impl Protection {
         let has_single_copies = cluster.read(|state, topology| {
             state.configs().any(|it| it.log_copies() == 1 && may_hold_data(state, topology, it))
         });
+        let (last_backup, unsound_backups) = backups::last(cluster);
         Self {
             has_single_copies,
             uploads_outlast_any_machine: uploads::outlast_any_machine(cluster),
-            last_backup: backups::last(cluster),
+            last_backup,
+            unsound_backups,
+            can_name_backups: cluster.feature_level() >= FeatureLevel::GENERATIONS,
         }
     }
 }
@@ -47,11 +54,14 @@ impl Protection {
 impl Assessment {
     pub(crate) fn safety(&self) -> Safety {
         let last_backup = self.protection.map_or(LastBackup::Unknown, |it| it.last_backup);
-        let backup_age_secs = match last_backup {
-            LastBackup::Complete(round) => Some(round.age_secs),
+        let unsound = self.protection.map(|it| it.unsound_backups).unwrap_or_default();
+        let protecting = match last_backup {
+            LastBackup::Complete(round) => Some(round),
             _ => None,
         };
-        let is_backed_up = matches!(last_backup, LastBackup::Complete(round) if !round.is_late);
+        let rounds = protecting.into_iter().chain(unsound.on_shared_file_system);
+        let backup_age_secs = rounds.map(|round| round.age_secs).min();
+        let is_backed_up = protecting.is_some_and(|round| !round.is_late);
         let is_unprotected = self.has_single_copies() && !is_backed_up;
         let verdict = self.health.verdict;
         let (level, headline) = match verdict {
@@ -68,12 +78,18 @@ impl Assessment {
         };
         Safety {
             headline: Statement::new(level, headline),
-            next_step: is_unprotected.then(|| NEXT_STEP.to_owned()),
+            next_step: is_unprotected.then(|| self.next_step()),
             data: data(self),
             service: present_outage(&self.health).unwrap_or_else(|| next_outage(self)),
-            backup: backup(last_backup),
+            backup: backup(last_backup, unsound, &self.mirrors),
             backup_age_secs,
         }
+    }
+
+    fn next_step(&self) -> String {
+        let can_name = self.protection.is_some_and(|protection| protection.can_name_backups);
+        let name = if can_name { " --name nightly" } else { "" };
+        format!("Back up the only copy: run `dulse cluster backup DIR{name}` onto another disk.")
     }
 
     fn has_single_copies(&self) -> bool {
@@ -186,12 +202,54 @@ fn machine_with_quorum(assessment: &Assessment) -> Option<&str> {
     hosts.iter().copied().find(|host| voters_on(host) > tolerance.masters)
 }
 
-fn backup(last: LastBackup) -> Statement {
+/// The newest backup, and what its success must not hide.
+fn backup(last: LastBackup, unsound: Unsound, destinations: &[DestinationStatus]) -> Statement {
+    let mut statement = newest_backup(last, unsound.on_shared_file_system);
+    let damage =
+        unsound.is_unnamed_damaged.then(|| "A backup without a name is damaged.".to_owned());
+    for warning in damage.into_iter().chain(troubled_destinations(destinations)) {
+        statement = Statement::new(Level::Warning, format!("{} {warning}", statement.text));
+    }
+    statement
+}
+
+/// Names the first. The notices name all.
+fn troubled_destinations(destinations: &[DestinationStatus]) -> Option<String> {
+    let mut troubled =
+        destinations.iter().filter(|it| matches!(&*it.status.state, "failing" | "late"));
+    let DestinationStatus { status, kind, .. } = troubled.next()?;
+    let others = match troubled.count() {
+        0 => String::new(),
+        count => format!("; see the notices for {count} more"),
+    };
+    Some(format!("The {} {} is {}{others}.", kind.noun(), status.name, status.state))
+}
+
+fn newest_backup(protecting: LastBackup, on_shared_file_system: Option<Round>) -> Statement {
+    let statement = protecting_backup(protecting);
+    let Some(shared) = on_shared_file_system else { return statement };
+    let text = format!("{}, but it shares a file system with the data.", age_of(shared));
+    match protecting {
+        LastBackup::Complete(round) if round.age_secs <= shared.age_secs => statement,
+        LastBackup::Complete(round) => {
+            let text =
+                format!("{text} The last one elsewhere is {} old.", in_words(round.age_secs));
+            Statement::new(statement.level, text)
+        }
+        _ => Statement::new(Level::Warning, text),
+    }
+}
+
+fn age_of(round: Round) -> String {
+    let kind = if round.is_mirror { "mirror round" } else { "backup" };
+    format!("The last {kind} is {} old", in_words(round.age_secs))
+}
+
+fn protecting_backup(last: LastBackup) -> Statement {
     match last {
-        LastBackup::Complete(Round { age_secs, is_mirror, is_late }) => {
-            let kind = if is_mirror { "mirror round" } else { "backup" };
-            let level = if is_late { Level::Warning } else { Level::Info };
-            Statement::new(level, format!("The last {kind} is {} old.", in_words(age_secs)))
+        LastBackup::Complete(round) => {
+            let level = if round.is_late { Level::Warning } else { Level::Info };
+            Statement::new(level, format!("{}.", age_of(round)))
         }
         LastBackup::None => Statement::new(Level::Info, "None is recorded."),
         LastBackup::AwaitsUpgrade => {
@@ -203,7 +261,47 @@ fn backup(last: LastBackup) -> Statement {
 
 #[cfg(test)]
 mod tests {
+    use dulse_protocol::status::DestinationKind;
+    use dulse_shared::wire::mirror::MirrorStatus;
+
     use super::*;
+
+    fn round(age_secs: u64) -> Round {
+        Round { age_secs, is_mirror: false, is_late: age_secs > 30 }
+    }
+
+    #[test]
+    fn a_backup_beside_the_data_warns_unless_a_recent_one_is_elsewhere() {
+        let shared = "The last backup is 9 s old, but it shares a file system with the data.";
+        let elsewhere = |secs| format!("{shared} The last one elsewhere is {secs} s old.");
+        for (last, level, text) in [
+            (LastBackup::None, Level::Warning, shared.to_owned()),
+            (LastBackup::Complete(round(40)), Level::Warning, elsewhere(40)),
+            (LastBackup::Complete(round(20)), Level::Info, elsewhere(20)),
+            (LastBackup::Complete(round(5)), Level::Info, "The last backup is 5 s old.".to_owned()),
+        ] {
+            assert_eq!(newest_backup(last, Some(round(9))), Statement::new(level, text));
+        }
+    }
+
+    #[test]
+    fn a_new_backup_hides_no_trouble_of_another() {
+        let destinations = ["current", "failing", "copying", "late"].map(|state| {
+            let status = MirrorStatus {
+                name: "offsite".to_owned(),
+                state: state.to_owned(),
+                age_secs: 0,
+                max_age_secs: 0,
+                error: None,
+            };
+            DestinationStatus { status, kind: DestinationKind::Backup, shares_file_system: false }
+        });
+        let unsound = Unsound { is_unnamed_damaged: true, ..Unsound::default() };
+        let text = "The last backup is 5 s old. A backup without a name is damaged. The backup \
+                    offsite is failing; see the notices for 1 more.";
+        let statement = backup(LastBackup::Complete(round(5)), unsound, &destinations);
+        assert_eq!(statement, Statement::new(Level::Warning, text));
+    }
 
     #[test]
     fn tolerance_names_the_largest_unit_that_may_fail() {

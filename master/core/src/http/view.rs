@@ -7,14 +7,14 @@ use dulse_master_raft::{
     finding::{Finding, Verdict},
     raft::Leadership,
 };
-use dulse_protocol::status::{Safety, Space};
+use dulse_protocol::status::{DestinationStatus, Safety, Space};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
         CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
-        S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
+        S3Status, VolumeConfig, VolumeReport,
     },
 };
 use serde::Serialize;
@@ -91,7 +91,7 @@ pub struct Information {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub event_targets: Vec<EventTargetStatus>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub mirrors: Vec<MirrorStatus>,
+    pub mirrors: Vec<DestinationStatus>,
     pub erasure_coding: CodingStatus,
     pub tolerance: Tolerance,
     pub disk_usage: DiskUsage,

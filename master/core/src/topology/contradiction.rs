@@ -62,7 +62,7 @@ impl fmt::Display for Contradiction {
                 f,
                 "{url} reports volume {volume} at epoch {}, but the masters have epoch {}, so they \
                  run on an outdated backup: stop them, and continue from one with `dulse cluster \
-                 recover --survivor DIR` (see docs/reference/backup.md)",
+                 recover --survivor DIR` (see docs/reference/recovery.md)",
                 reported.0, agreed.0
             ),
             Disagreement::OtherKind => write!(

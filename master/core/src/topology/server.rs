@@ -55,6 +55,8 @@ pub(crate) struct ServerDetails {
     pub(crate) free_bytes: Vec<u64>,
     pub(crate) trash_bytes: u64,
     pub(crate) certificate_expires_at_secs: Option<u64>,
+    /// The kernel within which the server's device numbers are unique.
+    pub(crate) boot_id: Option<String>,
 }
 
 /// Why this master cannot call a server whose heartbeats arrive.

@@ -153,7 +153,7 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
         None => Step::NeedsOperator(format!(
             "cannot join the cluster: its state remains on only {} of {} masters ({}), and a \
              quorum of {} is required; start the masters that still have their data directories. \
-             If those are permanently lost, use `dulse cluster recover --survivor` (see docs/reference/backup.md)",
+             If those are permanently lost, use `dulse cluster recover --survivor` (see docs/reference/recovery.md)",
             left.len(),
             members.len(),
             left.into_iter().collect::<Vec<_>>().join(", "),

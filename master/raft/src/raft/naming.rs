@@ -81,7 +81,7 @@ impl Naming {
              they belong to a different cluster, correct their --master. If the masters lost \
              their data directories ({} on this master), restore them from a backup and restart; \
              without a backup, run `dulse cluster recover --from {servers}`, listing all volume \
-             servers (see docs/reference/backup.md)",
+             servers (see docs/reference/recovery.md)",
             self.dir.display()
         ))
     }

@@ -131,7 +131,7 @@ impl Survivor {
         state.cluster.catalog = flushed.map_err(failed)?.ok_or_else(|| {
             SurvivorError(format!(
                 "the S3 catalog in {} is damaged: choose another survivor, or recover from the \
-                 volume servers with --from (see docs/reference/backup.md)",
+                 volume servers with --from (see docs/reference/recovery.md)",
                 dir.display()
             ))
         })?;

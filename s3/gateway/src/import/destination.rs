@@ -113,7 +113,7 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
     match is_meant {
         true => Ok(()),
         false => Err(Failure::Refused(format!(
-            "the bucket exists here and belongs to {owner:?}: name that user with --owner to import into it"
+            "the bucket exists here and belongs to {owner:?}: name that user with --owner to import into it, or another bucket with --to"
         ))),
     }
 }

@@ -14,6 +14,7 @@ use dulse_s3_store::{
     },
     remote::description::{Description, Difference},
 };
+use dulse_shared::wire::Code;
 use futures_util::TryStreamExt;
 use http::Method;
 
@@ -71,6 +72,9 @@ pub(super) async fn has_same_bytes(
     let ours = read_plaintext(&job.storage, path, copy, data_key.as_ref(), 0..copy.size).await;
     let ours = match ours {
         Err(Error::Cluster(problem)) if is_absent(&problem) => return Ok(false),
+        Err(Error::Cluster(problem)) if job.options.overwrites && problem.code == Code::Corrupt => {
+            return Ok(false);
+        }
         ours => ours?,
     };
     let mut ours = ours.into_data_stream();
@@ -79,9 +83,12 @@ pub(super) async fn has_same_bytes(
         job.report.counts.lock().read_bytes += expected.len() as u64;
         while !expected.is_empty() {
             if pending.is_empty() {
-                let unreadable = |cause| Failure::Refused(format!("cannot read the copy: {cause}"));
-                let Some(next) = ours.try_next().await.map_err(unreadable)? else {
-                    return Ok(false);
+                let next = match ours.try_next().await {
+                    Ok(Some(next)) => next,
+                    Err(cause) if !job.options.overwrites => {
+                        return Err(Failure::Refused(format!("cannot read the copy: {cause}")));
+                    }
+                    Ok(None) | Err(_) => return Ok(false),
                 };
                 pending = next;
             }

@@ -34,7 +34,7 @@ use super::{
     scheduler::{DAY, GRACE, Simulation, finish},
     world::Actor,
 };
-use crate::workers::{lifecycle, quarantine, rebuild::OnConflict, status};
+use crate::workers::{backup::GcHold, lifecycle, quarantine, rebuild::OnConflict, status};
 
 const UNVERSIONED: u64 = 0;
 const VERSIONED: u64 = 1;
@@ -183,6 +183,27 @@ fn a_download_outlasts_the_grace_period() {
     assert_eq!(finish(to_bytes(download, usize::MAX)).unwrap(), "more than one needle");
     cluster.settle(1, GRACE / 3);
     assert_eq!(cluster.network.list_needles(), []);
+}
+
+#[test]
+fn held_garbage_counts_in_the_backlog_and_is_only_a_notice() {
+    let cluster = Simulation::new(UNVERSIONED);
+    let store = &cluster.storage().store;
+    let measure = || {
+        finish(status::publish(store)).unwrap();
+        let status = finish(status::read(store)).unwrap().status;
+        (status.gc_backlog, Vec::from_iter(status.findings.into_iter().map(|(code, _)| code)))
+    };
+    let hold = finish(GcHold::acquire_as(cluster.network.clone(), 1)).unwrap();
+    cluster.change(A, put("held")).unwrap();
+    cluster.change(A, Operation::Delete).unwrap();
+    cluster.advance(2 * GRACE);
+    assert_eq!(measure(), (1, Vec::new()));
+    cluster.advance(4 * GRACE);
+    assert_eq!(measure(), (1, vec!["S3_GC_PAUSED".to_owned()]));
+    finish(hold.release()).unwrap();
+    cluster.settle(1, GRACE);
+    assert_eq!(measure(), (0, Vec::new()));
 }
 
 #[test]

@@ -73,17 +73,13 @@ pub(super) async fn rescue_garbage(
 
 /// Disables all lifecycle rules, and returns the buckets that had enabled ones.
 pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
-    // Stored configurations are serialized by a gateway, so there is only one spelling.
-    const ENABLED: &str = "<Status>Enabled</Status>";
     let disable = |bucket: &mut Bucket| {
-        if let Some(xml) = bucket.settings.get_mut(lifecycle::SETTING) {
-            *xml = xml.replace(ENABLED, "<Status>Disabled</Status>");
-        }
+        lifecycle::disable_rules(bucket);
         Ok(())
     };
     let (mut walk, mut changed) = (store.walk(Table::Buckets.prefix()), Vec::new());
     while let Some(Stored { key, value, .. }) = walk.next::<Bucket>().await? {
-        if value.settings.get(lifecycle::SETTING).is_some_and(|xml| xml.contains(ENABLED)) {
+        if lifecycle::has_enabled_rules(&value) {
             match buckets::edit(store, keys::name_of(&key), disable).await {
                 Ok(()) => changed.push(keys::name_of(&key).to_owned()),
                 Err(Error::NoSuchBucket) => {}

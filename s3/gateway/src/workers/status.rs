@@ -11,7 +11,7 @@ use dulse_s3_store::{
         store::Store,
     },
 };
-use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
+use dulse_shared::wire::{EventTargetStatus, FeatureLevel, FindingCode, S3Status};
 use serde::{Deserialize, Serialize};
 
 use super::{events, master_keys};
@@ -43,7 +43,7 @@ pub(crate) async fn read(store: &Store) -> Result<Published> {
 
 pub(crate) async fn publish(store: &Store) -> Result<()> {
     let (mut status, began) = (S3Status::default(), store.clock.boot());
-    measure_backlog(store, &mut status).await?;
+    let unheld = measure_backlog(store, &mut status).await?;
     let mut quarantine = store.walk(Table::Quarantine.prefix()).heads_only().page_size(usize::MAX);
     while status.quarantined_needles < MAX_COUNTED
         && let Some((_, size)) = quarantine.next_row().await?
@@ -59,7 +59,7 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
         status.quarantined_needles += needles;
         status.quarantined_bytes += bytes;
     }
-    status.findings = findings(store, &status).await?;
+    status.findings = findings(store, &status, unheld).await?;
     let status = Published { status, event_targets: events::status::measure_all(store).await? };
     if status != read(store).await? {
         let mut txn = store.begin();
@@ -70,8 +70,25 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Entries that a backup or a download holds are not late, so they do not count.
-async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<()> {
+/// Garbage entries that are due.
+#[derive(Clone, Copy, Default)]
+struct Backlog {
+    entries: u64,
+    /// How long the oldest has been due.
+    age_secs: u64,
+}
+
+impl Backlog {
+    fn add(&mut self, age_secs: u64) {
+        self.entries += 1;
+        self.age_secs = self.age_secs.max(age_secs);
+    }
+}
+
+/// Sets the whole backlog, and returns the part that no backup or download holds.
+async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<Backlog> {
+    let mut all = Backlog::default();
+    let mut unheld = Backlog::default();
     let now_ms = store.now().await?.trusted_ms;
     let holds = store.walk(Table::Holds.prefix()).all::<Hold>().await?;
     let due = store.walk(Table::Garbage.prefix()).ending_before(keys::garbage(
@@ -85,23 +102,29 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<()> {
             // The collector reports an invalid entry; here it only counts.
             let entry: Garbage = codec::decode(&key, &row.value).unwrap_or_default();
             let due_ms = entry.retry.map_or(keys::due_ms_of(&key), |retry| retry.first_due_ms);
-            if due_ms <= now_ms && !holds.iter().any(|hold| hold.value.covers(&entry)) {
-                status.gc_backlog += 1;
-                status.gc_backlog_age_secs =
-                    status.gc_backlog_age_secs.max(now_ms.saturating_sub(due_ms) / 1_000);
+            let Some(age_ms) = now_ms.checked_sub(due_ms) else { continue };
+            all.add(age_ms / 1_000);
+            if !holds.iter().any(|hold| hold.value.covers(&entry)) {
+                unheld.add(age_ms / 1_000);
             }
         }
     }
-    Ok(())
+    status.gc_backlog = all.entries;
+    status.gc_backlog_age_secs = all.age_secs;
+    Ok(unheld)
 }
 
 /// These are shown without authentication, so they name no bucket, key or fid.
-async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, String)>> {
+async fn findings(
+    store: &Store,
+    status: &S3Status,
+    unheld: Backlog,
+) -> Result<Vec<(String, String)>> {
     let mut findings = Vec::new();
     let mut add = |code: FindingCode, message: &str| {
         findings.push((code.as_str().to_owned(), message.to_owned()))
     };
-    let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
+    let stalled_secs = STALLED_GRACE_PERIODS * store.gc_grace.as_secs();
     if restore::is_unfinished(&mut store.begin()).await? {
         add(FindingCode::S3RestoreUnfinished, restore::UNFINISHED);
     } else if let Some(marker) = outdated::marker(store.catalog()).await? {
@@ -111,12 +134,23 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
         {
             add(FindingCode::S3CatalogOutdated, outdated::MESSAGE);
         }
-    } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {
+    } else if unheld.age_secs > stalled_secs {
+        let Backlog { entries, age_secs } = unheld;
         let message = format!(
-            "S3 garbage collection has a backlog of {gc_backlog} entries, the oldest due for \
-             {gc_backlog_age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
+            "S3 garbage collection has a backlog of {entries} entries, the oldest due for \
+             {age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
         );
         add(FindingCode::S3GcBacklog, &message);
+    } else if status.gc_backlog_age_secs > stalled_secs
+        // An older master would take the unknown notice for a risk.
+        && store.catalog().feature_level().await? >= FeatureLevel::GENERATIONS
+    {
+        let message = format!(
+            "a backup, mirror or download holds S3 garbage that has been due for {} s, so its space is \
+             not freed: wait for it to end, or stop it",
+            status.gc_backlog_age_secs
+        );
+        add(FindingCode::S3GcPaused, &message);
     }
     let now = store.now().await?;
     let gap_ms = now.latest_ms() - now.earliest_ms();

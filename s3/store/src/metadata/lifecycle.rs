@@ -16,6 +16,8 @@ use super::{
 use crate::error::{Error, Result};
 
 pub const SETTING: &str = "LifecycleConfiguration";
+/// Stored configurations are serialized by a gateway, so there is only one spelling.
+const ENABLED: &str = "<Status>Enabled</Status>";
 
 /// An enabled rule.
 #[derive(Debug, Default)]
@@ -41,6 +43,18 @@ pub fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
         root.children.iter().filter(is_enabled).map(Rule::parse).collect()
     });
     parsed.map_err(|cause| Error::Corrupt(format!("invalid lifecycle configuration: {cause}")))
+}
+
+/// Whether any rule is enabled, even one that cannot be read.
+pub fn has_enabled_rules(bucket: &Bucket) -> bool {
+    bucket.settings.get(SETTING).is_some_and(|xml| xml.contains(ENABLED))
+}
+
+/// Disables every rule, and keeps it for the owner to review.
+pub fn disable_rules(bucket: &mut Bucket) {
+    if let Some(xml) = bucket.settings.get_mut(SETTING) {
+        *xml = xml.replace(ENABLED, "<Status>Disabled</Status>");
+    }
 }
 
 /// Parsed rules by their XML, because every response about an object shows its expiration.

@@ -5,7 +5,7 @@
 # This script is the first process of a PID namespace, so whatever a block starts ends with it.
 #
 # A block runs on 10.0.0.1, unless its first line is "# On ADDRESS", "# On each server" or "# On an outside machine".
-# It sees the variables of the earlier blocks on its machine, as in one terminal.
+# It sees the variables and functions of the earlier blocks on its machine, as in one terminal.
 set -euo pipefail
 [ $$ = 1 ] || { echo "run this in new PID, mount and network namespaces" >&2; exit 1; }
 program=$1 clone=$2
@@ -73,7 +73,7 @@ run_block() {
   enter "$1" bash -euc '
     source "$MACHINE/variables"
     eval "$1"
-    { export -p; declare -p HOME $(compgen -v | grep "^[a-z]"); } >"$MACHINE/variables"
+    { export -p; declare -p HOME $(compgen -v | grep "^[a-z]"); declare -f; } >"$MACHINE/variables"
   ' block "$2"
 }
 

@@ -10,10 +10,12 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::disk::parent;
+
 use crate::{
     disk::{
-        Disk, NoFile, OpenMode, Stub, VolumeFile, VolumeName, read_exact_at, read_small_file,
-        staged_path,
+        Disk, NoFile, OpenMode, RealDisk, Stub, VolumeFile, VolumeName, read_exact_at,
+        read_small_file, staged_path,
     },
     engine::log::{end_of_data, load_rows},
     format::{
@@ -69,6 +71,26 @@ impl Files {
         Ok(files)
     }
 
+    /// A `.dat` and an `.idx` that are already open, such as a backup's. `dat_path` is for errors.
+    #[doc(hidden)]
+    pub fn read_only(
+        dat_path: &Path,
+        name: &VolumeName,
+        [dat, idx]: [Arc<dyn VolumeFile>; 2],
+        width: OffsetWidth,
+    ) -> Result<Self, OpenError> {
+        Ok(Self {
+            name: name.clone(),
+            disk: Arc::new(RealDisk),
+            superblock: read_superblock(&*dat, dat_path)?,
+            dat_len: dat.len().map_err(OpenError::at(dat_path))?,
+            dat,
+            idx,
+            width,
+            dir: parent(dat_path).to_owned(),
+        })
+    }
+
     /// Opens the files that were received from another server and are not installed yet.
     pub(in crate::engine) fn staged(
         disk: &Arc<dyn Disk>,
@@ -96,11 +118,7 @@ impl Files {
             Err(error) if reads && error.kind() == io::ErrorKind::NotFound => Arc::new(NoFile),
             idx => idx.map_err(OpenError::at(&idx_path))?,
         };
-        let mut superblock = [0; SUPERBLOCK_LEN];
-        read_exact_at(&*dat, &mut superblock, 0).map_err(OpenError::at(&dat_path))?;
-        let superblock = Superblock::parse(&superblock)
-            .map_err(|error| format!("{error}; the file was not modified"))
-            .map_err(OpenError::at(&dat_path))?;
+        let superblock = read_superblock(&*dat, &dat_path)?;
         let dat_len = dat.len().map_err(OpenError::at(&dat_path))?;
         if let Some(other) =
             dat.stub().map(|stub| stub.descriptor().volume).filter(|id| *id != name.id)
@@ -200,6 +218,14 @@ impl Files {
         })?;
         Ok((rows_end == idx_len).then_some(extent))
     }
+}
+
+fn read_superblock(dat: &dyn VolumeFile, path: &Path) -> Result<Superblock, OpenError> {
+    let mut superblock = [0; SUPERBLOCK_LEN];
+    read_exact_at(dat, &mut superblock, 0).map_err(OpenError::at(path))?;
+    Superblock::parse(&superblock)
+        .map_err(|error| format!("{error}; the file was not modified"))
+        .map_err(OpenError::at(path))
 }
 
 /// The range from an index's lowest offset to the end of its last record.

@@ -1,0 +1,255 @@
+//! One generation of a backup, open for reading.
+//!
+//! Opening takes no lock and changes nothing. It opens all of the generation's files at once, so that a run may
+//! replace or expire them meanwhile.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{
+    backup_file::{BackupFile, OpenFile},
+    damage::Damage,
+    entry::{FileEntry, VolumeEntry},
+    files::at,
+    history::RetiredFile,
+    layers::CatalogFiles,
+    manifest::{Annex, Decisions, Manifest},
+    names::{Rows, SERVER_IDENTITY, SIDECAR, older_manifest},
+    older_files::is_pending,
+    published::{Published, read_manifest_file},
+    retention::{GenerationInfo, GenerationState},
+    selection::At,
+};
+
+/// `ENFILE` and `EMFILE`, on Linux and macOS.
+const TOO_MANY_OPEN_FILES: [i32; 2] = [23, 24];
+
+/// An open file, or why it could not be opened.
+pub(crate) type Opened = Result<Arc<OpenFile>, Arc<io::Error>>;
+
+/// A state of the cluster that a run has published. Its methods block.
+#[derive(Debug)]
+pub struct Generation {
+    pub number: u64,
+    pub state: GenerationState,
+    pub manifest: Manifest,
+    pub decisions: Decisions,
+    /// How many other generations the directory has.
+    pub others: usize,
+    annex: Annex,
+    dir: PathBuf,
+    is_latest: bool,
+    files: BTreeMap<String, Opened>,
+}
+
+/// Whether a server was ever started on a backup directory, and so may have changed its volumes.
+pub fn is_served(dir: &Path) -> bool {
+    dir.join(SERVER_IDENTITY).exists()
+}
+
+impl Generation {
+    /// Opens a generation, by default the latest. A file that is missing is reported when it is needed.
+    pub fn open(dir: &Path, at: Option<At>) -> io::Result<Self> {
+        Published::with(dir, |published| {
+            let history = &published.history;
+            // A note that cannot be read must not keep data from being read.
+            let damage = Damage::load(dir).unwrap_or_default().applied_to(published);
+            let generations = history.with_damaged(&damage.generations);
+            let info = at.unwrap_or(At::Number(history.latest())).select(dir, &generations)?;
+            let mut generation = Self::without_files(dir, published, info)?;
+            let locator = Locator::new(dir, published);
+            for (name, _) in generation.manifest.stored_files(&generation.annex) {
+                let opened = locator.open(&name, info.number)?.map(Arc::new);
+                generation.insert_file(name, opened);
+            }
+            Ok(generation)
+        })
+    }
+
+    pub(crate) fn without_files(
+        dir: &Path,
+        published: &Published,
+        info: GenerationInfo,
+    ) -> io::Result<Self> {
+        let is_latest = info.number == published.history.latest();
+        let (manifest, annex) = if is_latest {
+            (published.manifest.clone(), published.annex.clone())
+        } else {
+            read_older_manifest(dir, info)?
+        };
+        Ok(Self {
+            number: info.number,
+            state: info.state,
+            manifest,
+            decisions: annex.decisions.clone().unwrap_or_default(),
+            others: published.history.older().len(),
+            annex,
+            dir: dir.to_owned(),
+            is_latest,
+            files: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn insert_file(&mut self, name: String, file: Opened) {
+        self.files.insert(name, file);
+    }
+
+    /// The generation as the directory lists it.
+    pub fn info(&self) -> GenerationInfo {
+        GenerationInfo {
+            number: self.number,
+            started_ms: self.manifest.started_ms,
+            state: self.state,
+        }
+    }
+
+    /// The backup directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The name and fingerprint of each version of a master key that its S3 data is encrypted with.
+    pub fn master_keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.annex.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
+    }
+
+    /// A volume's `.dat`, `.idx` and `.vif`. Only their lengths are checked.
+    pub fn volume_files(&self, volume: &VolumeEntry) -> io::Result<[BackupFile; 3]> {
+        let [dat, idx, vif] = volume.file_names();
+        let open = |name: &str, entry| self.volume_file(volume, name, entry);
+        Ok([
+            open(&dat, volume.files[0])?,
+            open(&idx, volume.files[1])?,
+            open(&vif, volume.files[2])?,
+        ])
+    }
+
+    pub(crate) fn volume_file(
+        &self,
+        volume: &VolumeEntry,
+        name: &str,
+        entry: FileEntry,
+    ) -> io::Result<BackupFile> {
+        let [dat, ..] = volume.paths(&self.dir);
+        // Runs append only to volumes that have a cursor. Any other growth is a server's.
+        let may_have_grown = !self.is_latest
+            || (self.annex.cursors.contains_key(&volume.id)
+                && !dat.with_extension(SIDECAR).try_exists()?);
+        let file = self.file(name)?;
+        if may_have_grown {
+            BackupFile::prefix(file, entry)
+        } else {
+            BackupFile::whole(file, entry)
+        }
+    }
+
+    /// The catalog, after verifying its checksums. None in a backup of volumes only.
+    pub fn catalog(&self) -> io::Result<Option<CatalogFiles>> {
+        let files = self.unverified_catalog()?;
+        files.as_ref().map(CatalogFiles::verify).transpose()?;
+        Ok(files)
+    }
+
+    /// The catalog, of which only the lengths are checked.
+    pub fn unverified_catalog(&self) -> io::Result<Option<CatalogFiles>> {
+        if self.manifest.catalog.is_none() {
+            return Ok(None);
+        }
+        let layers = self.manifest.catalog_layers(&self.annex).into_iter().enumerate();
+        let files = layers.map(|(number, entry)| {
+            BackupFile::whole(self.file(&Rows::Catalog.file_name(number))?, entry)
+        });
+        Ok(Some(CatalogFiles::new(files.collect::<io::Result<_>>()?)))
+    }
+
+    pub(crate) fn file(&self, name: &str) -> io::Result<Arc<OpenFile>> {
+        match self.files.get(name) {
+            Some(opened) => clone_opened(opened),
+            None => Err(io::Error::other(format!("generation {} has no file {name}", self.number))),
+        }
+    }
+}
+
+pub(crate) fn clone_opened(opened: &Opened) -> io::Result<Arc<OpenFile>> {
+    opened.clone().map_err(|error| io::Error::new(error.kind(), error))
+}
+
+pub(crate) fn read_older_manifest(
+    dir: &Path,
+    info: GenerationInfo,
+) -> io::Result<(Manifest, Annex)> {
+    let path = older_manifest(dir, info.number);
+    let (manifest, annex) = read_manifest_file(&path, dir)?;
+    if manifest.started_ms != info.started_ms {
+        return Err(at(&path)(io::Error::other("the file belongs to another backup")));
+    }
+    Ok((manifest, annex))
+}
+
+/// Finds a generation's files, also while a run moves them.
+pub(crate) struct Locator<'a> {
+    dir: &'a Path,
+    published: &'a Published,
+    retired: BTreeMap<&'a str, Vec<&'a RetiredFile>>,
+}
+
+impl<'a> Locator<'a> {
+    pub(crate) fn new(dir: &'a Path, published: &'a Published) -> Self {
+        let mut retired = BTreeMap::<_, Vec<_>>::new();
+        for file in &published.history.retired {
+            retired.entry(&*file.name).or_default().push(file);
+        }
+        Self { dir, published, retired }
+    }
+
+    /// None if the generation's file of this name is the latest generation's too.
+    pub(crate) fn retired(&self, name: &str, generation: u64) -> Option<&'a RetiredFile> {
+        self.retired.get(name)?.iter().copied().find(|file| file.is_used_by(generation))
+    }
+
+    /// The outer error is the process's, and the inner one the file's.
+    pub(crate) fn open(
+        &self,
+        name: &str,
+        generation: u64,
+    ) -> io::Result<Result<OpenFile, Arc<io::Error>>> {
+        let top = self.dir.join(name);
+        let (before_move, path) = match (self.retired(name, generation), &self.published.staging) {
+            (None, None) => (None, top),
+            (None, Some(staging)) => {
+                let staged = staging.join(name);
+                match try_open(&staged)? {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => (None, top),
+                    opened => (Some(opened), top),
+                }
+            }
+            (Some(retired), Some(staging))
+                if retired.last + 1 == self.published.history.latest() =>
+            {
+                // The top level has the retiring file, or none, for as long as its replacement is staged.
+                let opened = try_open(&top)?.ok();
+                let is_retiring = is_pending(staging, name)?;
+                (opened.filter(|_| is_retiring).map(Ok), retired.path(self.dir))
+            }
+            (Some(retired), _) => (None, retired.path(self.dir)),
+        };
+        before_move.map_or_else(|| try_open(&path), Ok)
+    }
+}
+
+fn try_open(path: &Path) -> io::Result<Result<OpenFile, Arc<io::Error>>> {
+    match OpenFile::open(path) {
+        Err(error) if error.raw_os_error().is_some_and(|it| TOO_MANY_OPEN_FILES.contains(&it)) => {
+            Err(io::Error::other(format!(
+                "cannot open {}: {error}; reading a backup takes three descriptors for each copy of a \
+                 volume, so raise the hard limit of open files (ulimit -Hn)",
+                path.display()
+            )))
+        }
+        opened => Ok(opened.map_err(|error| Arc::new(at(path)(error)))),
+    }
+}

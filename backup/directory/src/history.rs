@@ -1,0 +1,149 @@
+//! The generations of a directory, and which of them use each file. Format 6 stores this in `backup.json`.
+//!
+//! A file's id is its name and the generation that created it. Every generation uses the file from then on, until a
+//! run replaces or prunes it. The file then *retires*, and stays while a generation in that range is listed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    names::retired_dir,
+    retention::{GenerationInfo, GenerationState, Retention},
+};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) retention: Retention,
+    /// Oldest first. The last one is at the top level.
+    pub(crate) generations: Vec<GenerationInfo>,
+    /// The generation that created each of the latest generation's files.
+    pub(crate) created: BTreeMap<String, u64>,
+    pub(crate) retired: Vec<RetiredFile>,
+}
+
+/// A file that only the generations `first` to `last` use.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct RetiredFile {
+    pub(crate) name: String,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+impl RetiredFile {
+    pub(crate) fn dir(&self, backup: &Path) -> PathBuf {
+        retired_dir(backup, self.first, self.last)
+    }
+
+    pub(crate) fn path(&self, backup: &Path) -> PathBuf {
+        self.dir(backup).join(&self.name)
+    }
+
+    pub(crate) fn is_used_by(&self, generation: u64) -> bool {
+        (self.first..=self.last).contains(&generation)
+    }
+}
+
+impl History {
+    /// The history of a directory that keeps one generation, with the names of its files.
+    pub(crate) fn of_single(
+        generation: GenerationInfo,
+        files: impl Iterator<Item = String>,
+    ) -> Self {
+        let created = files.map(|name| (name, generation.number)).collect();
+        Self { generations: vec![generation], created, ..Self::default() }
+    }
+
+    /// The number of the generation at the top level. 0 before the first run.
+    pub(crate) fn latest(&self) -> u64 {
+        self.generations.last().map_or(0, |generation| generation.number)
+    }
+
+    /// All generations but the latest.
+    pub(crate) fn older(&self) -> &[GenerationInfo] {
+        self.generations.split_last().map_or(&[], |(_, older)| older)
+    }
+
+    /// The retired files that the latest generation has replaced or pruned.
+    pub(crate) fn newly_retired(&self) -> impl Iterator<Item = &RetiredFile> {
+        self.retired.iter().filter(|file| file.last + 1 == self.latest())
+    }
+
+    /// Adds a generation, and returns the numbers of those that it expires. `files` has the names of its files,
+    /// each with whether the run has written it anew.
+    pub(crate) fn add(
+        &mut self,
+        started_ms: u64,
+        state: GenerationState,
+        files: impl Iterator<Item = (String, bool)>,
+        damaged: &BTreeSet<u64>,
+    ) -> Vec<u64> {
+        let last = self.latest();
+        let number = last + 1;
+        let mut previous = std::mem::take(&mut self.created);
+        for (name, is_new) in files {
+            let kept = if is_new { None } else { previous.remove(&name) };
+            self.created.insert(name, kept.unwrap_or(number));
+        }
+        let replaced = previous.into_iter().map(|(name, first)| RetiredFile { name, first, last });
+        self.retired.extend(replaced);
+        self.generations.push(GenerationInfo { number, started_ms, state });
+        let expired = self.retention.expired(&self.with_damaged(damaged));
+        self.remove(&expired);
+        expired
+    }
+
+    /// Removes generations, and the retired files that only they used.
+    pub(crate) fn remove(&mut self, numbers: &[u64]) {
+        self.generations.retain(|generation| !numbers.contains(&generation.number));
+        let listed: BTreeSet<u64> = self.generations.iter().map(|it| it.number).collect();
+        self.retired.retain(|file| {
+            listed.range(file.first..).next().is_some_and(|number| *number <= file.last)
+        });
+    }
+
+    /// Removes files from the latest generation, which must be the only one.
+    pub(crate) fn drop_from_latest(&mut self, names: &[String], leaves_it_incomplete: bool) {
+        self.created.retain(|name, _| !names.contains(name));
+        if let Some(latest) = self.generations.last_mut().filter(|_| leaves_it_incomplete) {
+            latest.state = GenerationState::Incomplete;
+        }
+    }
+
+    /// The generations, of which these are damaged. That state is not stored, because a later verification
+    /// may find the files intact again.
+    pub(crate) fn with_damaged(&self, damaged: &BTreeSet<u64>) -> Vec<GenerationInfo> {
+        let mut generations = self.generations.clone();
+        for generation in generations.iter_mut().filter(|it| damaged.contains(&it.number)) {
+            generation.state = GenerationState::Damaged;
+        }
+        generations
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn publish(history: &mut History, files: &[(&str, bool)]) -> Vec<(String, u64, u64)> {
+        let files = files.iter().map(|(name, is_new)| (name.to_string(), *is_new));
+        history.add(0, GenerationState::Complete, files, &BTreeSet::new());
+        history.retired.iter().map(|file| (file.name.clone(), file.first, file.last)).collect()
+    }
+
+    #[test]
+    fn a_replaced_or_pruned_file_stays_until_its_last_generation_expires() {
+        let retention = Retention { keep_last: 2, ..Retention::default() };
+        let history = &mut History { retention, ..History::default() };
+        assert_eq!(publish(history, &[("a", true), ("b", true)]), []);
+        assert_eq!(publish(history, &[("a", false), ("b", false)]), []);
+        assert_eq!(publish(history, &[("a", true)]), [("a".into(), 1, 2), ("b".into(), 1, 2)]);
+        assert_eq!(history.newly_retired().count(), 2);
+        assert_eq!(publish(history, &[("a", true), ("b", true)]), [("a".into(), 3, 3)]);
+        assert_eq!(publish(history, &[("a", false), ("b", false)]), []);
+        assert_eq!(history.created, BTreeMap::from([("a".into(), 4), ("b".into(), 4)]));
+    }
+}

@@ -1,0 +1,61 @@
+//! Reads a base and its increments as one sorted map.
+
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+
+use super::{
+    file,
+    merge::{CatalogRows, Merge},
+};
+use crate::{FileEntry, backup_file::BackupFile, files::at, names::Rows};
+
+/// The open files of a catalog, oldest first. All methods block, and may run on several threads at once.
+#[derive(Clone, Debug)]
+pub struct CatalogFiles(Vec<BackupFile>);
+
+impl CatalogFiles {
+    pub(crate) fn new(files: Vec<BackupFile>) -> Self {
+        Self(files)
+    }
+
+    /// Opens a base and its increments in a directory. Only their lengths are checked.
+    pub fn open(dir: &Path, entries: &[FileEntry]) -> io::Result<Self> {
+        let files = entries.iter().enumerate().map(|(number, entry)| {
+            BackupFile::open(&dir.join(Rows::Catalog.file_name(number)), *entry)
+        });
+        files.collect::<io::Result<_>>().map(Self)
+    }
+
+    /// The base and its increments.
+    pub fn files(&self) -> &[BackupFile] {
+        &self.0
+    }
+
+    /// Reads the files, and checks their checksums.
+    pub fn verify(&self) -> io::Result<()> {
+        self.0.iter().try_for_each(|file| file.verify().map(drop))
+    }
+
+    /// The values of those of the sorted `keys` that have a row. Nothing is verified.
+    pub fn get(&self, mut keys: Vec<&str>) -> io::Result<BTreeMap<String, Arc<str>>> {
+        let mut newest = BTreeMap::new();
+        for layer in self.0.iter().rev() {
+            let mut lines = Vec::new();
+            file::find(layer, 0..layer.entry().bytes, &keys, &mut lines)
+                .map_err(at(layer.path()))?;
+            newest.extend(lines);
+            keys.retain(|key| !newest.contains_key(*key));
+        }
+        Ok(newest.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
+    }
+
+    /// The rows from a key on. Nothing is verified.
+    pub fn rows_from(&self, key: &str) -> io::Result<CatalogRows> {
+        Merge::open(&self.0, key).map(CatalogRows)
+    }
+
+    /// All rows, after verifying the checksums.
+    pub fn verified_rows(&self) -> io::Result<CatalogRows> {
+        self.verify()?;
+        self.rows_from("")
+    }
+}

@@ -1,0 +1,92 @@
+//! Lists a directory's generations, and forgets some of them.
+
+use std::{collections::BTreeMap, fs, io, path::Path};
+
+use serde::Serialize;
+
+use super::{
+    BackupDir,
+    damage::Damage,
+    older_files::{delete_unused, mark_forgotten},
+    preparation::refuse_replaced_manifest,
+    published::Published,
+    retention::{GenerationInfo, Retention},
+    selection::At,
+};
+
+/// The generations of a directory. `dulse cluster generations --json` prints it.
+#[derive(Debug, Serialize)]
+pub struct Listing {
+    /// None if the directory keeps one generation.
+    pub retention: Option<Retention>,
+    /// Oldest first.
+    pub generations: Vec<ListedGeneration>,
+    /// The size of all files that the latest generation does not use.
+    pub older_bytes: u64,
+}
+
+#[derive(Debug, Serialize)]
+pub struct ListedGeneration {
+    #[serde(flatten)]
+    pub info: GenerationInfo,
+    /// The size of the files that no other generation uses.
+    pub exclusive_bytes: u64,
+}
+
+impl Listing {
+    /// Takes no lock, and changes nothing.
+    pub fn read(dir: &Path) -> io::Result<Self> {
+        Published::with(dir, |published| Self::of(dir, published))
+    }
+
+    fn of(dir: &Path, published: &Published) -> io::Result<Self> {
+        let history = &published.history;
+        let damage = Damage::load(dir)?.applied_to(published);
+        let mut exclusive = BTreeMap::<u64, u64>::new();
+        let mut older_bytes = 0;
+        for file in &history.retired {
+            let bytes = fs::metadata(file.path(dir)).map_or(0, |found| found.len());
+            older_bytes += bytes;
+            let mut users = history.older().iter().filter(|it| file.is_used_by(it.number));
+            if let (Some(only), None) = (users.next(), users.next()) {
+                *exclusive.entry(only.number).or_default() += bytes;
+            }
+        }
+        let previous = history.older().last().map_or(0, |generation| generation.number);
+        for (name, entry) in published.manifest.stored_files(&published.annex) {
+            if history.created.get(&name).is_some_and(|created| *created > previous) {
+                *exclusive.entry(history.latest()).or_default() += entry.bytes;
+            }
+        }
+        let listed = |info: &GenerationInfo| ListedGeneration {
+            info: *info,
+            exclusive_bytes: exclusive.get(&info.number).copied().unwrap_or(0),
+        };
+        Ok(Self {
+            retention: published.annex.history.as_ref().map(|history| history.retention),
+            generations: history.with_damaged(&damage.generations).iter().map(listed).collect(),
+            older_bytes,
+        })
+    }
+}
+
+/// Deletes older generations, or none if one of the numbers is wrong. It needs no free space.
+pub fn forget_generations(path: &Path, numbers: &[u64]) -> io::Result<()> {
+    refuse_replaced_manifest(path)?;
+    let _lock = BackupDir::open(path)?;
+    let Published { mut history, mut forgotten, .. } = Published::read(path)?;
+    // Repeating an interrupted command finishes it.
+    let new: Vec<u64> = numbers.iter().copied().filter(|it| !forgotten.contains(it)).collect();
+    for number in &new {
+        At::Number(*number).select(path, &history.generations)?;
+        if *number == history.latest() {
+            return Err(io::Error::other(format!(
+                "generation {number} is the latest, which cannot be forgotten: nothing was deleted"
+            )));
+        }
+    }
+    new.iter().try_for_each(|number| mark_forgotten(path, *number))?;
+    history.remove(&new);
+    forgotten.extend(new);
+    delete_unused(path, &history, &forgotten)
+}

@@ -1,0 +1,115 @@
+//! Changes to `backup.generations/`, which has the files of all generations but the latest. The caller holds the
+//! directory's lock.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::disk::{self, replace_file};
+
+use super::{
+    files::{at, remove},
+    history::History,
+    names::{GENERATIONS, REMOVAL, forgotten_marker, is_generation_entry, older_manifest},
+    published::Published,
+};
+
+/// Does all that takes space before a run publishes `next`: saves the previous generation's manifest, and creates
+/// the directories for its files.
+pub(crate) fn prepare(dir: &Path, previous: &Published, next: &History) -> io::Result<()> {
+    let number = previous.history.latest();
+    if next.older().last().is_none_or(|generation| generation.number != number) {
+        // Older generations may still use files that this run replaces.
+        return create_retired_dirs(dir, next);
+    }
+    let path = older_manifest(dir, number);
+    let text = previous.manifest.encode(&previous.annex.for_older_generation())?;
+    disk::create_dir(&dir.join(GENERATIONS)).map_err(at(dir))?;
+    replace_file(&path, text.as_bytes()).map_err(at(&path))?;
+    create_retired_dirs(dir, next)
+}
+
+fn create_retired_dirs(dir: &Path, history: &History) -> io::Result<()> {
+    retired_dirs(dir, history).iter().try_for_each(|path| disk::create_dir(path).map_err(at(path)))
+}
+
+fn retired_dirs(dir: &Path, history: &History) -> BTreeSet<PathBuf> {
+    history.newly_retired().map(|file| file.dir(dir)).collect()
+}
+
+/// Whether a published run has yet to replace or remove the top level's file of this name.
+pub(crate) fn is_pending(staging: &Path, name: &str) -> io::Result<bool> {
+    let staged = staging.join(name);
+    Ok(staged.try_exists()? || staged.with_added_extension(REMOVAL).try_exists()?)
+}
+
+/// Moves the files that a published run replaces out of the top level. It can be repeated after a crash.
+pub(crate) fn retire(dir: &Path, staging: &Path, history: &History) -> io::Result<()> {
+    // A copy of the backup may have left out the empty directories.
+    create_retired_dirs(dir, history)?;
+    for file in history.newly_retired() {
+        let from = dir.join(&file.name);
+        let to = file.path(dir);
+        if is_pending(staging, &file.name)? && from.try_exists()? && !to.try_exists()? {
+            fs::rename(&from, to).map_err(at(&from))?;
+        }
+    }
+    retired_dirs(dir, history).iter().try_for_each(|path| disk::fsync_dir(path))?;
+    disk::fsync_dir(dir)
+}
+
+/// Marks an older generation as forgotten. A rename needs no free space, unlike a new `backup.json`.
+pub(crate) fn mark_forgotten(dir: &Path, generation: u64) -> io::Result<()> {
+    let marker = forgotten_marker(dir, generation);
+    disk::create_dir(disk::parent(&marker))?;
+    match fs::rename(older_manifest(dir, generation), &marker) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            fs::File::create(&marker).map(drop)
+        }
+        renamed => renamed,
+    }
+    .map_err(at(&marker))?;
+    disk::fsync_dir(disk::parent(&marker))
+}
+
+/// Deletes what no listed generation uses. No published run may be left to promote.
+pub(crate) fn delete_unused(dir: &Path, history: &History, forgotten: &[u64]) -> io::Result<()> {
+    let generations = dir.join(GENERATIONS);
+    let entries = match fs::read_dir(&generations) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
+    };
+    let mut used: BTreeSet<PathBuf> = history.retired.iter().map(|file| file.dir(dir)).collect();
+    used.extend(history.older().iter().map(|generation| older_manifest(dir, generation.number)));
+    used.extend(forgotten.iter().map(|generation| forgotten_marker(dir, *generation)));
+    for entry in entries.map_err(at(&generations))? {
+        let is_ours = entry.file_name().to_str().is_some_and(is_generation_entry);
+        if is_ours && !used.contains(&entry.path()) {
+            remove(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a directory has files of generations that only a manifest with a history can list. An interrupted first
+/// run with a history leaves no more than the manifest of generation 1 and an empty directory.
+pub(crate) fn has_older_generations(dir: &Path) -> io::Result<bool> {
+    let entries = match fs::read_dir(dir.join(GENERATIONS)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let is_older = match entry.file_name().to_str() {
+            Some("1.json" | "1.json.tmp") | None => false,
+            Some("1-1") => fs::read_dir(entry.path())?.next().is_some(),
+            Some(name) => is_generation_entry(name),
+        };
+        if is_older {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,74 @@
+//! Opens a directory for a run, and clears away what an interrupted run has left.
+
+use std::{fs, io, path::Path};
+
+use dulse_shared::disk;
+
+use super::{
+    BackupDir,
+    files::remove,
+    names::{CATALOG, GENERATIONS, MANIFEST, MANIFEST_COPY, STAGING, VERSION_GUARD, is_layer},
+    older_files::{delete_unused, has_older_generations},
+    published::Published,
+    volume_set::PART,
+};
+
+/// Returns the directory with its previous backup. Refuses one that contains unrelated files.
+pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Published>)> {
+    let refused = |why: &str| {
+        let message =
+            format!("{why}: specify a new directory, or one with a backup of this cluster");
+        Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
+    };
+    disk::create_dir(path)?;
+    refuse_replaced_manifest(path)?;
+    let dir = BackupDir::open(path)?;
+    if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
+        return refused("a server keeps its volumes there");
+    }
+    let previous = match Published::read(path) {
+        Ok(previous) if previous.manifest.cluster == cluster => Some(previous),
+        Ok(_) => return refused("it has a backup of another cluster"),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),
+        Err(_) if has_other_files(path)? => return refused("it has other files"),
+        Err(_) => None,
+    };
+    if let Some(previous) = &previous {
+        delete_unused(path, &previous.history, &previous.forgotten)?;
+    }
+    disk::create_dir(&dir.staging())?;
+    let layers = layers_in(&dir.staging())?.into_iter().map(|name| dir.staging().join(name));
+    for interrupted in layers.chain([path.join(PART), dir.staging().join(PART)]) {
+        remove(&interrupted)?;
+    }
+    Ok((dir, previous))
+}
+
+/// Refuses a manifest from before the directory had generations, or an older generation's in the place of the
+/// latest. A run would truncate and delete what the real one names.
+pub(crate) fn refuse_replaced_manifest(path: &Path) -> io::Result<()> {
+    let lacks_history = Published::read(path).is_ok_and(|it| it.annex.history.is_none());
+    if lacks_history && (path.join(MANIFEST_COPY).exists() || has_older_generations(path)?) {
+        let message = format!(
+            "{MANIFEST} lists no generations, but the directory has some: copy {MANIFEST_COPY} over it, \
+             or to give them up, delete that file and {GENERATIONS}"
+        );
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
+    }
+    Ok(())
+}
+
+pub(crate) fn layers_in(dir: &Path) -> io::Result<Vec<String>> {
+    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(files
+        .iter()
+        .filter_map(|file| file.file_name().into_string().ok())
+        .filter(|name| is_layer(name))
+        .collect())
+}
+
+fn has_other_files(dir: &Path) -> io::Result<bool> {
+    let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    Ok(files.iter().any(|file| file.file_name() != "lost+found" && file.file_name() != STAGING))
+}

@@ -1,0 +1,157 @@
+//! Reads what a directory has published, without changing it.
+//!
+//! A run publishes by renaming a manifest into its staging directory. That manifest counts from then on, although
+//! some of its files may not have moved up yet.
+
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::id::VolumeId;
+
+use super::{
+    files::at,
+    history::History,
+    manifest::{Annex, Manifest},
+    names::{
+        CATALOG, MANIFEST, MANIFEST_COPY, PRUNING, STAGED_MANIFEST_WITH_HISTORY, STAGING,
+        forgotten_marker,
+    },
+};
+
+/// A volume takes about a kilobyte.
+const MAX_MANIFEST_BYTES: u64 = 1 << 30;
+/// How often a reader starts over because a run has published meanwhile.
+const MAX_ATTEMPTS: usize = 20;
+
+#[derive(Debug)]
+pub(crate) struct Published {
+    pub(crate) manifest: Manifest,
+    pub(crate) annex: Annex,
+    /// Without the forgotten generations. A directory that keeps one generation has only number 1.
+    pub(crate) history: History,
+    pub(crate) forgotten: Vec<u64>,
+    /// The directory with the files that have not moved up yet, if there is one.
+    pub(crate) staging: Option<PathBuf>,
+}
+
+impl Published {
+    /// `NotFound` if no run has finished.
+    pub(crate) fn read(dir: &Path) -> io::Result<Self> {
+        for staging in [dir.join(STAGING), dir.join(PRUNING)] {
+            if let Some((_, manifest, annex)) = read_staged(&staging, dir)? {
+                return Self::new(dir, manifest, annex, Some(staging));
+            }
+        }
+        let (manifest, annex) = read_manifest(dir)?;
+        Self::new(dir, manifest, annex, None)
+    }
+
+    fn new(
+        dir: &Path,
+        manifest: Manifest,
+        annex: Annex,
+        staging: Option<PathBuf>,
+    ) -> io::Result<Self> {
+        let mut history = annex.history.clone().unwrap_or_else(|| manifest.single_history(&annex));
+        let mut forgotten = Vec::new();
+        for generation in history.older() {
+            let marker = forgotten_marker(dir, generation.number);
+            if marker.try_exists().map_err(at(&marker))? {
+                forgotten.push(generation.number);
+            }
+        }
+        history.remove(&forgotten);
+        Ok(Self { manifest, annex, history, forgotten, staging })
+    }
+
+    /// The generation that created the latest generation's copy of a volume.
+    pub(crate) fn generation_of_copy(&self, id: VolumeId) -> Option<u64> {
+        let [dat, ..] = self.manifest.volume(id)?.file_names();
+        self.history.created.get(&dat).copied()
+    }
+
+    /// The volumes of the latest generation of which an older one has an earlier copy.
+    pub(crate) fn volumes_with_retired_copy(&self) -> Vec<VolumeId> {
+        let retired: BTreeSet<&str> = self.history.retired.iter().map(|file| &*file.name).collect();
+        let volumes = self.manifest.volumes.iter();
+        volumes.filter(|it| retired.contains(&*it.file_names()[0])).map(|it| it.id).collect()
+    }
+
+    /// Runs `read` on one published state. If a run publishes or moves files meanwhile, `read` starts over, so a
+    /// reader needs no lock.
+    pub(crate) fn with<T>(dir: &Path, read: impl Fn(&Self) -> io::Result<T>) -> io::Result<T> {
+        let mut before = Self::read(dir)?;
+        for _ in 0..MAX_ATTEMPTS {
+            let result = read(&before);
+            let after = Self::read(dir)?;
+            let is_unchanged = after.manifest == before.manifest
+                && after.history == before.history
+                && after.staging == before.staging;
+            if is_unchanged {
+                return result;
+            }
+            before = after;
+        }
+        Err(at(dir)(io::Error::other(
+            "the backup changed each time that its files were opened: stop its mirror, and try again",
+        )))
+    }
+}
+
+/// The manifest that has published a staging directory of the backup `dir`, with its file name.
+pub(crate) fn read_staged(
+    staging: &Path,
+    dir: &Path,
+) -> io::Result<Option<(&'static str, Manifest, Annex)>> {
+    for name in [STAGED_MANIFEST_WITH_HISTORY, MANIFEST] {
+        match read_manifest_file(&staging.join(name), dir) {
+            Ok((manifest, annex)) => return Ok(Some((name, manifest, annex))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(None)
+}
+
+/// The manifest at the top level.
+pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
+    read_top_manifest(dir).map_err(|error| {
+        if read_manifest_file(&dir.join(MANIFEST_COPY), dir).is_err() {
+            return error;
+        }
+        let cause = if error.kind() == io::ErrorKind::NotFound {
+            format!("{} is missing", dir.join(MANIFEST).display())
+        } else {
+            error.to_string()
+        };
+        io::Error::new(
+            error.kind(),
+            format!("{cause}; copy {MANIFEST_COPY} over it, which is intact"),
+        )
+    })
+}
+
+fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
+    let path = dir.join(MANIFEST);
+    if !path.try_exists()? {
+        let mut message =
+            format!("{} holds no finished backup: {MANIFEST} is missing", dir.display());
+        if dir.join(CATALOG).exists() {
+            message += " (copy it from the original; without it, a server can start on a copy of the volume \
+                            files alone, and `dulse s3 rebuild` recovers the objects)";
+        }
+        return Err(io::Error::new(io::ErrorKind::NotFound, message));
+    }
+    read_manifest_file(&path, dir)
+}
+
+pub(crate) fn read_manifest_file(path: &Path, dir: &Path) -> io::Result<(Manifest, Annex)> {
+    let mut text = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
+    read.and_then(|_| Manifest::decode(&text, dir)).map_err(at(path))
+}

@@ -1,0 +1,188 @@
+//! Decides which generations a run expires. Order is by number, so a wrong clock cannot reorder them.
+
+use std::{collections::BTreeSet, fmt};
+
+use chrono::{DateTime, Datelike, NaiveDate, Utc};
+use serde::{Deserialize, Serialize};
+
+/// An incomplete run expires nothing until this many generations have followed each other, so that a failing
+/// mirror cannot add them without limit.
+const MAX_INCOMPLETE: u32 = 100;
+
+/// How many generations a directory keeps. One that any rule selects stays, and so does the latest.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Retention {
+    pub keep_last: u32,
+    /// The last generation of this many days, in UTC. Only days with a backup count.
+    pub keep_daily: u32,
+    pub keep_monthly: u32,
+}
+
+/// A generation as `backup.json` lists it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GenerationInfo {
+    /// Counts the directory's runs from 1, and is never reused.
+    pub number: u64,
+    /// When its run started, in milliseconds since 1970.
+    pub started_ms: u64,
+    pub state: GenerationState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GenerationState {
+    Complete,
+    /// The run could not copy everything that the cluster had.
+    Incomplete,
+    /// A file of the generation was found missing or corrupt.
+    Damaged,
+}
+
+impl fmt::Display for GenerationState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Complete => "complete",
+            Self::Incomplete => "incomplete",
+            Self::Damaged => "damaged",
+        })
+    }
+}
+
+fn time_of(wall_ms: u64) -> DateTime<Utc> {
+    i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default()
+}
+
+/// A time in RFC 3339, to the second, as `--at` takes it.
+pub fn time_text(wall_ms: u64) -> String {
+    time_of(wall_ms).to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+}
+
+impl GenerationInfo {
+    /// The start of its run.
+    pub(crate) fn started(&self) -> DateTime<Utc> {
+        time_of(self.started_ms)
+    }
+
+    fn is_complete(&self) -> bool {
+        self.state == GenerationState::Complete
+    }
+}
+
+impl Retention {
+    /// The generations that expire when the last of `generations` is published.
+    ///
+    /// Complete generations compete only with each other. An incomplete one expires when it would have expired had
+    /// it been complete: it may be the only one with some files.
+    pub(crate) fn expired(self, generations: &[GenerationInfo]) -> Vec<u64> {
+        let Some((latest, older)) = generations.split_last() else { return Vec::new() };
+        let mut kept = BTreeSet::new();
+        let complete = generations.iter().filter(|it| it.is_complete());
+        let mut among_all = self;
+        if latest.is_complete() {
+            kept.extend(self.select(complete));
+        } else {
+            kept.extend(complete.map(|it| it.number));
+            among_all.keep_last = self.keep_last.max(MAX_INCOMPLETE);
+        }
+        kept.extend(among_all.select(generations.iter()));
+        older.iter().map(|it| it.number).filter(|number| !kept.contains(number)).collect()
+    }
+
+    fn select<'a>(
+        self,
+        oldest_first: impl DoubleEndedIterator<Item = &'a GenerationInfo>,
+    ) -> Vec<u64> {
+        let mut days = BTreeSet::new();
+        let mut months = BTreeSet::new();
+        let mut selected = Vec::new();
+        for (newer, generation) in oldest_first.rev().enumerate() {
+            let day: NaiveDate = generation.started().date_naive();
+            let is_last = newer < self.keep_last as usize;
+            let is_daily = days.len() < self.keep_daily as usize && days.insert(day);
+            let is_monthly = months.len() < self.keep_monthly as usize
+                && months.insert((day.year(), day.month()));
+            if is_last || is_daily || is_monthly {
+                selected.push(generation.number);
+            }
+        }
+        selected
+    }
+}
+
+/// The flags that give this retention.
+impl fmt::Display for Retention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rules =
+            [("last", self.keep_last), ("daily", self.keep_daily), ("monthly", self.keep_monthly)];
+        let given = rules.iter().filter(|(_, count)| *count > 0);
+        let flags: Vec<String> =
+            given.map(|(rule, count)| format!("--keep-{rule} {count}")).collect();
+        f.write_str(&flags.join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GenerationState::*, *};
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    /// Publishes a run at each hour since 1970, and returns the hours of the generations that are left.
+    fn hours_left(
+        retention: Retention,
+        runs: impl IntoIterator<Item = (u64, GenerationState)>,
+    ) -> Vec<u64> {
+        let mut generations = Vec::new();
+        for (number, (hour, state)) in (1..).zip(runs) {
+            generations.push(GenerationInfo { number, started_ms: hour * HOUR_MS, state });
+            let expired = retention.expired(&generations);
+            generations.retain(|it| !expired.contains(&it.number));
+        }
+        generations.iter().map(|it| it.started_ms / HOUR_MS).collect()
+    }
+
+    fn complete(hours: impl IntoIterator<Item = u64>) -> Vec<(u64, GenerationState)> {
+        hours.into_iter().map(|hour| (hour, Complete)).collect()
+    }
+
+    fn keep(keep_last: u32, keep_daily: u32, keep_monthly: u32) -> Retention {
+        Retention { keep_last, keep_daily, keep_monthly }
+    }
+
+    #[test]
+    fn each_rule_keeps_the_last_run_of_its_periods() {
+        let twice_daily = || complete((0..130).map(|run| run * 12));
+        let days = |days: &[u64]| days.iter().map(|day| day * 24 + 12).collect::<Vec<_>>();
+        assert_eq!(hours_left(keep(2, 0, 0), twice_daily()), [64 * 24, 64 * 24 + 12]);
+        assert_eq!(hours_left(keep(0, 3, 0), twice_daily()), days(&[62, 63, 64]));
+        assert_eq!(hours_left(keep(0, 2, 3), twice_daily()), days(&[30, 58, 63, 64]));
+    }
+
+    #[test]
+    fn many_runs_on_one_day_and_a_long_pause_push_out_no_earlier_day() {
+        let runs = complete([2, 26].into_iter().chain(24_000..24_020));
+        assert_eq!(hours_left(keep(2, 3, 0), runs), [2, 26, 24_018, 24_019]);
+    }
+
+    #[test]
+    fn the_order_of_runs_counts_and_not_that_of_a_wrong_clock() {
+        assert_eq!(hours_left(keep(0, 2, 0), complete([9_000_000, 24, 48, 0])), [48, 0]);
+    }
+
+    #[test]
+    fn incomplete_runs_expire_nothing_and_displace_no_complete_one() {
+        let mut runs = complete([1, 2]);
+        runs.extend((3..9).map(|hour| (hour, Incomplete)));
+        assert_eq!(hours_left(keep(2, 0, 0), runs.clone()), (1..9).collect::<Vec<_>>());
+        runs.push((9, Complete));
+        assert_eq!(hours_left(keep(2, 0, 0), runs), [2, 8, 9]);
+    }
+
+    #[test]
+    fn a_mirror_that_keeps_failing_keeps_its_complete_generations_and_a_bounded_number_of_others() {
+        let mut runs = complete([0]);
+        runs.extend((1..=300).map(|hour| (hour, Incomplete)));
+        let expected: Vec<u64> = [0].into_iter().chain(201..=300).collect();
+        assert_eq!(hours_left(keep(1, 0, 0), runs), expected);
+    }
+}

@@ -1,0 +1,94 @@
+//! The value of `--at`, which selects a generation.
+
+use std::{io, path::Path, str::FromStr};
+
+use chrono::{DateTime, NaiveDate};
+
+use super::retention::GenerationInfo;
+
+/// Which generation of a directory is meant.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum At {
+    Number(u64),
+    /// The last generation that started no later than this second since 1970.
+    Time(i64),
+}
+
+impl FromStr for At {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let end_of_day = || NaiveDate::from_str(text).ok()?.and_hms_opt(23, 59, 59);
+        if let Ok(number) = text.parse() {
+            Ok(Self::Number(number))
+        } else if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+            Ok(Self::Time(time.timestamp()))
+        } else if let Some(time) = end_of_day() {
+            Ok(Self::Time(time.and_utc().timestamp()))
+        } else {
+            Err("expected a generation's number, a date such as 2026-12-31, or a time such as \
+                 2026-12-31T18:00:00Z")
+        }
+    }
+}
+
+impl At {
+    /// Selects one of the generations of the backup `dir`.
+    pub(crate) fn select(
+        self,
+        dir: &Path,
+        generations: &[GenerationInfo],
+    ) -> io::Result<GenerationInfo> {
+        let found = generations.iter().rfind(|generation| match self {
+            Self::Number(number) => generation.number == number,
+            Self::Time(secs) => generation.started().timestamp() <= secs,
+        });
+        found.copied().ok_or_else(|| {
+            let wanted = match self {
+                Self::Number(number) => format!("generation {number}"),
+                Self::Time(_) => "generation that old".to_owned(),
+            };
+            let dir = dir.display();
+            io::Error::other(format!(
+                "{dir} has no {wanted}: see `dulse cluster generations {dir}`"
+            ))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{GenerationState, time_text};
+
+    #[test]
+    fn a_number_a_date_or_a_time_selects_a_generation() {
+        let starts = ["2026-12-30T02:00:00.9Z", "2026-12-31T02:00:00Z", "2026-12-31T23:00:00Z"];
+        let generations: Vec<GenerationInfo> = (4..)
+            .zip(starts)
+            .map(|(number, time)| GenerationInfo {
+                number,
+                started_ms: DateTime::parse_from_rfc3339(time).unwrap().timestamp_millis() as u64,
+                state: GenerationState::Complete,
+            })
+            .collect();
+        let select = |text: &str| {
+            let at = text.parse::<At>().unwrap();
+            at.select(Path::new("dir"), &generations).ok().map(|generation| generation.number)
+        };
+        assert_eq!(["5", "3", "7"].map(select), [Some(5), None, None]);
+        assert_eq!(
+            ["2026-12-29", "2026-12-30", "2026-12-31"].map(select),
+            [None, Some(4), Some(6)]
+        );
+        assert_eq!(select("2026-12-31T23:30:00+01:00"), Some(5));
+        assert_eq!(
+            select(&time_text(generations[0].started_ms)),
+            Some(4),
+            "a time as the list prints it"
+        );
+        for text in ["", "yesterday", "-1", "2026-12-31T18:00:00", "31.12.2026"] {
+            assert!(text.parse::<At>().is_err(), "{text}");
+        }
+    }
+}

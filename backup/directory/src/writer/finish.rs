@@ -1,0 +1,100 @@
+//! Turns a run's copies into the next generation, and decides whether that is complete.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use dulse_client_core::error::ClientError;
+
+use super::{BackupWriter, sink};
+use crate::{
+    CatalogEntry, Manifest,
+    catalog_state::CatalogState,
+    damage::Damage,
+    history::History,
+    manifest::Annex,
+    names::CATALOG,
+    publication::{Publication, Retained},
+    retention::GenerationState,
+};
+
+impl BackupWriter {
+    /// Replaces the previous backup atomically. In a directory that keeps generations, it adds one.
+    pub fn publish(self, catalog: Option<CatalogEntry>) -> Result<Manifest, ClientError> {
+        self.publish_generation(catalog, true).map(|(manifest, _)| manifest)
+    }
+
+    /// Like [`Self::publish`]. Unless `is_catalog_complete`, the new generation counts as incomplete.
+    #[doc(hidden)]
+    pub fn publish_generation(
+        mut self,
+        catalog: Option<CatalogEntry>,
+        is_catalog_complete: bool,
+    ) -> Result<(Manifest, Option<Retained>), ClientError> {
+        if catalog.is_none() {
+            self.allow_volumes_only()?;
+        }
+        self.next.catalog = catalog;
+        self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
+        self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
+        let annex = Annex {
+            master_keys: self.master_keys.clone(),
+            cursors: self.set.cursors.clone(),
+            decisions: self.decisions.take(),
+            increments: self.catalog_state.as_ref().map(CatalogState::increments),
+            history: None,
+        };
+        let state = if is_catalog_complete && self.next.is_complete(&annex) {
+            GenerationState::Complete
+        } else {
+            GenerationState::Incomplete
+        };
+        let damaged = self.damaged_generations();
+        let publication = Publication {
+            dir: &self.dir,
+            previous: self.previous.as_ref(),
+            manifest: &self.next,
+            annex,
+            needed: self.needed_files(),
+        };
+        let published = match self.retention {
+            Some(retention) => {
+                let history =
+                    self.previous.as_ref().map(|it| it.history.clone()).unwrap_or_default();
+                publication.add_to(History { retention, ..history }, state, &damaged).map(Some)
+            }
+            None => publication.replace().map(|()| None),
+        };
+        let retained = published.map_err(sink(self.dir.path()))?;
+        let mut remaining = Damage { latest: 1, ..Damage::default() };
+        if let Some(Retained { number, kept, .. }) = &retained {
+            remaining.latest = *number;
+            remaining.generations =
+                kept.iter().copied().filter(|it| damaged.contains(it)).collect();
+        }
+        self.set.damaged.iter().for_each(|id| remaining.add_volume(*id));
+        self.damage_note.replace_after_run(self.dir.path(), &remaining);
+        Ok((self.next, retained))
+    }
+
+    fn needed_files(&self) -> BTreeSet<PathBuf> {
+        let mut needed: BTreeSet<PathBuf> =
+            self.volumes().flat_map(|(entry, dir)| entry.paths(dir)).collect();
+        match &self.catalog_state {
+            Some(state) => needed.extend(state.paths()),
+            None => needed.extend(self.next.catalog.map(|_| self.staging().join(CATALOG))),
+        }
+        needed
+    }
+
+    /// The earlier generations that verification has found damaged, or that use a copy which this run could not.
+    fn damaged_generations(&self) -> BTreeSet<u64> {
+        let mut damaged = self.damage.generations.clone();
+        if let Some(previous) = &self.previous {
+            let unusable =
+                self.set.unusable.iter().filter_map(|id| previous.generation_of_copy(*id));
+            let first = unusable.min().unwrap_or(u64::MAX);
+            let numbers = previous.history.generations.iter().map(|generation| generation.number);
+            damaged.extend(numbers.filter(|number| *number >= first));
+        }
+        damaged
+    }
+}

@@ -1,0 +1,51 @@
+//! `--at`, and opening the generation that it selects.
+
+use std::{path::Path, sync::Arc};
+
+use clap::Args;
+use dulse_backup_directory::{At, Generation, GenerationState, is_served, time_text};
+use dulse_process::{Exit, failed, raise_open_files};
+
+/// Which generation a command reads.
+#[derive(Debug, Args)]
+pub struct GenerationArgs {
+    /// The generation: its number, or the last one up to a date (UTC) or an RFC 3339 time [default: the latest].
+    #[arg(long, value_name = "WHEN")]
+    at: Option<At>,
+}
+
+impl GenerationArgs {
+    pub fn is_given(&self) -> bool {
+        self.at.is_some()
+    }
+
+    /// Blocks while it opens the generation's files.
+    pub fn open(&self, dir: &Path) -> Result<Arc<Generation>, Exit> {
+        prepare_to_read(dir)?;
+        let generation = Generation::open(dir, self.at).map_err(failed)?;
+        if self.is_given() || generation.others > 0 || generation.state == GenerationState::Damaged
+        {
+            let info = generation.info();
+            eprintln!(
+                "using generation {} from {} ({})",
+                info.number,
+                time_text(info.started_ms),
+                info.state
+            );
+        }
+        Ok(Arc::new(generation))
+    }
+}
+
+/// Refuses a directory that a server has changed, and allows a descriptor for each file of a backup.
+pub fn prepare_to_read(dir: &Path) -> Result<(), Exit> {
+    if is_served(dir) {
+        return Err(Exit::Failed(format!(
+            "{} is a server's data directory, not a backup: `dulse check` verifies it, and `dulse \
+             server --dir` serves it",
+            dir.display()
+        )));
+    }
+    raise_open_files();
+    Ok(())
+}

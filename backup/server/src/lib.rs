@@ -1,0 +1,16 @@
+//! Reads a generation of a backup in place: serves it over S3 and by fid, and restores single files from it.
+//!
+//! Nothing here writes to the backup, or copies a volume or the catalog.
+//!
+//! Internal: it has no stable API.
+
+mod catalog;
+mod credential;
+mod fid_restore;
+mod port;
+mod upload;
+mod volumes;
+
+pub use credential::{is_key_of_served_backup, new_key};
+pub use fid_restore::{FidRestore, Restored};
+pub use port::BackupPort;

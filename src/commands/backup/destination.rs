@@ -1,0 +1,76 @@
+//! The checks of a backup's directory that keep a run from filling the wrong disk. Everything here blocks.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use dulse_process::Exit;
+use dulse_protocol::status::FileSystem;
+use dulse_shared::platform;
+
+use crate::roles::{check_backup_disk, record_backup_disk};
+
+/// The message omits the text that was given, which may have a password, because the status shows it to anyone.
+pub(super) fn refuse_remote(dir: &Path) -> Result<(), Exit> {
+    if !is_remote(dir) {
+        return Ok(());
+    }
+    let message = "DIR must be a local directory, not SCHEME://… or HOST:/…. For a copy off site, mount \
+                   the remote storage, run this command at the other site, or copy a local backup with \
+                   rsync, rclone or restic. For a local directory of that name, begin with ./";
+    Err(Exit::Failed(message.to_owned()))
+}
+
+/// Whether its first component ends with a colon, and more follows.
+fn is_remote(dir: &Path) -> bool {
+    let text = dir.to_string_lossy();
+    text.split_once('/').is_some_and(|(first, _)| first.len() > 1 && first.ends_with(':'))
+}
+
+pub(super) fn refuse_unmounted(dir: &Path) -> Result<(), Exit> {
+    check_backup_disk(dir).map_err(Exit::Failed)
+}
+
+/// Lets [`refuse_unmounted`] miss the directory's disk later. A run works without that record.
+pub(super) fn remember_mount(dir: &Path) {
+    // A mirror would repeat the note in every round.
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+    if let Err(error) = record_backup_disk(dir)
+        && !HAS_FAILED.swap(true, Ordering::Relaxed)
+    {
+        eprintln!(
+            "note: {error}; a run notices that the disk is not mounted only if /etc/fstab lists it, or \
+             XDG_STATE_HOME is a writable directory"
+        );
+    }
+}
+
+/// The file system of an existing directory. None if the system does not tell its boot id.
+pub(super) fn file_system_of(dir: &Path) -> io::Result<Option<FileSystem>> {
+    let Some(boot_id) = platform::boot_id() else { return Ok(None) };
+    let dir = dir.canonicalize()?;
+    let mut devices = vec![fs::metadata(&dir)?.dev()];
+    // Another user's mount may be inaccessible.
+    let subvolumes = platform::subvolume_mounts(&dir).into_iter().flat_map(fs::metadata);
+    devices.extend(subvolumes.map(|metadata| metadata.dev()));
+    Ok(Some(FileSystem { boot_id, devices }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_urls_and_paths_on_hosts_are_remote() {
+        for dir in ["s3://offsite/dulse", "file:///mnt", "nas:/backup", "root@nas:/", "[::1]:/srv"]
+        {
+            assert!(is_remote(dir.as_ref()), "{dir}");
+        }
+        for dir in ["./s3://offsite", "/mnt/nas:/x", "backup-12:30", "12:30/dulse", "nas:", ":/x"] {
+            assert!(!is_remote(dir.as_ref()), "{dir}");
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! What a backup run or mirror round tells the masters, and learns from them about its directory.
+//!
+//! A report that is lost makes a backup look older than it is, which is no reason to stop copying.
+
+use std::{path::Path, time::Duration};
+
+use dulse_client::{
+    Client, ClientError,
+    backup::{BackupWriter, inventory},
+};
+use dulse_process::{Exit, failed};
+use dulse_protocol::status::{
+    BackupReport, DestinationKind, DestinationReport, FileSystem, SharedFileSystem,
+};
+use dulse_shared::{
+    net::peer::PeerError,
+    size::ByteSize,
+    wire::{
+        FeatureLevel,
+        mirror::{MirrorEvent, MirrorReport},
+        route,
+    },
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::destination;
+
+/// The leader commits one command.
+const CALL_LIMIT: Duration = Duration::from_secs(60);
+
+/// Where the status shows a command's runs.
+pub(super) enum Record {
+    /// In a destination of their own, which the first run adds.
+    Named(String),
+    /// In the record that all runs without a name share, which shows no failure but damage.
+    Shared,
+    /// In the shared record, and in this destination if it is listed: a single round beside a mirror's service.
+    SharedAndExisting(String),
+}
+
+pub(super) struct Reporter {
+    client: Client,
+    kind: DestinationKind,
+    record: Record,
+    /// That of the directory, once it was opened.
+    file_system: Option<FileSystem>,
+    has_warned_of_sharing: bool,
+}
+
+impl Reporter {
+    pub(super) fn new(client: Client, kind: DestinationKind, record: Record) -> Self {
+        Self { client, kind, record, file_system: None, has_warned_of_sharing: false }
+    }
+
+    pub(super) async fn started(&self, max_age: Duration) {
+        if matches!(self.record, Record::Named(_)) {
+            let event = MirrorEvent::Started { max_age_secs: max_age.as_secs() };
+            self.update_destination(event, false).await;
+        }
+    }
+
+    /// Comes before a run copies anything, so that it spares a server's reserve, and so that the masters know of
+    /// damage even if the run is killed.
+    pub(super) async fn opened(
+        &mut self,
+        dir: &Path,
+        writer: &mut BackupWriter,
+    ) -> Result<(), Exit> {
+        destination::remember_mount(dir);
+        self.file_system = destination::file_system_of(dir)
+            .map_err(|error| Exit::Failed(format!("cannot examine {}: {error}", dir.display())))?;
+        if let Some(damage) = writer.known_damage() {
+            self.damaged(damage).await?;
+        }
+        let Some(file_system) = &self.file_system else { return Ok(()) };
+        let shared =
+            self.post_unless_older(FileSystem::ROUTE, file_system).await.map_err(failed)?;
+        let Some(SharedFileSystem { server, reserve_bytes }) = shared else { return Ok(()) };
+        writer.leave_free(reserve_bytes);
+        if !std::mem::replace(&mut self.has_warned_of_sharing, true) {
+            eprintln!(
+                "warning: {} shares a file system with the data of {server}, so one failed disk loses \
+                 both: use another disk. The backup leaves that server's reserve of {} free",
+                dir.display(),
+                ByteSize(reserve_bytes)
+            );
+        }
+        Ok(())
+    }
+
+    async fn damaged(&self, error: String) -> Result<(), Exit> {
+        self.update_destination(MirrorEvent::Failed { error }, true).await;
+        // An older leader would take the report for that of a complete backup.
+        if feature_level(&self.client).await? >= FeatureLevel::GENERATIONS {
+            self.update_shared_record(BackupReport { is_damaged: true, ..Default::default() })
+                .await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn completed(&self, took: Duration) {
+        let round_ms = took.as_millis() as u64;
+        self.update_destination(MirrorEvent::Completed { round_ms }, false).await;
+        self.update_shared_record(BackupReport { round_ms, ..Default::default() }).await;
+    }
+
+    /// The status shows `error` without authentication.
+    pub(super) async fn failed(&self, error: &str) {
+        self.update_destination(MirrorEvent::Failed { error: error.to_owned() }, false).await;
+    }
+
+    async fn update_destination(&self, event: MirrorEvent, is_damaged: bool) {
+        let (Record::Named(name) | Record::SharedAndExisting(name)) = &self.record else { return };
+        let report = DestinationReport {
+            report: MirrorReport { name: name.clone(), event },
+            kind: self.kind,
+            file_system: self.file_system.clone(),
+            is_damaged,
+        };
+        let posted: Result<(), _> =
+            self.client.post_to_the_leader(route::MIRROR, &report, CALL_LIMIT).await;
+        if let Err(error) = posted {
+            eprintln!("cannot update the {}'s status: {error}", self.kind.noun());
+        }
+    }
+
+    async fn update_shared_record(&self, report: BackupReport) {
+        if matches!(self.record, Record::Named(_)) {
+            return;
+        }
+        let report = BackupReport { file_system: self.file_system.clone(), ..report };
+        if let Err(error) = self.post_unless_older::<()>(BackupReport::ROUTE, &report).await {
+            eprintln!("note: `dulse status` will not show this backup: {error}");
+        }
+    }
+
+    /// None if the leader's response is null, or its version lacks the route.
+    async fn post_unless_older<A: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Option<A>, ClientError> {
+        match self.client.post_to_the_leader(route, body, CALL_LIMIT).await {
+            Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
+            response => response,
+        }
+    }
+}
+
+/// The initial level if the leader's version cannot report one.
+pub(super) async fn feature_level(client: &Client) -> Result<FeatureLevel, Exit> {
+    let listed = inventory(client).await.map_err(failed)?;
+    Ok(listed.map(|listed| listed.settings.feature_level).unwrap_or_default())
+}
+
+/// Refuses `flags` below feature level 6: the previous release could not read what they store.
+pub(super) fn require_generations(level: FeatureLevel, flags: &str) -> Result<(), Exit> {
+    if level >= FeatureLevel::GENERATIONS {
+        return Ok(());
+    }
+    Err(Exit::Failed(format!(
+        "feature level 6 is needed for {flags}: upgrade the cluster and run `dulse cluster finalize-upgrade`"
+    )))
+}
