@@ -143,6 +143,8 @@ fn read_top_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
         if dir.join(CATALOG).exists() {
             message += " (copy it from the original; without it, a server can start on a copy of the volume \
                             files alone, and `dulse s3 rebuild` recovers the objects)";
+        } else if !dir.join(STAGING).exists() {
+            message += "; check the path, and that its disk is mounted";
         }
         return Err(io::Error::new(io::ErrorKind::NotFound, message));
     }

@@ -32,6 +32,9 @@ impl GenerationsArgs {
         prepare_to_read(&self.dir)?;
         if !self.forget.is_empty() {
             forget_generations(&self.dir, &self.forget).map_err(failed)?;
+            for number in &self.forget {
+                eprintln!("generation {number} is forgotten");
+            }
         }
         let listing = Listing::read(&self.dir).map_err(failed)?;
         if self.output.json {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{extract::Request, response::Response};
 use dulse_shared::net::{metrics::Metrics, server::RequestInfo, tasks::Tasks};
 use futures_util::{FutureExt, future::BoxFuture};
-use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::{
     admin_api::AdminApi,
@@ -197,7 +197,7 @@ impl GatewayPort {
         let must_close = (expects_continue && body.received_bytes() == 0)
             || (result.is_err() && !Box::pin(body.discard()).await);
         let mut response = result.unwrap_or_else(|error| {
-            refuse(&body.take_failure().unwrap_or(error), &line, &mut observation)
+            refuse(gateway, &body.take_failure().unwrap_or(error), &line, &mut observation)
         });
         // AWS's second request id names its host. Here the first is enough to find a request.
         if let Ok(id) = HeaderValue::from_str(&observation.entry.request_id) {
@@ -223,11 +223,18 @@ impl GatewayPort {
     }
 }
 
-fn refuse(error: &S3Error, line: &RequestLine, observation: &mut Observation) -> Response {
+fn refuse(
+    gateway: &Gateway,
+    error: &S3Error,
+    line: &RequestLine,
+    observation: &mut Observation,
+) -> Response {
     let response = error_document::respond(error, line, &observation.entry);
     observation.entry.status = response.status().as_u16();
     observation.entry.error = Some(error.code().as_str().to_owned());
-    if response.status().is_server_error() {
+    // Each import probes for settings that dulse lacks, and a served backup logs to the operator's terminal.
+    let is_probe = gateway.serves_backup && response.status() == StatusCode::NOT_IMPLEMENTED;
+    if response.status().is_server_error() && !is_probe {
         observation.log_failure(error.message());
     }
     response
