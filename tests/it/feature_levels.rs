@@ -87,7 +87,7 @@ impl CallConnection {
         let mut socket = TcpStream::connect(master.master_cluster_address()).unwrap();
         socket.set_read_timeout(Some(LIMIT)).unwrap();
         let request = format!(
-            "GET {route} HTTP/1.1\r\nhost: master\r\nconnection: upgrade\r\n\
+            "GET {route} HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: upgrade\r\n\
              upgrade: dulse-calls/1\r\ndulse-feature-level: {level}\r\n\r\n"
         );
         socket.write_all(request.as_bytes()).unwrap();
