@@ -7,6 +7,7 @@ use std::{
     fs::File,
     io::{self, Read},
     os::unix::fs::FileExt,
+    panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -31,6 +32,9 @@ pub(crate) struct OpenFile {
     /// Present while the file is being verified.
     checksums: Option<Mutex<PrefixChecksums>>,
 }
+
+/// The released `CatalogRows` holds such files and is unwind safe. None of its files has `checksums`.
+impl RefUnwindSafe for OpenFile {}
 
 /// The checksums of some prefixes of a file. They are computed from whatever is read in order, so that a scan of
 /// the needles and the checksums of all generations share one pass.
