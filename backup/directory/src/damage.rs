@@ -109,7 +109,7 @@ impl Damage {
         })
     }
 
-    /// The same damage in terms of what is published now. Runs may have finished since the verification began.
+    /// Translates the note to the generations that are published now. Runs may have finished since the verification began.
     pub(crate) fn applied_to(mut self, published: &Published) -> Self {
         let history = &published.history;
         let verified = self.latest;

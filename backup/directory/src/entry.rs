@@ -19,13 +19,13 @@ use super::{
 /// One volume of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VolumeEntry {
-    /// Its id.
+    /// The volume's id.
     pub id: VolumeId,
-    /// Its collection.
+    /// The volume's collection.
     pub collection: Collection,
-    /// Its replication; if none, that of its superblock.
+    /// The volume's replication. If none, its superblock decides.
     pub placement: Option<ReplicaPlacement>,
-    /// Its disk type.
+    /// The volume's disk type.
     pub disk: DiskType,
     /// The header that its server sent with the last whole copy. None if it did not verify.
     pub snapshot: Option<String>,
@@ -36,9 +36,9 @@ pub struct VolumeEntry {
 /// One file of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FileEntry {
-    /// Its length.
+    /// The file's length.
     pub bytes: u64,
-    /// Its checksum; none in format 1.
+    /// The file's checksum. Format 1 has none.
     pub crc32c: Option<u32>,
 }
 

@@ -42,7 +42,7 @@ pub(super) struct Reporter {
     client: Client,
     kind: DestinationKind,
     record: Record,
-    /// That of the directory, once it was opened.
+    /// The directory's file system, known once the directory is open.
     file_system: Option<FileSystem>,
     has_warned_of_sharing: bool,
 }
