@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_client_core::{
     admin::cluster_health::ClusterHealth, error::ClientError, files::client::Client,
 };
+use dulse_protocol::status::BackupReport;
 use dulse_shared::{
     id::VolumeId,
     net::peer::PeerError,
@@ -76,6 +77,19 @@ pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientErro
 #[doc(hidden)]
 pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
     client.post_to_the_leader(route::MIRROR, report, CALL_LIMIT).await
+}
+
+/// Records in the cluster's status that a complete backup, which took this long, has just been published.
+///
+/// The commands no longer call it, but a release has exported it.
+#[doc(hidden)]
+pub async fn record_backup(client: &Client, took: Duration) -> Result<(), ClientError> {
+    let report = BackupReport { round_ms: took.as_millis() as u64, ..BackupReport::default() };
+    match client.post_to_the_leader(BackupReport::ROUTE, &report, CALL_LIMIT).await {
+        // The status of an older leader shows no backups.
+        Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(()),
+        response => response,
+    }
 }
 
 /// Has the leader choose a server for a volume, unless one has a replica.
