@@ -35,7 +35,7 @@ fn post(store: &Store, fields: Pairs, conditions: &[Value], after_file: Pairs) -
     let body: String =
         [fields, &signing, &rest, after_file].concat().into_iter().map(part).collect();
     store.unsigned(
-        "POST /bucket?X-Progress-ID=1",
+        "POST /bucket?X-Progress-ID=1&t=1893456000",
         &[("content-type", "multipart/form-data; boundary=\"b\"")],
         &(body + "--b--\r\n"),
     )

@@ -24,8 +24,7 @@ fn an_upload_with_an_unimplemented_header_is_refused() {
         400,
         "InvalidStorageClass",
     );
-    refused(store.signed("PUT /bucket/a?position=4", &[], ""), 501, "NotImplemented");
-    refused(store.signed("GET /bucket/a?not-invented-yet", &[], ""), 501, "NotImplemented");
+    refused(store.signed("PUT /bucket/a?append&position=4", &[], ""), 501, "NotImplemented");
     assert_eq!(store.text("/bucket/a"), "kept");
 }
 
@@ -50,4 +49,9 @@ fn what_clients_send_without_meaning_it_is_accepted() {
         "",
     );
     assert_eq!(store.ok("GET /bucket/b", &[empty], "").text(), "text");
+
+    // MinIO's SDKs document such a URL for uploads.
+    let upload = store.presign("PUT /bucket/c", &[("response-content-type", "application/json")]);
+    assert_eq!(store.unsigned(&upload, &[], "{}").status, 200);
+    assert_eq!(store.text("/bucket/c"), "{}");
 }

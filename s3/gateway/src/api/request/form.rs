@@ -14,7 +14,8 @@ use multer::{Constraints, Field, Multipart, SizeLimit};
 use super::{
     body::RequestBody,
     head::{CONTENT_HEADERS, Head, METADATA_PREFIX, SIGNATURE_FIELDS, check_key, header_of},
-    query::{canonical, is_tracking},
+    query::{Query, canonical},
+    stray_parameters::means_another_operation,
 };
 use crate::api::errors::{S3Error, S3Result, s3_error};
 
@@ -155,11 +156,10 @@ impl Form {
         let headers = headers.filter(|name| {
             (name.starts_with("x-amz-") || name.starts_with("if-")) && !is_neutral(name)
         });
-        let parameters = post
-            .query
-            .pairs()
-            .map(|(name, _)| name)
-            .filter(|name| has_effect(&name.to_ascii_lowercase()) || !is_tracking(name));
+        let parameters = post.query.pairs().filter(|(name, value)| {
+            has_effect(&name.to_ascii_lowercase()) || means_another_operation(post, name, value)
+        });
+        let parameters = parameters.map(|(name, _)| name);
         if let Some(name) = headers.chain(parameters).next() {
             return Err(s3_error!(
                 InvalidRequest,
@@ -178,7 +178,8 @@ impl Form {
             |name: &str| ["host", "referer", "user-agent", "x-forwarded-proto"].contains(&name);
         let kept = post.headers.iter().filter(|(name, _)| is_kept(name.as_str()));
         let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let mut put = Head { method: Method::PUT, key, headers, ..post.clone() };
+        let query = Query::default();
+        let mut put = Head { method: Method::PUT, key, query, headers, ..post.clone() };
         for (name, value) in &self.fields {
             let (name, value) = match &**name {
                 "acl" => header_of("x-amz-acl", value)?,

@@ -1,16 +1,17 @@
-//! Refuses every header and query parameter that an operation would ignore, unless it is harmless.
+//! Refuses the headers that an operation would ignore, unless they are harmless, and the query parameters that are
+//! meant for another operation.
 //!
-//! `docs/reference/s3.md` lists the harmless ones.
+//! `docs/reference/s3.md` lists what is ignored.
 
 use super::{
     head::{Head, METADATA_PREFIX},
     neutral::is_neutral_header,
-    operation::{Access, Operation},
-    query::is_tracking,
+    operation::Operation,
+    stray_parameters::means_another_operation,
 };
 use crate::api::{
     errors::{S3Error, S3Result, s3_error},
-    routes::{self, CHECKSUMS},
+    routes::CHECKSUMS,
 };
 
 /// Honoured for every operation.
@@ -52,16 +53,6 @@ const REPEATED_HEADERS: &[&str] = &[
     "x-amz-tagging-directive",
     "x-amz-website-redirect-location",
 ];
-const REPEATED_PARAMETERS: &[&str] = &[
-    "delimiter",
-    "encoding-type",
-    "fetch-owner",
-    "max-keys",
-    "metadata",
-    "ping",
-    "prefix",
-    "suffix",
-];
 
 /// s3cmd sends back what HeadObject returned.
 const RESPONSE_HEADERS: &[&str] = &[
@@ -77,31 +68,6 @@ const RESPONSE_HEADERS: &[&str] = &[
 const WRITE_MODIFIERS: &[&str] =
     &["content-range", "if-match", "if-none-match", "if-unmodified-since"];
 
-/// Of S3, MinIO and Ceph. Others are recognized by having no value.
-const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
-    "abac",
-    "accelerate",
-    "analytics",
-    "annotation",
-    "append",
-    "default-storage-class",
-    "intelligent-tiering",
-    "inventory",
-    "lambdaArn",
-    "logging",
-    "max-directory-buckets",
-    "metadataConfiguration",
-    "metadataTable",
-    "metrics",
-    "part",
-    "renameObject",
-    "requestPayment",
-    "restore",
-    "select",
-    "torrent",
-    "website",
-];
-
 const STORAGE_CLASSES: &[&str] = &[
     "STANDARD",
     "REDUCED_REDUNDANCY",
@@ -113,11 +79,11 @@ const STORAGE_CLASSES: &[&str] = &[
     "DEEP_ARCHIVE",
 ];
 
-pub(crate) fn check_parameters(
-    head: &Head,
-    operation: &Operation,
-    is_anonymous: bool,
-) -> S3Result<()> {
+pub(crate) fn check_parameters(head: &Head, operation: &Operation, _: bool) -> S3Result<()> {
+    check_query(head, operation)
+}
+
+pub(crate) fn check_query(head: &Head, operation: &Operation) -> S3Result<()> {
     if head.query.has("events") && head.bucket.is_empty() {
         return Err(s3_error!(
             NotImplemented,
@@ -126,8 +92,7 @@ pub(crate) fn check_parameters(
     }
     for (index, (name, value)) in head.query.pairs().enumerate() {
         if !operation.takes_parameter(name) {
-            let is_public_link = is_anonymous && operation.access == Access::Read;
-            if !is_harmless_parameter(head, name, value, is_public_link) {
+            if means_another_operation(head, name, value) {
                 let method = &head.method;
                 return Err(s3_error!(
                     NotImplemented,
@@ -157,25 +122,6 @@ pub(crate) fn check_headers(head: &Head, operation: &Operation) -> S3Result<()> 
         }
     }
     Ok(())
-}
-
-fn is_harmless_parameter(head: &Head, name: &str, value: &str, is_public_link: bool) -> bool {
-    if is_tracking(name) {
-        return value != "ListDirectoryBuckets";
-    }
-    // A misspelled `versionid` must not select the current version.
-    let is_meant = |known: &&str| known.eq_ignore_ascii_case(name);
-    if !head.method.is_safe()
-        || UNIMPLEMENTED_SUBRESOURCES.iter().any(is_meant)
-        || routes::operations().any(|operation| is_meant(&operation.subresource))
-    {
-        return (name, value) == ("list-type", "1") && head.method.is_safe();
-    }
-    if routes::operations().flat_map(|operation| operation.parameters).any(is_meant) {
-        return value.is_empty() || REPEATED_PARAMETERS.contains(&name);
-    }
-    // What remains defeats caches or tracks visitors, unless it looks like a subresource.
-    is_public_link || !value.is_empty() || !name.starts_with(char::is_alphabetic)
 }
 
 fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> {

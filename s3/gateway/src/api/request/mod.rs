@@ -15,5 +15,6 @@ pub(super) mod post_policy;
 pub(super) mod proxies;
 pub(super) mod spelling;
 pub(super) mod spooling;
+mod stray_parameters;
 
 pub use dulse_s3_store::protocol::query;

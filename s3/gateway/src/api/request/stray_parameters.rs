@@ -1,0 +1,84 @@
+//! Which of the query parameters that an operation does not take would change what its sender means. Pure.
+//!
+//! Applications add parameters of their own to URLs, and S3 ignores those. But a request that is meant for another
+//! operation, or for one version, must not reach the plain verb, which would overwrite or delete the object.
+
+use http::Method;
+
+use super::{head::Head, query::is_tracking};
+use crate::api::routes;
+
+/// The subresources of S3, MinIO and Ceph that no route has.
+const OF_BUCKETS: &[&str] = &[
+    "abac",
+    "analytics",
+    "default-storage-class",
+    "intelligent-tiering",
+    "inventory",
+    "max-directory-buckets",
+    "metadataAnnotationTable",
+    "metadataConfiguration",
+    "metadataInventoryTable",
+    "metadataJournalTable",
+    "metadataTable",
+    "metrics",
+    "replication-check",
+    "replication-metrics",
+    "replication-reset",
+    "replication-reset-status",
+    "session",
+];
+const OF_OBJECTS: &[&str] =
+    &["annotation", "append", "lambdaArn", "part", "renameObject", "restore", "select", "torrent"];
+
+/// The parameters that select a version, an upload or a part, in lower case.
+const SELECTORS: [&str; 3] = ["partnumber", "uploadid", "versionid"];
+/// As long as `upload`.
+const MIN_ABBREVIATION_BYTES: usize = 6;
+
+pub(super) fn means_another_operation(head: &Head, name: &str, value: &str) -> bool {
+    if is_tracking(name) {
+        // Only the SDKs' `x-id` tells that operation from ListBuckets.
+        return value == "ListDirectoryBuckets";
+    }
+    if is_subresource(head, name) {
+        return true;
+    }
+    if value.is_empty() {
+        // A subresource that S3 adds later will have no value either.
+        return !head.method.is_safe();
+    }
+    resembles_selector(name, &head.method)
+}
+
+fn is_subresource(head: &Head, name: &str) -> bool {
+    let unrouted = if head.key.is_empty() { OF_BUCKETS } else { OF_OBJECTS };
+    let routed = routes::operations().map(|operation| operation.subresource);
+    let mut known = routed.chain(unrouted.iter().copied());
+    !name.is_empty() && known.any(|known| known.eq_ignore_ascii_case(name))
+}
+
+fn resembles_selector(name: &str, method: &Method) -> bool {
+    let letters = name.bytes().filter(u8::is_ascii_alphanumeric);
+    let letters: Vec<u8> = letters.map(|letter| letter.to_ascii_lowercase()).collect();
+    // On other requests, `version` is usually an application's own.
+    let may_abbreviate = method == Method::DELETE && letters.len() >= MIN_ABBREVIATION_BYTES;
+    SELECTORS.map(str::as_bytes).iter().any(|selector| {
+        is_within_one_typo(&letters, selector) || (may_abbreviate && selector.starts_with(&letters))
+    })
+}
+
+/// A typo adds, omits or replaces a letter, or swaps two neighbours.
+fn is_within_one_typo(one: &[u8], other: &[u8]) -> bool {
+    let equal = one.iter().zip(other).take_while(|(left, right)| left == right).count();
+    match (&one[equal..], &other[equal..]) {
+        ([] | [_], [] | [_]) => true,
+        ([a, b, rest @ ..], [c, d, other_rest @ ..]) if a == d && b == c && rest == other_rest => {
+            true
+        }
+        (one @ [_, rest @ ..], other @ [_, other_rest @ ..]) => {
+            rest == other_rest || rest == other || one == other_rest
+        }
+        _ => false,
+    }
+}
