@@ -6,13 +6,13 @@ use super::{action::Action, pattern::Pattern};
 
 /// Gateways of feature level 2 cannot load a policy with any other, so this list never grows.
 const SINCE_LEVEL_2: &str = "
-    DeleteBucketWebsite ForceDeleteBucket GetAccelerateConfiguration GetAnalyticsConfiguration
-    GetBucketLogging GetBucketRequestPayment GetBucketWebsite
+    ForceDeleteBucket GetAccelerateConfiguration GetAnalyticsConfiguration
+    GetBucketLogging GetBucketRequestPayment
     GetIntelligentTieringConfiguration GetInventoryConfiguration GetMetricsConfiguration
     GetObjectTorrent GetObjectVersionForReplication GetObjectVersionTorrent
     ListenNotification
     PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging
-    PutBucketRequestPayment PutBucketWebsite PutIntelligentTieringConfiguration
+    PutBucketRequestPayment PutIntelligentTieringConfiguration
     PutInventoryConfiguration PutMetricsConfiguration ReplicateDelete
     ReplicateObject ReplicateTags RestoreObject";
 

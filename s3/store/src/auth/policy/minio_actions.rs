@@ -35,12 +35,15 @@ pub(super) fn substitute(action: Action) -> Option<Action> {
         | GetObjectAcl
         | GetObjectVersionAcl
         | GetBucketOwnershipControls
-        | GetBucketPublicAccessBlock => Some(GetBucketPolicy),
+        | GetBucketPublicAccessBlock
+        | GetBucketWebsite => Some(GetBucketPolicy),
         PutBucketAcl
         | PutObjectAcl
         | PutObjectVersionAcl
         | PutBucketOwnershipControls
-        | PutBucketPublicAccessBlock => Some(PutBucketPolicy),
+        | PutBucketPublicAccessBlock
+        | PutBucketWebsite
+        | DeleteBucketWebsite => Some(PutBucketPolicy),
         GetBucketUsage => Some(ListBucket),
         _ => None,
     }
