@@ -63,7 +63,7 @@ impl LiveVolume {
     }
 
     fn is_avoided(&self) -> bool {
-        self.server.has_hung_disk()
+        self.server.has_stalled_disk()
     }
 
     fn port(&self, caller: Caller) -> &PublicPort {
@@ -276,8 +276,8 @@ impl LocalVolumes for LocalDisks {
         let disks = (0..self.urls.len()).filter_map(|disk| self.live.volume(disk));
         let free_bytes =
             |live: &Arc<LiveVolume>| live.server.room().iter().map(|dir| dir.free_bytes).max();
-        let mut disks: Vec<_> = disks.filter(|live| !live.is_avoided()).collect();
-        disks.sort_by_cached_key(free_bytes);
+        let mut disks: Vec<_> = disks.collect();
+        disks.sort_by_cached_key(|live| (!live.is_avoided(), free_bytes(live)));
         disks.iter().rev().find_map(|live| live.gateway.spool_space())
     }
 }

@@ -341,7 +341,13 @@ impl VolumeServer {
             || self.masters.is_unreachable.load(Ordering::Relaxed)
     }
 
-    /// Whether a data directory is out of service until its disk responds again.
+    /// Whether the disk of a data directory is slow or hangs, so that others should be preferred.
+    #[doc(hidden)]
+    pub fn has_stalled_disk(&self) -> bool {
+        self.store.data_dirs().iter().any(|dir| dir.liveness().is_stalled())
+    }
+
+    /// Whether the disk of a data directory has finished nothing for ten seconds.
     pub fn has_hung_disk(&self) -> bool {
         self.store.data_dirs().iter().any(|dir| dir.liveness().hangs())
     }

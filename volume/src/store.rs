@@ -414,7 +414,9 @@ impl Store {
             let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
             [Work::Placement, Work::Reclaim].map(|work| work.usable_bytes(available, reserve))
         };
-        eligible.map(|(dir, _)| dir).max_by_key(|dir| usable_bytes(dir))
+        eligible
+            .map(|(dir, _)| dir)
+            .max_by_key(|dir| (!dir.liveness().is_stalled(), usable_bytes(dir)))
     }
 
     pub(crate) fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {
@@ -480,9 +482,6 @@ fn without_duplicates<'a>(
 /// How many volumes a directory may hold: the configured number, or else as many as have some free
 /// space. One more slot stays open inside the reserve, for a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
-    if dir.liveness().hangs() {
-        return in_use;
-    }
     dir.max_volumes().unwrap_or_else(|| {
         let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
         let new_volumes = Work::Placement.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
@@ -90,13 +91,13 @@ pub trait ClusterLog: Send + Sync {
         std::future::ready(Vec::new()).boxed()
     }
 
-    /// The masters that run, but refuse the leader's heartbeats because their disks are full or stalled.
+    /// The masters that run, but refuse the leader's entries because their disks are full or stalled.
     fn masters_with_full_disks(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Names this master's disk, if that has stalled.
-    fn disk_stall(&self) -> Option<String> {
+    /// Names this master's disk, if that hangs.
+    fn disk_hang(&self) -> Option<String> {
         None
     }
 
@@ -202,8 +203,8 @@ impl ClusterLog for Raft {
         Self::masters_with_full_disks(self)
     }
 
-    fn disk_stall(&self) -> Option<String> {
-        Self::disk_stall(self)
+    fn disk_hang(&self) -> Option<String> {
+        self.disk_stall().filter(|_| self.disk_progress().status() == DiskStatus::Hung)
     }
 
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {

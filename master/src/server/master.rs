@@ -12,7 +12,7 @@ use dulse_master_core::{
     catalog_service::CatalogService,
     cluster::upgrade,
     convergence,
-    http::{HttpState, LocalServer, public_router},
+    http::{HttpState, LocalServer, lookup::detour_route, public_router},
 };
 use dulse_master_raft::{
     config::{MasterConfig, MasterOptions},
@@ -135,7 +135,8 @@ impl Master {
 
     /// The public port's routes for an S3 gateway in this process. Never serve it on a port.
     pub fn door(&self) -> Router {
-        self.public_routes.clone().layer(Extension(Caller::Gateway))
+        let detour = detour_route().with_state(self.http.clone());
+        self.public_routes.clone().merge(detour).layer(Extension(Caller::Gateway))
     }
 
     /// Raises the feature level if this master and the volume server in its process are the whole cluster.

@@ -1,39 +1,62 @@
-//! Judges a disk by its progress, in the same way for every role.
+//! The one judge of a disk. All roles of a process count their writes and syncs on a file system in one place.
 //!
-//! A disk is *stalled* once a write has waited for [`STALL_LIMIT`] while no other finished, or likewise a sync.
-//! The two are judged apart: a frozen file system still syncs, and a dead device still takes cached writes.
-//! Test writes cover an idle disk, and tell one long operation from a disk that hangs.
+//! A disk *waits* while a write runs and no other finishes, or likewise a sync. The two are judged apart: a frozen
+//! file system still syncs, and a dead device still takes cached writes. Test writes cover an idle disk, and tell
+//! one long operation from a disk that finishes nothing. [`DiskStatus`] has the two steps that follow from a wait.
 //!
 //! Time is counted in ticks, so a process that was paused does not blame its disk.
 
 use std::{
-    fs::File,
+    collections::BTreeMap,
+    fs::{self, File},
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
+    panic::RefUnwindSafe,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst},
-        mpsc::{SyncSender, sync_channel},
+        mpsc::{Receiver, SyncSender, sync_channel},
     },
     thread,
     time::Duration,
 };
 
-use dulse_shared::{clock::Clock, platform};
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    platform,
+};
+use parking_lot::Mutex;
 
 /// Above a sync of two seconds, and short enough to send an upload elsewhere before its client gives up.
-pub const STALL_LIMIT: Duration = Duration::from_secs(3);
-/// A disk that has made no progress for this long may be about to stall.
-pub const SLOW_LIMIT: Duration = Duration::from_secs(1);
+const STALL_LIMIT: Duration = Duration::from_secs(3);
+/// A busy disk finishes something in this time.
+const HANG_LIMIT: Duration = Duration::from_secs(10);
+/// A disk that has waited this long gets a test write.
+const TEST_AFTER: Duration = Duration::from_secs(1);
 /// An idle disk gets a test write after this time. Each costs a sync.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
 /// In between, the tests of an idle disk wear nothing: they write no bytes, and read the last ones from the device.
 const DATA_INTERVAL: Duration = Duration::from_secs(60);
-/// That of heartbeats, so that an idle process does not wake more often.
+/// The interval of heartbeats, so that an idle process does not wake more often.
 const TICK: Duration = Duration::from_millis(500);
 
-/// One role's writes and syncs on one disk. Clones share them. Reading it never touches the disk.
+/// The disks that are in use, by device number.
+static DISKS: Mutex<BTreeMap<u64, Weak<State>>> = Mutex::new(BTreeMap::new());
+
+/// How a disk responds. Later variants are worse.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum DiskStatus {
+    #[default]
+    Working,
+    /// The disk has waited for three seconds, so other disks are preferred. Only a test write in time ends a stall:
+    /// a disk that crawls must not keep attracting uploads.
+    Stalled,
+    /// The disk has finished nothing for ten seconds, so a replicated volume goes on without it.
+    Hung,
+}
+
+/// The writes and syncs on one disk. Reading it never touches the disk. The default is a disk that nobody watches.
 #[derive(Clone, Debug, Default)]
 pub struct DiskProgress(Arc<State>);
 
@@ -43,115 +66,184 @@ struct State {
     syncs: Operations,
     waited_ticks: AtomicU32,
     is_stalled: AtomicBool,
+    judge: Mutex<Judge>,
+}
+
+/// Each field of a [`Judge`] is valid by itself.
+impl RefUnwindSafe for State {}
+
+/// What the ticks remember.
+#[derive(Debug, Default)]
+struct Judge {
+    /// The number of the last tick. Of the roles that watch the disk, the first to wake performs it.
+    tick: u128,
+    writes: Observed,
+    syncs: Observed,
+    logged: DiskStatus,
+    /// Asks for a test write in a directory.
+    tester: Option<SyncSender<PathBuf>>,
 }
 
 #[derive(Debug, Default)]
 struct Operations {
-    begun: AtomicU64,
+    running: AtomicU64,
     finished: AtomicU64,
 }
 
-/// Counts an operation as finished when it is dropped, so also after a panic.
+/// Ends an operation when it is dropped, so also after a panic.
 struct Running<'a>(&'a Operations);
 
 /// What the ticks have seen of one kind of operation.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Observed {
     finished: u64,
     was_running: bool,
-    /// Since one last finished.
+    /// The ticks since an operation last finished.
     idle_ticks: u32,
-    /// Those of them during which one was running.
+    /// The idle ticks during which an operation was running.
     waited_ticks: u32,
 }
 
 impl DiskProgress {
+    /// The disk that holds the directory `dir`. Blocks.
+    pub fn of(dir: &Path) -> Self {
+        fs::metadata(dir).map_or_else(|_| Self::default(), |found| Self::of_device(found.dev()))
+    }
+
+    pub fn of_device(device: u64) -> Self {
+        let mut disks = DISKS.lock();
+        if let Some(known) = disks.get(&device).and_then(Weak::upgrade) {
+            return Self(known);
+        }
+        let progress = Self::default();
+        disks.retain(|_, disk| disk.strong_count() > 0);
+        disks.insert(device, Arc::downgrade(&progress.0));
+        progress
+    }
+
     /// Runs a blocking write. An error counts as progress: the disk has responded.
     pub fn write<T>(&self, write: impl FnOnce() -> T) -> T {
-        let _running = self.0.writes.begin();
-        write()
+        self.0.writes.run(write)
     }
 
-    /// The same for a sync.
+    /// Runs a blocking sync, like [`Self::write`].
     pub fn sync<T>(&self, sync: impl FnOnce() -> T) -> T {
-        let _running = self.0.syncs.begin();
-        sync()
+        self.0.syncs.run(sync)
     }
 
-    /// How long the oldest unfinished write or sync has waited since the disk last finished another.
-    pub fn waited(&self) -> Duration {
-        TICK * self.0.waited_ticks.load(SeqCst)
+    /// Creates or truncates a file. That waits like a write, but its end shows no progress of the disk.
+    pub fn change_metadata<T>(&self, change: impl FnOnce() -> T) -> T {
+        let _running = self.0.writes.begin();
+        change()
     }
 
-    /// Only a test write in time ends a stall, so a disk that crawls does not keep returning.
+    pub fn status(&self) -> DiskStatus {
+        if self.waited() >= HANG_LIMIT {
+            DiskStatus::Hung
+        } else if self.is_stalled() {
+            DiskStatus::Stalled
+        } else {
+            DiskStatus::Working
+        }
+    }
+
+    /// Whether the disk is stalled or hung.
     pub fn is_stalled(&self) -> bool {
         self.0.is_stalled.load(SeqCst)
     }
 
-    /// Judges the disk of `dir` until the future is dropped. Calls `on_change` when a stall begins or ends.
+    /// Whether the disk has been waiting for three seconds right now. Unlike a stall, any progress ends that.
+    pub fn is_blocked(&self) -> bool {
+        self.waited() >= STALL_LIMIT
+    }
+
+    /// Resolves once the disk is stalled.
+    pub async fn stalled(&self) {
+        while !self.is_stalled() {
+            tokio::time::sleep(TICK / 5).await;
+        }
+    }
+
+    /// What the status and `/readyz` say about the disk of `dir`, unless it works.
+    pub fn describe(&self, dir: &Path) -> Option<String> {
+        let dir = dir.display();
+        match self.status() {
+            DiskStatus::Working => None,
+            DiskStatus::Stalled => Some(format!(
+                "disk {dir} is slow, so uploads go to other disks or wait, and no data is at \
+                 risk: reduce the load on it if this persists"
+            )),
+            DiskStatus::Hung => Some(format!(
+                "disk {dir} has finished no write for {} s, so writes that need it wait, and \
+                 replicated volumes go on without it: see the kernel log, unless another program \
+                 keeps the disk busy",
+                HANG_LIMIT.as_secs()
+            )),
+        }
+    }
+
+    /// Judges the disk, on which `dir` is, until the future is dropped. Calls `on_change` after each new status.
     pub async fn watch(self, dir: PathBuf, on_change: impl Fn()) {
-        let path = dir.display();
-        let tests = self.spawn_tester(dir.clone()).inspect_err(|error| {
-            tracing::error!("cannot start the thread that tests the disk of {path}: {error}");
-        });
-        let Ok(tests) = tests else { return };
-        let (mut observed, mut was_stalled) = (Default::default(), false);
+        let mut seen = DiskStatus::Working;
         loop {
             tokio::time::sleep(Clock::System.until_tick(TICK)).await;
-            if self.tick(&mut observed) {
-                // It fails while the previous test is running.
-                let _ = tests.try_send(());
-            }
-            if was_stalled != self.is_stalled() {
-                was_stalled = !was_stalled;
-                match was_stalled {
-                    true => tracing::warn!("disk {path} has not responded for {STALL_LIMIT:?}"),
-                    false => tracing::info!("disk {path} responds again"),
-                }
+            self.judge(&dir);
+            let status = self.status();
+            if std::mem::replace(&mut seen, status) != status {
                 on_change();
             }
         }
     }
 
-    fn is_busy(&self) -> bool {
-        [&self.0.writes, &self.0.syncs]
-            .iter()
-            .any(|it| it.begun.load(SeqCst) > it.finished.load(SeqCst))
+    fn judge(&self, dir: &Path) {
+        let uptime = Clock::System.since(BootTime::default());
+        let tick = (uptime + TICK / 2).as_millis() / TICK.as_millis();
+        let mut judge = self.0.judge.lock();
+        if std::mem::replace(&mut judge.tick, tick) == tick {
+            return;
+        }
+        if judge.tester.is_none() {
+            judge.tester = self.spawn_tester(dir);
+        }
+        if self.tick(&mut judge)
+            && let Some(tester) = &judge.tester
+        {
+            // The send fails while the previous test is running.
+            drop(tester.try_send(dir.to_owned()));
+        }
+        let status = self.status();
+        if std::mem::replace(&mut judge.logged, status) != status {
+            match self.describe(dir) {
+                Some(trouble) => tracing::warn!("{trouble}"),
+                None => tracing::info!("disk {} responds in time again", dir.display()),
+            }
+        }
     }
 
     /// Returns whether a test write is due.
-    fn tick(&self, [writes, syncs]: &mut [Observed; 2]) -> bool {
+    fn tick(&self, Judge { writes, syncs, .. }: &mut Judge) -> bool {
         writes.tick(&self.0.writes);
         syncs.tick(&self.0.syncs);
         self.0.waited_ticks.store(writes.waited_ticks.max(syncs.waited_ticks), SeqCst);
-        self.0.is_stalled.fetch_or(self.waited() >= STALL_LIMIT, SeqCst);
+        self.0.is_stalled.fetch_or(self.is_blocked(), SeqCst);
         let idle = TICK * writes.idle_ticks.max(syncs.idle_ticks);
-        self.is_stalled() || self.waited() >= SLOW_LIMIT || idle >= IDLE_LIMIT
+        self.is_stalled() || self.waited() >= TEST_AFTER || idle >= IDLE_LIMIT
     }
 
-    /// A thread of its own, because even closing the file can hang. It ends with the sender.
-    fn spawn_tester(&self, dir: PathBuf) -> io::Result<SyncSender<()>> {
-        let (progress, (sender, requests)) = (self.clone(), sync_channel(0));
-        thread::Builder::new().name("disk-test".to_owned()).spawn(move || {
-            let (mut file, mut data_due_at) = (None, Clock::System.boot());
-            for () in requests {
-                let began = Clock::System.boot();
-                // Only data shows the progress of a disk that other operations wait for.
-                let has_data = began >= data_due_at || progress.is_stalled() || progress.is_busy();
-                if has_data {
-                    data_due_at = began.plus(DATA_INTERVAL);
-                }
-                let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
-                // The role's own writes report a disk that is full or has failed.
-                if let Err(error) = progress.test(&dir, &mut file, data) {
-                    tracing::debug!("a test write to {} failed: {error}", dir.display());
-                }
-                if has_data && Clock::System.since(began) < STALL_LIMIT {
-                    progress.0.is_stalled.store(false, SeqCst);
-                }
-            }
-        })?;
-        Ok(sender)
+    fn waited(&self) -> Duration {
+        TICK * self.0.waited_ticks.load(SeqCst)
+    }
+
+    /// A thread of its own, because even closing the file can hang. The thread ends with the disk's last user.
+    fn spawn_tester(&self, dir: &Path) -> Option<SyncSender<PathBuf>> {
+        let disk = Arc::downgrade(&self.0);
+        let (sender, requests) = sync_channel(0);
+        let builder = thread::Builder::new().name("disk-test".to_owned());
+        if let Err(error) = builder.spawn(move || run_tests(&disk, requests)) {
+            tracing::error!("cannot start the thread that tests disk {}: {error}", dir.display());
+            return None;
+        }
+        Some(sender)
     }
 
     /// Overwrites an unnamed file, which changes no directory and needs no further space.
@@ -173,24 +265,50 @@ impl DiskProgress {
     }
 }
 
-/// What the status and `/readyz` say about a stalled disk.
-pub fn describe_stall(dir: &Path) -> String {
-    format!(
-        "disk {} does not respond: see the kernel log, and replace the disk if this recurs",
-        dir.display()
-    )
+fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
+    let mut file = None;
+    let mut data_due_at = Clock::System.boot();
+    for dir in requests {
+        let Some(progress) = disk.upgrade().map(DiskProgress) else { return };
+        let began = Clock::System.boot();
+        // Only data shows the progress of a disk that other operations wait for.
+        let is_busy = progress.0.writes.is_running() || progress.0.syncs.is_running();
+        let has_data = began >= data_due_at || progress.is_stalled() || is_busy;
+        if has_data {
+            data_due_at = began.plus(DATA_INTERVAL);
+        }
+        let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
+        // The roles' own writes report a disk that is full or has failed.
+        if let Err(error) = progress.test(&dir, &mut file, data) {
+            tracing::debug!("a test write to {} failed: {error}", dir.display());
+        }
+        if has_data && Clock::System.since(began) < STALL_LIMIT {
+            progress.0.is_stalled.store(false, SeqCst);
+        }
+    }
 }
 
 impl Operations {
     fn begin(&self) -> Running<'_> {
-        self.begun.fetch_add(1, SeqCst);
+        self.running.fetch_add(1, SeqCst);
         Running(self)
+    }
+
+    fn run<T>(&self, operation: impl FnOnce() -> T) -> T {
+        let _running = self.begin();
+        let result = operation();
+        self.finished.fetch_add(1, SeqCst);
+        result
+    }
+
+    fn is_running(&self) -> bool {
+        self.running.load(SeqCst) > 0
     }
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        self.0.finished.fetch_add(1, SeqCst);
+        self.0.running.fetch_sub(1, SeqCst);
     }
 }
 
@@ -202,7 +320,7 @@ impl Observed {
         }
         self.idle_ticks = self.idle_ticks.saturating_add(1);
         self.waited_ticks = self.waited_ticks.saturating_add(self.was_running.into());
-        self.was_running = operations.begun.load(SeqCst) > finished;
+        self.was_running = operations.is_running();
     }
 }
 
@@ -210,36 +328,65 @@ impl Observed {
 mod tests {
     use super::*;
 
-    /// The tick at which a disk with one endless sync stalls, if it does.
-    fn stalls_at(after_tick: impl Fn(&DiskProgress, u32)) -> Option<u32> {
-        let (progress, mut observed) = (DiskProgress::default(), Default::default());
-        let _endless = progress.0.syncs.begin();
-        (0..100).find(|tick| {
-            progress.tick(&mut observed);
+    /// When a disk with one endless operation of `stuck` first has `status`, if it ever does.
+    fn reaches(
+        status: DiskStatus,
+        stuck: fn(&State) -> &Operations,
+        after_tick: impl Fn(&DiskProgress, u32),
+    ) -> Option<Duration> {
+        let progress = DiskProgress::default();
+        let mut judge = Judge::default();
+        let _endless = stuck(&progress.0).begin();
+        let tick = (0..100).find(|tick| {
+            progress.tick(&mut judge);
             after_tick(&progress, *tick);
-            progress.is_stalled()
-        })
+            progress.status() == status
+        });
+        tick.map(|tick| TICK * tick)
     }
 
     #[test]
     fn cached_writes_do_not_excuse_a_sync_that_hangs() {
-        let tick = stalls_at(|progress, _| progress.write(|| ()));
-        assert_eq!(TICK * tick.unwrap(), STALL_LIMIT);
+        let reached = |status| reaches(status, |disk| &disk.syncs, |disk, _| disk.write(|| ()));
+        assert_eq!(reached(DiskStatus::Stalled), Some(STALL_LIMIT));
+        assert_eq!(reached(DiskStatus::Hung), Some(HANG_LIMIT));
     }
 
     #[test]
-    fn a_long_sync_is_no_stall_while_another_finishes_every_two_seconds() {
-        let finish_one = |progress: &DiskProgress, tick: u32| {
-            if tick.is_multiple_of(4) {
-                progress.sync(|| ());
-            }
+    fn new_files_do_not_excuse_a_write_that_hangs() {
+        let create = |disk: &DiskProgress, _| disk.change_metadata(|| ());
+        assert_eq!(reaches(DiskStatus::Hung, |disk| &disk.writes, create), Some(HANG_LIMIT));
+    }
+
+    #[test]
+    fn a_long_sync_is_judged_by_how_often_others_finish() {
+        let reached = |status, period: u32| {
+            let finish_one = |disk: &DiskProgress, tick: u32| {
+                if tick.is_multiple_of(period) {
+                    disk.sync(|| ());
+                }
+            };
+            reaches(status, |disk| &disk.syncs, finish_one).is_some()
         };
-        assert_eq!(stalls_at(finish_one), None);
+        assert!(!reached(DiskStatus::Stalled, 4));
+        assert!(reached(DiskStatus::Stalled, 16));
+        assert!(!reached(DiskStatus::Hung, 16));
+    }
+
+    #[test]
+    fn the_directories_of_a_file_system_have_one_judge() {
+        let scratch = tempfile::tempdir().unwrap();
+        let master = scratch.path().join("master");
+        fs::create_dir(&master).unwrap();
+        let disk = DiskProgress::of(scratch.path());
+        assert!(Arc::ptr_eq(&disk.0, &DiskProgress::of(&master).0));
+        assert!(!Arc::ptr_eq(&disk.0, &DiskProgress::of_device(u64::MAX).0));
     }
 
     #[test]
     fn a_test_without_data_reads_the_file() {
-        let (progress, dir) = (DiskProgress::default(), tempfile::tempdir().unwrap());
+        let progress = DiskProgress::default();
+        let dir = tempfile::tempdir().unwrap();
         let mut write_only = File::create(dir.path().join("file")).ok();
         progress.test(dir.path(), &mut write_only, b"data").unwrap();
         progress.test(dir.path(), &mut write_only, b"").unwrap_err();
@@ -247,12 +394,13 @@ mod tests {
 
     #[test]
     fn only_an_idle_disk_gets_test_writes() {
-        let (progress, mut observed) = (DiskProgress::default(), Default::default());
-        assert_eq!([(); 4].map(|()| progress.tick(&mut observed)), [false, false, false, true]);
+        let progress = DiskProgress::default();
+        let mut judge = Judge::default();
+        assert_eq!([(); 4].map(|()| progress.tick(&mut judge)), [false, false, false, true]);
         for _ in 0..10 {
             progress.write(|| ());
             progress.sync(|| ());
-            assert!(!progress.tick(&mut observed));
+            assert!(!progress.tick(&mut judge));
         }
     }
 }

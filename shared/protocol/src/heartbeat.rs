@@ -12,6 +12,7 @@ use dulse_shared::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    disk_progress::DiskStatus,
     marks::{CommitReport, VolumeMark},
     replicas::{SetAsideReplica, SurplusReplica},
 };
@@ -71,11 +72,26 @@ pub struct ServerFacts {
 pub struct DiskState {
     /// As in the reports of its volumes.
     pub device: u64,
-    /// How long its oldest unfinished write or sync has waited without progress.
-    pub waited_ms: u64,
     pub is_stalled: bool,
-    /// It is stalled and out of service, and its replicas are reported as failed.
+    /// The stall has reached its second step.
     pub hangs: bool,
+}
+
+impl DiskState {
+    pub fn new(device: u64, status: DiskStatus) -> Self {
+        let is_stalled = status >= DiskStatus::Stalled;
+        Self { device, is_stalled, hangs: status == DiskStatus::Hung }
+    }
+
+    pub fn status(&self) -> DiskStatus {
+        if self.hangs {
+            DiskStatus::Hung
+        } else if self.is_stalled {
+            DiskStatus::Stalled
+        } else {
+            DiskStatus::Working
+        }
+    }
 }
 
 pub type HeartbeatReply = Result<HeartbeatResponse, Refusal>;
@@ -93,6 +109,9 @@ pub struct Orders {
     pub marks: Vec<VolumeMark>,
     /// From feature level 5 on, it replaces the list in the answer.
     pub surplus_replicas: Vec<SurplusReplica>,
+    /// Surplus replicas that go to the trash only if the member has every record. They have a list of their own,
+    /// because earlier releases would discard a tail that looks uncommitted.
+    pub surplus_if_contained: Vec<SurplusReplica>,
     pub feature_level: FeatureLevel,
     pub timeline: Timeline,
     /// Whether full volumes are coded without `--erasure-coding`, if the master knows.
@@ -101,8 +120,6 @@ pub struct Orders {
     pub run_token: Option<RunToken>,
     /// Why the master cannot call this server, although it can call others.
     pub unreachable: Option<String>,
-    /// Its stalled disks go out of service, because enough others work.
-    pub avoids_stalled_disks: bool,
     /// For the server to store, so that a rollback of the masters is noticed.
     pub catalog_position: Option<CatalogPosition>,
 }

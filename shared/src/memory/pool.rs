@@ -3,6 +3,10 @@
 //! A share does not depend on the roles of the process. All shares together leave a quarter of the limit for
 //! what no pool counts: the program, the needle indexes, and the state of each connection.
 
+use std::sync::{Arc, LazyLock};
+
+use tokio::sync::Semaphore;
+
 use super::MemoryLimit;
 
 /// Shares are counted in this many parts of the limit.
@@ -27,7 +31,7 @@ pub enum Pool {
     Images,
     /// Parsed chunk manifests and computed block checksums.
     ReadCaches,
-    /// Bodies that a master keeps for `/submit`, so that it can send them again.
+    /// Data of `/submit` and S3 uploads that is kept so that it can be sent again.
     Relay,
     /// Pages of the embedded catalog.
     CatalogCache,
@@ -45,6 +49,14 @@ impl Pool {
     /// The size of this pool under the process's limit.
     pub fn bytes(self) -> u64 {
         self.bytes_within(MemoryLimit::of_process().bytes())
+    }
+
+    /// One permit for each byte of [`Pool::Relay`], which masters and S3 gateways share.
+    #[doc(hidden)]
+    pub fn relay_permits() -> Arc<Semaphore> {
+        static PERMITS: LazyLock<Arc<Semaphore>> =
+            LazyLock::new(|| Arc::new(Semaphore::new(Pool::Relay.bytes() as usize)));
+        PERMITS.clone()
     }
 
     fn bytes_within(self, limit_bytes: u64) -> u64 {

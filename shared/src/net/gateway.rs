@@ -92,6 +92,12 @@ pub trait SpoolSpace: Send {
 
     /// Counts `bytes` that are about to be written, unless they do not fit. It may block on the disk.
     fn take(&mut self, bytes: u64) -> Result<(), Problem>;
+
+    /// Resolves once the directory's disk is known to have stalled.
+    #[doc(hidden)]
+    fn stalled(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
 }
 
 /// A needle that is neither compressed nor a manifest.

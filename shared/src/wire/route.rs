@@ -3,6 +3,9 @@
 
 // Of a master.
 pub const CHANGE_REPLICAS: &str = "/admin/copies";
+/// For gateways: whether an upload to `volumeId` should start again under a new fid, because a disk has stalled.
+#[doc(hidden)]
+pub const DETOUR: &str = "/dir/detour";
 pub const INTENT: &str = "/admin/intent";
 pub const INVENTORY: &str = "/admin/inventory";
 pub const MASTERS: &str = "/admin/masters";

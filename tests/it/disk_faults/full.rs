@@ -1,13 +1,13 @@
 //! Three servers fill the disks that their masters share with their volumes, through both APIs.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use super::{
     ext4::Ext4,
     files::{Api, Files},
 };
 use crate::{
-    harness::{Server, eventually},
+    harness::{Role, Server, eventually},
     health::{await_finding, await_healthy, health},
     masters::{Addresses, ready},
 };
@@ -78,4 +78,24 @@ fn exhaustive_full_servers_say_so_survive_the_loss_of_one_and_take_uploads_after
         eventually("an upload", FILL_LIMIT, || files.upload(api, SIZES[0]));
     }
     files.assert_kept();
+}
+
+#[test]
+fn a_member_that_cannot_start_on_a_full_disk_says_so() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path().join("disk");
+    let Some(_file_system) = Ext4::mount(&dir, 8 << 20) else { return };
+    fs::create_dir(dir.join("data")).unwrap();
+    // A write that fails leaves the blocks that only smaller ones get.
+    for (number, size_bytes) in [8 << 20].into_iter().chain([4_096; 1_000]).enumerate() {
+        drop(fs::write(dir.join(format!("ballast-{number}")), vec![1; size_bytes]));
+    }
+    let addresses = Addresses::choose();
+    let master = Server::builder().role(Role::Master).flag(format!("--peers={}", addresses.peers));
+    let (port, cluster_port) = addresses.ports[0];
+    let master = master.port("port", port).port("cluster-port", cluster_port);
+    for member in [master, addresses.both_builder(0)] {
+        let error = String::from_utf8(member.dir(dir.join("data")).run_to_exit().stderr).unwrap();
+        assert!(error.contains("disk is full") && !error.contains("make it writable"), "{error}");
+    }
 }

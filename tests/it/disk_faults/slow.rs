@@ -8,22 +8,23 @@ use std::{
 
 use crate::{
     deaths::uploads::{grow, submit_and_read},
-    harness::{Server, eventually},
-    health::{await_healthy, health},
+    harness::{Role, Server, eventually},
+    health::{await_finding, await_healthy, health},
     http::get,
     masters::{Addresses, ready},
-    several_disks::LIMIT,
+    needles::{Needles, body},
+    several_disks::{LIMIT, admin},
     strace::can_trace,
 };
 
-/// Every sync of a server takes two seconds more, until this is dropped.
+/// Every sync of a server takes longer, until this is dropped.
 struct SlowSyncs(Child);
 
 impl SlowSyncs {
-    fn of(server: &Server, trace: &Path) -> Self {
+    fn of(server: &Server, delay_secs: u32, trace: &Path) -> Self {
         let mut strace = Command::new("strace");
         strace.args(["-fqq", "-e", "trace=fsync,fdatasync"]);
-        strace.args(["-e", "inject=fsync,fdatasync:delay_exit=2s"]);
+        strace.args(["-e", &format!("inject=fsync,fdatasync:delay_exit={delay_secs}s")]);
         strace.args(["-p", &server.pid().to_string(), "-o"]).arg(trace);
         let slow = Self(strace.spawn().unwrap());
         eventually("a sync is delayed", LIMIT, || {
@@ -61,7 +62,7 @@ fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_ge
     grow(witness, "", slow);
 
     let scratch = tempfile::tempdir().unwrap();
-    let slow_syncs = SlowSyncs::of(slow, &scratch.path().join("trace"));
+    let slow_syncs = SlowSyncs::of(slow, 2, &scratch.path().join("trace"));
     // Together these rounds outlast the limit for a stall. A busy machine may cause a real one in between.
     for _ in 0..4 {
         eventually("the slow disk stores files, and is not called stalled", LIMIT, || {
@@ -73,4 +74,48 @@ fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_ge
     }
     drop(slow_syncs);
     submit_and_read(&slow.master_url(), 1);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_uploads_wait_for_a_stalled_member_that_no_other_can_replace() {
+    if !can_trace() {
+        return;
+    }
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let members = [(); 2].map(|()| master.volume_server().start());
+    grow(&master, "", &members[0]);
+    submit_and_read(&master.master_url(), 1);
+    let scratch = tempfile::tempdir().unwrap();
+    let slow_syncs = SlowSyncs::of(&members[1], 4, &scratch.path().join("trace"));
+    assert!(await_finding(&master, "DISK_STALLED").contains("no data is at risk"));
+    submit_and_read(&master.master_url(), 1);
+    let findings = health(&master)["findings"].clone();
+    assert!(
+        findings.as_array().unwrap().iter().all(|it| it["code"] == "DISK_STALLED"),
+        "{findings}"
+    );
+    drop(slow_syncs);
+    await_healthy(&master);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_server_whose_syncs_take_four_seconds_is_drained() {
+    if !can_trace() {
+        return;
+    }
+    let master = Server::builder().role(Role::Master).start();
+    let slow = master.volume_server().start();
+    grow(&master, "", &slow);
+    let mut needles = Needles::default();
+    needles.put(&master, &body(1, 2_000));
+    let other = master.volume_server().start();
+    let scratch = tempfile::tempdir().unwrap();
+    let _slow_syncs = SlowSyncs::of(&slow, 4, &scratch.path().join("trace"));
+    await_finding(&master, "DISK_STALLED");
+    let drained = admin(&master, &["cluster", "drain", &slow.volume_url().replace("http://", "")]);
+    assert!(drained.status.success(), "{drained:?}");
+    assert_eq!(file_count(&other), 1);
+    needles.assert_kept(&master);
 }

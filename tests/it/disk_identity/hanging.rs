@@ -22,7 +22,7 @@ fn assigns_to(server: &Server, address: &str) -> Option<bool> {
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
+fn exhaustive_uploads_avoid_the_hanging_disk_of_the_leader() {
     let disks = Disks::choose();
     let Some(_mount) = Mount::ext4(&disks.dir(1)) else { return };
     let server = disks.server(&[1, 2, 3]).start();
@@ -42,7 +42,6 @@ fn exhaustive_uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_giv
     eventually("no fid is on the disk", LIMIT, || {
         (0..10).all(|_| assigns_to(&server, &hanging) == Some(false)).then_some(())
     });
-    assert!(!server.stderr().contains("out of service"), "it was used until it was given up");
     // The S3 gateway still holds fids on the disk, in different batches for small and large objects.
     for number in 0..4 {
         stored.s3.put(&format!("/bucket/large-{number}"), vec![1; 2 << 20]);

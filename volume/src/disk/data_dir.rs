@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -55,10 +55,7 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// A file system operation failed.
-    #[error(
-        "data directory {dir}: cannot {action}: {source}; check --dir and the directory's \
-         permissions"
-    )]
+    #[error("data directory {dir}: cannot {action}: {source}; {}", remedy(.source))]
     Io {
         action: &'static str,
         dir: PathBuf,
@@ -103,6 +100,15 @@ pub enum DataDirError {
     Missing,
 }
 
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "its disk is full, so free some space on it"
+        }
+        _ => "check --dir and the directory's permissions",
+    }
+}
+
 /// A locked data directory.
 #[derive(Debug)]
 pub struct DataDir {
@@ -121,8 +127,6 @@ pub struct DataDir {
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
     progress: DiskProgress,
-    /// The masters want it out of service while it is stalled.
-    is_avoided: AtomicBool,
     /// Held while the directory is in use. `None` if it is unusable.
     lock: Mutex<Option<Box<dyn Lock>>>,
 }
@@ -168,12 +172,11 @@ impl DataDir {
             identity: Mutex::new(identity),
             storing_identity: Mutex::default(),
             limits: config.limits,
+            progress: DiskProgress::of_device(space.device()),
             space: Arc::new(space),
             troubled_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
-            progress: DiskProgress::default(),
-            is_avoided: AtomicBool::default(),
             lock: Mutex::new(lock),
         }
     }
@@ -287,11 +290,9 @@ impl DataDir {
 
     /// Measures the free space, and checks that the file system is still mounted and writable.
     pub fn measure(&self, clock: &Clock) {
-        if self.failure().is_some() || self.liveness().is_stalled() {
+        if self.failure().is_some() || self.progress.is_blocked() {
             return;
         }
-        // Decays the average, so that without syncs it fades within a minute.
-        self.note_sync(self.mean_sync() * 3 / 4);
         let (found, mut since, path) =
             (self.probe(), self.troubled_since.lock(), self.path.display());
         let Err(reason) = found else {

@@ -1,4 +1,6 @@
 //! The operating system's file system, behind the [`Disk`] and [`VolumeFile`] traits.
+//!
+//! Every write and sync counts towards the progress of its disk, whichever job performs it.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -14,8 +16,9 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
-    disk::{create_dir, fsync_dir, lock_dir},
+    disk::{create_dir, fsync_dir, lock_dir, parent},
     platform::{evict, space_at},
 };
 use rustix::io::pwritev;
@@ -40,10 +43,9 @@ impl Disk for RealDisk {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = dir.join(format!("{}-{number}.spool", std::process::id()));
         // A crash may have left an empty file of this name.
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
+        let file = RealFile::open(&path, OpenMode::WriteOrCreate)?;
         fs::remove_file(&path)?;
-        Ok(Arc::new(RealFile::from(file)))
+        Ok(Arc::new(file))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -55,7 +57,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        fsync_dir(dir)
+        DiskProgress::of(dir).sync(|| fsync_dir(dir))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -122,6 +124,7 @@ impl Lock for RealLock {
 pub struct RealFile {
     file: File,
     fast_paths: FastPaths,
+    progress: DiskProgress,
 }
 
 impl RealFile {
@@ -129,7 +132,8 @@ impl RealFile {
         let mut options = OpenOptions::new();
         options.read(true).write(mode != OpenMode::Read);
         match mode {
-            OpenMode::Read | OpenMode::Write => {}
+            OpenMode::Read => return options.open(path).map(Self::from),
+            OpenMode::Write => {}
             OpenMode::WriteOrCreate => {
                 options.create(true).truncate(false);
             }
@@ -137,13 +141,15 @@ impl RealFile {
                 options.create_new(true);
             }
         }
-        options.open(path).map(Self::from)
+        let progress = DiskProgress::of(parent(path));
+        let file = progress.change_metadata(|| options.open(path))?;
+        Ok(Self { file, fast_paths: FastPaths::default(), progress })
     }
 }
 
 impl From<File> for RealFile {
     fn from(file: File) -> Self {
-        Self { file, fast_paths: FastPaths::default() }
+        Self { file, fast_paths: FastPaths::default(), progress: DiskProgress::default() }
     }
 }
 
@@ -161,16 +167,18 @@ impl VolumeFile for RealFile {
     }
 
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
-        Ok(pwritev(&self.file, slices, offset)?)
+        Ok(self.progress.write(|| pwritev(&self.file, slices, offset))?)
     }
 
     fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        if let Some(written) = self.fast_paths.write_direct(&self.file, bytes, offset) {
-            return Ok(written);
-        }
-        let written = self.file.write_at(bytes, offset)?;
-        self.begin_writeback(offset..offset + written as u64);
-        Ok(written)
+        self.progress.write(|| {
+            if let Some(written) = self.fast_paths.write_direct(&self.file, bytes, offset) {
+                return Ok(written);
+            }
+            let written = self.file.write_at(bytes, offset)?;
+            self.begin_writeback(offset..offset + written as u64);
+            Ok(written)
+        })
     }
 
     fn direct_alignment(&self) -> usize {
@@ -178,7 +186,7 @@ impl VolumeFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        self.progress.sync(|| self.file.sync_data())
     }
 
     fn begin_writeback(&self, range: Range<u64>) {
@@ -194,7 +202,7 @@ impl VolumeFile for RealFile {
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        self.progress.change_metadata(|| self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -43,8 +43,6 @@ use crate::{
 
 /// The last second that an HTTP date can express: the end of the year 9999.
 const END_OF_DATES_SECS: u64 = 253_402_300_799;
-/// A file whose sync takes longer than this counts as hung, even if its disk makes progress on others.
-const HUNG_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for the log's lock by callers that must not block.
 const LOG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -85,8 +83,6 @@ pub struct Volume {
     pub(super) log: Mutex<Log>,
     pub(super) queue: Queue,
     pub(super) progress: Progress,
-    /// When the running sync began.
-    pub(super) syncing_since: Mutex<Option<BootTime>>,
     /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
     pub(super) obstacle: Obstacle,
@@ -273,7 +269,7 @@ impl Volume {
             Condition::Damaged
         } else if let Some(condition) = self.obstacle.condition() {
             condition
-        } else if self.dir.failure().is_some() || self.hangs() {
+        } else if self.dir.failure().is_some() {
             Condition::Failed
         } else if self.version() != CURRENT_VERSION {
             Condition::OldFormat
@@ -290,13 +286,6 @@ impl Volume {
             };
             agreed.unwrap_or_else(|| capacity_condition(self))
         }
-    }
-
-    /// Whether its disk hangs, or its own sync has been running for too long.
-    fn hangs(&self) -> bool {
-        let since = *self.syncing_since.lock();
-        self.dir.liveness().hangs()
-            || since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
     }
 
     pub(crate) fn refusal(&self, condition: Condition) -> Refusal {
@@ -347,16 +336,20 @@ impl Volume {
         self.log.lock()
     }
 
+    /// Whether a thread is changing the volume's files.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.log.is_locked()
+    }
+
     /// Locks the log with a timeout, for callers that must not wait for a hung disk.
     pub(super) fn try_lock_log(&self) -> io::Result<MutexGuard<'_, Log>> {
-        let limit = if self.hangs() { Duration::ZERO } else { LOG_LOCK_TIMEOUT };
+        let limit = if self.dir.liveness().hangs() { Duration::ZERO } else { LOG_LOCK_TIMEOUT };
         self.log.try_lock_for(limit).ok_or_else(|| io::ErrorKind::TimedOut.into())
     }
 }
 
 fn trouble(volume: &Volume) -> Option<String> {
-    let hangs = || volume.hangs().then_some("the disk is not responding");
-    let of_disk = || volume.dir.failure().or_else(hangs).map(str::to_owned);
+    let of_disk = || volume.dir.failure().map(str::to_owned);
     // A stranded replica that is not a member is about to go to the trash.
     let stranded = || {
         let is_stranded = conversion_of(volume) == Conversion::Stranded

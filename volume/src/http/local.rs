@@ -28,9 +28,9 @@ impl LocalVolumes for PublicPort {
     }
 
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
-        let usable =
-            self.settings.store.data_dirs().iter().filter(|dir| dir.liveness().is_in_service());
-        let dir = usable.max_by_key(|dir| dir.space().available_bytes())?;
+        let usable = self.settings.store.data_dirs().iter().filter(|dir| dir.failure().is_none());
+        let dir = usable
+            .max_by_key(|dir| (!dir.liveness().is_stalled(), dir.space().available_bytes()))?;
         Some(Box::new(SpoolClaim::new(dir.space())))
     }
 }

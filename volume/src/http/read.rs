@@ -14,6 +14,7 @@ use bytes::Bytes;
 use dulse_shared::{
     net::{
         conditional::{Conditions, Validators, Verdict},
+        gateway::Caller,
         range::{Selection, content_range, select},
     },
     wire::{Code, FILE_STORE, Problem},
@@ -24,6 +25,7 @@ use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
     error::{read_problem, require_current, volume_not_here},
+    forward::read_from_other_replica,
     image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
@@ -61,11 +63,22 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let (key, cookie) = (path.fid.key, path.fid.cookie);
     let mut found = read_needle(&volume, key, cookie).await;
     // Rare branches are boxed: the future of every other read would be as large.
+    let mut reaches_others = true;
     if matches!(found, Err(ReadError::NoLease(_))) {
         require_current(&volume)?;
-        if Box::pin(state.settings.links.confirm(&volume)).await {
+        let is_confirmed = Box::pin(state.settings.links.confirm(&volume)).await;
+        if is_confirmed == Some(true) {
             found = Box::pin(read_confirmed(&volume, key, cookie, true)).await;
         }
+        reaches_others = is_confirmed.is_some();
+    }
+    // A replica on a slow disk learns late of commits and epochs, and a redirected client knows no other.
+    if matches!(found, Err(ReadError::NoLease(_) | ReadError::Undecided(_)))
+        && reaches_others
+        && state.caller == Caller::Public
+        && let Some(response) = Box::pin(read_from_other_replica(state, request)).await
+    {
+        return Ok(response);
     }
     if wants_deleted == Some(true) && matches!(found, Err(ReadError::NotFound)) {
         let text = "readDeleted is not supported: restore a deleted file from a backup";

@@ -44,7 +44,7 @@ async fn await_current(replicator: &Replicator, volume: &Arc<Volume>) -> io::Res
     let (begun, mut needed) = (volume.clock().boot(), None);
     loop {
         let reads = match volume.reads(false) {
-            Reads::Refused => volume.reads(replicator.confirm(volume).await),
+            Reads::Refused => volume.reads(replicator.confirm(volume).await == Some(true)),
             reads => reads,
         };
         if reads != Reads::Refused {

@@ -19,6 +19,7 @@ use axum::{
     routing::{get, post},
 };
 use dulse_protocol::{
+    disk_progress::DiskStatus,
     json_request::JsonRequest,
     replicas::{ConfigureReplicas, NamedReplica, ReplicaStatus},
 };
@@ -104,7 +105,12 @@ async fn receive_log(
         let Some((message, records)) = next.map_err(broken)? else { return Ok(()) };
         let volume = find(store, id)?;
         let is_ready = || volume.config().epoch >= message.epoch && volume.has_room_to_hear();
-        until(is_ready).await.map_err(broken)?;
+        while let Err(error) = until(is_ready).await {
+            // A slow disk takes longer than that to store a configuration.
+            if !volume.is_writing() || dir.liveness().hangs() {
+                return Err(broken(error));
+            }
+        }
         let begins_log = matches!(message.word, MessageBody::Parted { at: Some(_), .. });
         if begins_log && transfer::claim_for_log(&replicator, &volume, from).await.is_err() {
             // Falls back to a transfer, as after any failed repair. That is refused too, and
@@ -121,7 +127,8 @@ async fn receive_log(
     }
 }
 
-/// Runs while one message is awaited, and tells its sender whenever more of it has arrived.
+/// Runs while one message is awaited, and tells its sender whenever more of it has arrived. A replica that waits for
+/// a slow disk reports progress too, so that it stays in the epoch until that disk hangs.
 async fn report_progress(
     store: &Store,
     id: VolumeId,
@@ -131,9 +138,10 @@ async fn report_progress(
     loop {
         has_news.store(false, Ordering::Relaxed);
         tokio::time::sleep(PROGRESS_INTERVAL).await;
-        if has_news.load(Ordering::Relaxed)
-            && let Some(volume) = store.volume(id)
-        {
+        let Some(volume) = store.volume(id) else { continue };
+        let is_slow =
+            volume.is_writing() && volume.dir().liveness().status() == DiskStatus::Stalled;
+        if is_slow || has_news.load(Ordering::Relaxed) {
             report_receiving(&volume, from);
         }
     }

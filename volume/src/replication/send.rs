@@ -115,17 +115,17 @@ impl Replicator {
     }
 
     /// Whether all other replicas respond and know no newer epoch. This replica is then current,
-    /// and may serve a read without a lease.
-    pub(crate) async fn confirm(&self, volume: &Volume) -> bool {
+    /// and may serve a read without a lease. `None` if none of them responds.
+    pub(crate) async fn confirm(&self, volume: &Volume) -> Option<bool> {
         let config = volume.config();
         let (others, all) = self.store.neighbours().others(volume);
         let path = format!("/replica/epoch?volume={}", volume.id());
         let requests = others
             .iter()
             .map(|other| self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_TIMEOUT));
-        let responses = join_all(requests).await;
-        let knows_no_newer = |epoch: Result<Epoch, _>| epoch.is_ok_and(|e| e <= config.epoch);
-        all > 0 && responses.len() == all && responses.into_iter().all(knows_no_newer)
+        let epochs: Vec<Epoch> = join_all(requests).await.into_iter().flatten().collect();
+        let newest = epochs.iter().max()?;
+        Some(epochs.len() == all && *newest <= config.epoch)
     }
 
     /// Streams a queue to its server until it is idle. After a failure, the volume is marked as

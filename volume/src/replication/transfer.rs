@@ -38,6 +38,8 @@ use crate::{
 
 /// The delay after a failed transfer.
 const PAUSE: Duration = Duration::from_secs(5);
+/// A transfer syncs after each this many bytes. One sync of a whole volume would stall every other on the disk.
+const UNSYNCED_BYTES: u64 = 4 << 20;
 /// The length prefix of the snapshot.
 const LEN_BYTES: usize = 4;
 
@@ -180,6 +182,7 @@ where
     on_blocking_pool(move || file.sync_data()).await
 }
 
+/// Writes the next chunk of a file that is received from its start.
 pub(super) async fn write_claimed(
     file: Arc<dyn VolumeFile>,
     claim: Arc<Claim>,
@@ -188,7 +191,9 @@ pub(super) async fn write_claimed(
 ) -> io::Result<()> {
     on_blocking_pool(move || {
         claim.consume(chunk.len() as u64)?;
-        write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)
+        write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)?;
+        let end = at + chunk.len() as u64;
+        if end / UNSYNCED_BYTES > at / UNSYNCED_BYTES { file.sync_data() } else { Ok(()) }
     })
     .await
 }
@@ -260,4 +265,25 @@ pub(super) fn stream_files(
         }
         Ok(None)
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{
+        simulated::{EIO, Fault, Operation},
+        test_dir,
+    };
+
+    #[tokio::test]
+    async fn a_transfer_syncs_as_it_goes_and_ends_if_that_fails() {
+        let (disk, dir) = test_dir();
+        let file = dir.files().open(&dir.path().join("staged"), OpenMode::CreateNew).unwrap();
+        let claim = Arc::new(dir.space().claim(Work::Repair, UNSYNCED_BYTES).unwrap());
+        let half = Bytes::from(vec![1; UNSYNCED_BYTES as usize / 2]);
+        disk.plan(Operation::Sync, None, 0, Fault::Fails(EIO));
+        write_claimed(file.clone(), claim.clone(), half.clone(), 0).await.unwrap();
+        let error = write_claimed(file, claim, half, UNSYNCED_BYTES / 2).await.unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(EIO));
+    }
 }

@@ -1,11 +1,10 @@
 //! Watches the progress of every directory's disk.
 
-use dulse_protocol::disk_progress::describe_stall;
 use dulse_shared::net::tasks::Tasks;
 
 use super::Store;
 
-/// The masters hear at once when a stall begins or ends.
+/// The masters hear at once when the status of a disk changes.
 pub(crate) fn watch_disks(store: &Store, tasks: &Tasks) {
     for dir in store.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
         let changed = store.0.changed.clone();
@@ -17,19 +16,12 @@ pub(crate) fn watch_disks(store: &Store, tasks: &Tasks) {
     }
 }
 
-/// Follows a master's decision on the stalled disks.
-pub(crate) fn avoid_stalled_disks(store: &Store, are_avoided: bool) {
-    for dir in &store.0.dirs {
-        if dir.liveness().avoid_if_stalled(are_avoided) {
-            store.0.changed.send_replace(());
-        }
-    }
-}
-
-/// Names a stalled disk, unless another one works.
+/// Names a disk that hangs, unless another one responds.
 pub(crate) fn total_stall(store: &Store) -> Option<String> {
-    let stalled = store.0.dirs.iter().find(|dir| dir.liveness().is_stalled())?;
-    let is_total =
-        store.0.dirs.iter().all(|dir| dir.liveness().is_stalled() || dir.failure().is_some());
-    is_total.then(|| describe_stall(stalled.path()))
+    let dirs = &store.0.dirs;
+    if dirs.iter().any(|dir| dir.liveness().is_in_service()) {
+        return None;
+    }
+    let hung = dirs.iter().find(|dir| dir.liveness().hangs())?;
+    hung.liveness().progress().describe(hung.path())
 }

@@ -10,6 +10,7 @@ use dulse_master_raft::{
     cluster_state::Command,
     key_range::{KeyRange, MAX_GRANT},
 };
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     clock::BootTime,
     id::{Cookie, Fid, NeedleKey, ServerId, VolumeId},
@@ -17,17 +18,24 @@ use dulse_shared::{
 };
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::{Mutex, watch},
+    time::{sleep, timeout},
+};
 
 use super::{
     fair_share::FairShares,
     newcomers::{self, Newcomers},
+    stalls::{self, is_any_disk_stalled},
 };
 use crate::{
     cluster::Cluster,
     control::growth::{Demand, Progress, Provisioner},
     placement::{LocationFilter, takes_volumes},
-    plan::growth::{Need, expected_need_of, idle_server, is_built_in, may_be_preferred, need_of},
+    plan::{
+        growth::{Need, expected_need_of, idle_server, is_built_in, may_be_preferred, need_of},
+        new_volumes::waiting_for_disk,
+    },
     volume_layout::{
         ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
     },
@@ -35,6 +43,8 @@ use crate::{
 
 /// The longest wait for a writable volume.
 const GROWTH_LIMIT: Duration = Duration::from_secs(10);
+/// The limit while a disk is stalled. A gateway waits 30 seconds for a response.
+const STALLED_LIMIT: Duration = Duration::from_secs(25);
 /// How long to wait for volumes whose members have restarted, before new ones are created.
 const RETURN_LIMIT: Duration = Duration::from_secs(2);
 /// On average, one assignment in this many checks whether the layout should spread to another
@@ -292,7 +302,7 @@ impl Assigner {
     }
 
     /// `location` may be narrower than the request's, which alone decides about growth. The volume has no
-    /// replica on a `spared` server.
+    /// replica on a `spared` server, or on a stalled disk.
     fn pick_at(
         &self,
         request: &AssignRequest,
@@ -312,8 +322,9 @@ impl Assigner {
         let wanted =
             Wanted { avoid, location, turn: Turn::at(now), expected_bytes: &expected_bytes };
         let is_allowed = |id| {
-            let holders = layouts.volumes.get(&id).map_or(&[][..], |volume| &volume.holders);
-            !holders.iter().any(|holder| spared.contains(&holder.server))
+            layouts.volumes.get(&id).is_none_or(|volume| {
+                !volume.is_stalled && !volume.holders.iter().any(|it| spared.contains(&it.server))
+            })
         };
         let (volume, place) = layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
         self.expect(request, layout, volume, now);
@@ -321,6 +332,25 @@ impl Assigner {
             self.spread(request, layout);
         }
         Some((volume.id, place.clone()))
+    }
+
+    /// The last resort: the upload will wait for the disk.
+    fn pick_stalled(&self, request: &AssignRequest) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let layouts = self.cluster.layouts();
+        let turn = Turn::at(self.cluster.clock.boot());
+        let wanted =
+            Wanted { avoid: &[], location: &request.location, turn, expected_bytes: &|_| 0 };
+        let writable = &layouts.layouts.get(&request.key)?.writable;
+        let (volume, place) =
+            writable.pick_if(&wanted, &|id| layouts.is_stalled(id), &mut rand::rng())?;
+        Some((volume.id, place.clone()))
+    }
+
+    fn needed_disk(
+        &self,
+        AssignRequest { key, location, .. }: &AssignRequest,
+    ) -> Option<DiskStatus> {
+        stalls::needed_disk(&self.cluster, key, location, &self.provisioner.failing_servers())
     }
 
     /// Gives a busy layout a volume on a server that is the primary of none of its writable
@@ -368,14 +398,23 @@ impl Assigner {
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
-        let grown = tokio::time::timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid));
-        grown.await.unwrap_or_else(|_| {
-            let message = format!(
-                "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try \
-                 again, and check the volume server logs if this persists"
-            );
-            Err(Problem::new(Code::NoWritableVolume, message))
-        })
+        let waiting = async {
+            loop {
+                let grown = timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid)).await;
+                let problem = match grown.unwrap_or_else(|_| Err(growth_timed_out())) {
+                    Err(problem) if problem.code == Code::NoWritableVolume => problem,
+                    outcome => return outcome,
+                };
+                if let Some(picked) = self.pick_stalled(request) {
+                    return Ok(picked);
+                }
+                if !is_any_disk_stalled(&self.cluster) || self.needed_disk(request).is_none() {
+                    return Err(problem);
+                }
+                sleep(JOIN_PAUSE).await;
+            }
+        };
+        timeout(STALLED_LIMIT, waiting).await.unwrap_or_else(|_| Err(waiting_for_disk()))
     }
 
     async fn grow_until_writable(
@@ -394,11 +433,16 @@ impl Assigner {
             if let Some(picked) = self.pick(request, avoid) {
                 return Ok(picked);
             }
+            if let Some(picked) = self.pick_stalled(request)
+                && self.needed_disk(request) != Some(DiskStatus::Working)
+            {
+                return Ok(picked);
+            }
             let is_returning = current.layouts.get(key).is_some_and(|layout| layout.returning > 0);
             let is_early = self.cluster.clock.since(begun) < RETURN_LIMIT;
             if self.cluster.awaits_servers(&current, key) || (is_returning && is_early) {
                 // Wait for a server to report, or for the waiting period to end.
-                let _ = tokio::time::timeout(JOIN_PAUSE, layouts.changed()).await;
+                let _ = timeout(JOIN_PAUSE, layouts.changed()).await;
                 continue;
             }
             if grown == Some(key.placement) {
@@ -433,6 +477,14 @@ async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<bool, Proble
             Err(Problem::new(Code::NotReady, message))
         }
     }
+}
+
+fn growth_timed_out() -> Problem {
+    let message = format!(
+        "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try again, and \
+         check the volume server logs if this persists"
+    );
+    Problem::new(Code::NoWritableVolume, message)
 }
 
 fn all_refuse() -> Problem {

@@ -29,8 +29,8 @@ pub(crate) const ASSIGN: &str = "/leader/assign";
 /// `POST` a [`GrowCall`] to the leader's cluster port. Returns [`Grown`].
 pub(crate) const GROW: &str = "/leader/grow";
 
-/// An assignment that waits for growth takes up to ten seconds.
-const ASSIGN_LIMIT: Duration = Duration::from_secs(12);
+/// An assignment that waits for a stalled disk takes up to 25 seconds.
+const ASSIGN_LIMIT: Duration = Duration::from_secs(27);
 
 /// Enough for a thousand volumes, created a few at a time.
 const GROW_LIMIT: Duration = Duration::from_secs(120);

@@ -4,6 +4,8 @@ mod assigner;
 mod fair_share;
 pub mod forward;
 mod newcomers;
+mod stalls;
 
 pub use assigner::Assigner;
 pub(crate) use assigner::{AssignRequest, Assignment};
+pub(crate) use stalls::has_detour;

@@ -1,4 +1,4 @@
-//! Ends the wait for a volume server once this master has declared it dead, or its disk hangs.
+//! Ends the wait for a volume server once this master has declared it dead.
 //!
 //! A frozen process or a machine without power closes no connection, so a request to it never fails by itself.
 //! The waits poll: most requests end before the first check, and take no lock.
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// for this master, only the heartbeats to this master are lost.
 const OWN_LINK_SILENCE: Duration = SILENCE_LIMIT.saturating_mul(2);
 
-/// Resolves with a server's address once `server` or any member of `volume` is dead, or its replica hangs.
+/// Resolves with a server's address once `server` or any member of `volume` is dead.
 /// A write needs them all. Call it right after the leader has chosen them.
 pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: ServerId) -> String {
     let (chosen_at, mut servers) = (cluster.clock.boot(), vec![server]);
@@ -33,10 +33,7 @@ pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: Ser
                     servers.push(member.server);
                 }
             }
-            let hangs = |id| {
-                topology.server(id).is_some_and(|it| it.is_alive && it.has_hung_replica(volume))
-            };
-            let dead = servers.iter().find(|id| has_died(topology, **id, chosen_at) || hangs(**id));
+            let dead = servers.iter().find(|id| has_died(topology, **id, chosen_at));
             dead.map(|server| topology.name_of(*server))
         });
         if let Some(address) = dead {
@@ -45,17 +42,19 @@ pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: Ser
     }
 }
 
-/// Resolves once `server` is dead, or another of its disks hangs. Call it right after the leader has chosen it.
+/// Resolves once `server` is dead or stalled, or another of its disks stalls. Call it right after the leader has
+/// chosen it.
 pub(crate) async fn server_dies(cluster: &Cluster, server: ServerId) {
     let chosen_at = cluster.clock.boot();
-    let hung_disks =
-        || cluster.read(|_, topology| topology.server(server).map_or(0, VolumeServer::hung_disks));
-    let hung_before = hung_disks();
+    let stalled_before =
+        cluster.read(|_, topology| topology.server(server).map_or(0, VolumeServer::stalled_disks));
+    let has_stalled = |it: &VolumeServer| it.is_stalled() || it.stalled_disks() > stalled_before;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if cluster.read(|_, topology| has_died(topology, server, chosen_at))
-            || hung_disks() > hung_before
-        {
+        if cluster.read(|_, topology| {
+            has_died(topology, server, chosen_at)
+                || topology.server(server).is_some_and(has_stalled)
+        }) {
             return;
         }
     }

@@ -321,6 +321,7 @@ mod tests {
             repair_bytes: 100,
             repair_slots: 1,
             reclaim_bytes: 150,
+            disk: Default::default(),
         };
         let capacities: Vec<ServerCapacity> = (1..).zip(servers).map(capacity).collect();
         let are_machines =

@@ -36,7 +36,7 @@ use crate::{
         creation::{Creation, creations_of, fully_created, plan_abandonment, plan_creations},
         expiry::plan_deletions,
         growth::volumes_to_grow,
-        new_volumes::Growth,
+        new_volumes::{Growth, check_unused},
     },
     topology::has_healthy_replica,
     volume_layout::{LayoutKey, Layouts},
@@ -53,8 +53,6 @@ const JOIN_PAUSE: Duration = Duration::from_millis(10);
 const CREATIONS_AT_ONCE: usize = 4;
 /// Interrupted creations that one round completes. The rest follow in later rounds.
 const MAX_COMPLETED_AT_ONCE: usize = 64;
-/// With this many empty volumes in the cluster, a layout without volumes gets none.
-const MAX_UNUSED: usize = 1_000;
 /// The delay before a failed creation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A server that failed to create a volume gets no new ones for this long, unless it restarts or a
@@ -228,7 +226,7 @@ impl Provisioner {
         (key, location): &GrowthKey,
         demand: Demand,
     ) -> Result<Progress, Problem> {
-        self.check_unused(key)?;
+        check_unused(&self.cluster.layouts(), key)?;
         let count = |servers| volumes_to_grow(key.placement, servers, demand.volumes);
         let planning = self.cluster.planning.lock().await;
         if demand.follows_default && key.placement != self.cluster.placement_of(&key.collection) {
@@ -238,21 +236,6 @@ impl Provisioner {
         let creations = self.commit_growth(key, command).await?;
         drop(planning);
         Ok(Progress::Ended(self.create_first_then_rest(creations).await))
-    }
-
-    /// Any client that may assign can name new collections. This keeps unused ones from exhausting
-    /// memory.
-    fn check_unused(&self, key: &LayoutKey) -> Result<(), Problem> {
-        let layouts = self.cluster.layouts();
-        if layouts.unused < MAX_UNUSED || layouts.layouts.contains_key(key) {
-            return Ok(());
-        }
-        let message = format!(
-            "no writable volumes: the limit on empty volumes is reached ({} in other \
-             collections); write to them, or wait until they are deleted after one day",
-            layouts.unused
-        );
-        Err(Problem::new(Code::NoWritableVolume, message))
     }
 
     /// Commits the new volumes, and returns the replicas to create.
@@ -283,9 +266,10 @@ impl Provisioner {
         count: impl Fn(usize) -> usize,
     ) -> Result<Command, Problem> {
         let growth = Growth { key, location, failing: &self.failing_servers() };
-        Ok(self
-            .cluster
-            .read(|state, topology| growth.plan(state, topology, count, &mut rand::rng()))?)
+        self.cluster.read(|state, topology| {
+            growth.check_disks(state, topology)?;
+            Ok(growth.plan(state, topology, count, &mut rand::rng())?)
+        })
     }
 
     /// The servers that recently failed to create a volume.
@@ -296,10 +280,10 @@ impl Provisioner {
         let lately: Vec<(VolumeId, Member)> = lately.map(|(what, _)| *what).collect();
         drop(work);
         self.cluster.read(|_, topology| {
-            // A disk that hangs offers no slots, and its creations finish when it responds.
+            // The creations on a stalled disk finish when it responds.
             let is_explained = |(id, member): &(VolumeId, Member)| {
                 let server = topology.server(member.server);
-                server.is_some_and(|it| it.hung_disks() > 0 || has_healthy_replica(it, *id))
+                server.is_some_and(|it| it.stalled_disks() > 0 || has_healthy_replica(it, *id))
             };
             lately.into_iter().filter(|it| !is_explained(it)).map(|(_, member)| member).collect()
         })
@@ -367,7 +351,7 @@ impl Provisioner {
         let result = tokio::select! {
             result = self.ask_to_create(cluster, creation) => result,
             () = server_dies(&self.cluster, creation.member.server) => {
-                let source = CallError::Broken("it is dead, or its disk hangs".to_owned());
+                let source = CallError::Broken("it is dead, or its disk has stalled".to_owned());
                 Err(PeerError::Unreachable { url: creation.cluster_url.clone(), source })
             }
         };

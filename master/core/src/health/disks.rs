@@ -34,9 +34,11 @@ pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> 
             let sentence = match FindingCode::parse(&warning.code) {
                 // A working disk reports this for another one, which the sentence names.
                 Some(FindingCode::DiskFailed) => bounded_sentence(&warning.sentence),
-                _ => format!("{}: {}", server.url, bounded_sentence(&warning.sentence)),
+                _ => format!("on {}, {}", server.url, bounded_sentence(&warning.sentence)),
             };
-            Finding::reported(&warning.code, sentence)
+            let is_slow =
+                warning.code == FindingCode::DiskStalled.as_str() && server.hung_disks() == 0;
+            Finding { in_progress: is_slow, ..Finding::reported(&warning.code, sentence) }
         }));
         findings.extend(of_troubled_volumes(server));
         findings.extend(of_unserved_volumes(server, &need));
@@ -58,8 +60,8 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
     troubled.take(MAX_NAMED).map(|(dir, trouble)| {
         let sentence = format!(
-            "data directory {} on {} failed: {trouble}; put it back or replace its disk, then \
-             restart the server",
+            "data directory {} on {} failed ({trouble}), so its volumes take no writes: put it back \
+             or replace its disk, then restart the server",
             dir.dir, server.url
         );
         Finding::new(FindingCode::DirectoryFailed, sentence)
@@ -68,7 +70,7 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
 
 fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.volumes.values().filter_map(|report| {
-        // A disk that hangs has one finding for all its volumes.
+        // Earlier releases report each volume of a disk that hangs, which has one finding for all.
         let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
@@ -133,10 +135,10 @@ mod tests {
         let expected = [
             (
                 "DIRECTORY_FAILED",
-                "data directory /data on 127.0.0.1:8081 failed: it was unmounted; put it back or \
-                 replace its disk, then restart the server",
+                "data directory /data on 127.0.0.1:8081 failed (it was unmounted), so its volumes \
+                 take no writes: put it back or replace its disk, then restart the server",
             ),
-            ("SLOW_SYNCS", "127.0.0.1:8081: they take 1 s"),
+            ("SLOW_SYNCS", "on 127.0.0.1:8081, they take 1 s"),
             ("VOLUME_FAILED", "volume 3 on 127.0.0.1:8081: a sync failed"),
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
         ];

@@ -20,6 +20,8 @@ pub(super) struct BodyCopy {
     rest_bytes: usize,
     /// One permit for each byte.
     memory: Arc<Semaphore>,
+    /// Shows others that the copy still exists.
+    pub(super) token: Arc<()>,
 }
 
 impl BodyCopy {
@@ -29,7 +31,7 @@ impl BodyCopy {
         expected_bytes: u64,
     ) -> Self {
         let spool = dir.create(expected_bytes).await.inspect_err(log_no_spool).ok();
-        Self { spool, rest: Vec::new(), rest_bytes: 0, memory }
+        Self { spool, rest: Vec::new(), rest_bytes: 0, memory, token: Arc::default() }
     }
 
     /// Returns whether the copy is still complete. A cancelled call has no effect, provided that the next one

@@ -3,7 +3,10 @@
 //! Every chunk is copied before it is passed on, so the body can start over at another volume while
 //! the client is still sending. Without space for the copy it is passed on all the same, but only once.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, Weak},
+};
 
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
@@ -72,6 +75,11 @@ impl ClientBody {
     /// Call it before the first chunk is read.
     pub(super) async fn begin_copy(&mut self, dir: &Arc<SpoolDir>, memory: Arc<Semaphore>) {
         self.copy = Some(BodyCopy::new(dir, memory, self.length.unwrap_or(0)).await);
+    }
+
+    /// Lives for as long as the copy is complete.
+    pub(super) fn copy_token(&self) -> Weak<()> {
+        self.copy.as_ref().map_or_else(Weak::new, |copy| Arc::downgrade(&copy.token))
     }
 
     /// Prepares another call of [`Self::chunks`]. Returns whether that can start at the first byte.

@@ -26,8 +26,8 @@ pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Re
     if let Some(stray) = state.cluster.log.stray() {
         return Err(Problem::new(Code::NotReady, stray.sentence.clone()));
     }
-    if let Some(stall) = state.cluster.log.disk_stall() {
-        return Err(Problem::new(Code::NotReady, stall));
+    if let Some(hang) = state.cluster.log.disk_hang() {
+        return Err(Problem::new(Code::NotReady, hang));
     }
     let leadership = state.cluster.log.leadership();
     if leadership.leader.is_none() && !leadership.is_leader {

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
-    Json,
+    Json, Router,
     body::Body,
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     response::Response,
+    routing::get,
 };
 use dulse_shared::{
     id::{Fid, VolumeId},
@@ -18,7 +19,7 @@ use dulse_shared::{
     },
     wire::{
         Code, Epoch, FeatureLevel, FindingCode, Location, LookupResponse, Neighbour, PeerLocation,
-        PeerLookup, Problem,
+        PeerLookup, Problem, route,
     },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -31,7 +32,9 @@ use super::{
     state::HttpState,
 };
 use crate::{
+    assign::has_detour,
     cluster::Cluster,
+    placement::LocationFilter,
     topology::addresses::no_such_volume,
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
 };
@@ -109,6 +112,16 @@ pub(super) async fn lookup_for_peer(
         locations.shuffle(&mut rand::rng());
     }
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+}
+
+/// Serves [`route::DETOUR`], which is for gateways only.
+pub fn detour_route() -> Router<HttpState> {
+    Router::new().route(route::DETOUR, get(detour))
+}
+
+async fn detour(State(state): State<HttpState>, uri: Uri) -> JsonReply<bool> {
+    let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
+    Ok(Json(has_detour(&state.cluster, id, &LocationFilter::default())))
 }
 
 /// All volume servers, including dead ones. They search each other for a volume while no master

@@ -82,6 +82,15 @@ impl Upload<'_> {
         }
     }
 
+    /// Tells whether the upload could start again, while it is being sent.
+    pub(super) fn rewind_test(&self) -> impl Fn() -> bool + use<> {
+        let copy = match self {
+            Self::Buffered { .. } => None,
+            Self::Streamed { body, .. } => Some(body.copy_token()),
+        };
+        move || copy.as_ref().is_none_or(|copy| copy.strong_count() > 0)
+    }
+
     /// Prepares to send it again, and returns whether that is possible.
     pub(super) async fn rewind(&mut self) -> bool {
         match self {
@@ -98,11 +107,10 @@ impl Relay {
         spool_dir: PathBuf,
         progress: DiskProgress,
     ) -> Self {
-        let memory_bytes = usize::try_from(Pool::Relay.bytes()).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             http: PeerClient::for_public_ports(authorities),
             local: OnceLock::new(),
-            memory: Arc::new(Semaphore::new(memory_bytes)),
+            memory: Pool::relay_permits(),
             spools: SpoolDir::new(spool_dir, progress),
             stall_limit: STALL_LIMIT,
         }

@@ -12,7 +12,6 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -28,8 +27,6 @@ const MARGIN_BYTES: u64 = 1 << 30;
 const CLAIM_STEP_BYTES: u64 = 4 << 20;
 /// The size of one read, which is that of a connection's buffer.
 const READ_BYTES: u64 = 128 << 10;
-/// How often a write that has not finished checks whether the disk has stalled.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Where spools are created, and the space that they have claimed.
 pub(super) struct SpoolDir {
@@ -94,14 +91,9 @@ impl SpoolDir {
         write: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let progress = self.progress.clone();
-        let stalled = async {
-            while !self.progress.is_stalled() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
         tokio::select! {
             biased;
-            () = stalled => Err(io::Error::new(io::ErrorKind::TimedOut, "the disk has stalled")),
+            () = self.progress.stalled() => Err(io::Error::new(io::ErrorKind::TimedOut, "the disk has stalled")),
             written = blocking(move || progress.write(write)) => written,
         }
     }

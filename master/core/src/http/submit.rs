@@ -23,7 +23,7 @@ use super::{
     state::HttpState,
 };
 use crate::{
-    assign::{AssignRequest, Assignment},
+    assign::{AssignRequest, Assignment, has_detour},
     cluster::deaths::member_dies,
 };
 
@@ -32,6 +32,8 @@ use crate::{
 const MAX_VOLUMES_TRIED: usize = 7;
 /// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// How often an unfinished upload checks whether it should leave a stalled disk.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stores the body, multipart or raw, under a new fid. Parameters come from the query alone: the
 /// volume server, which reads the form, refuses a field that would set one.
@@ -89,15 +91,26 @@ async fn send_to_any(
     let mut assignment = assign(state, wanted, &failed).await?;
     loop {
         let (volume, target) = (assignment.fid.volume, target(state, &assignment, head, stamp));
+        let is_last = failed.len() + 1 == MAX_VOLUMES_TRIED;
+        let can_rewind = upload.rewind_test();
+        let detour = async {
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                if can_rewind() && has_detour(&state.cluster, volume, &wanted.location) {
+                    return;
+                }
+            }
+        };
         let sent = tokio::select! {
             sent = state.relay.send(&target, upload) => sent,
             server = member_dies(&state.cluster, volume, target.place.server) => Err(died(&server)),
+            () = detour, if !is_last => Err(stalled(volume)),
         };
         let problem = match sent {
             Ok(stored) => return Ok((assignment, stored)),
             Err(problem) => problem,
         };
-        if !may_be_sent_again(&problem) || failed.len() + 1 == MAX_VOLUMES_TRIED {
+        if !may_be_sent_again(&problem) || is_last {
             return Err(problem);
         }
         if !upload.rewind().await {
@@ -131,8 +144,15 @@ async fn assign(
 
 fn died(server: &str) -> Problem {
     let message = format!(
-        "volume server {server} or its disk stopped responding during the upload: upload the \
-         file again to get a new fid"
+        "volume server {server} stopped responding during the upload: upload the file again to \
+         get a new fid"
+    );
+    Problem::new(Code::WriteUnknown, message)
+}
+
+fn stalled(volume: VolumeId) -> Problem {
+    let message = format!(
+        "a disk of volume {volume} stalled during the upload: upload the file again to get a new fid"
     );
     Problem::new(Code::WriteUnknown, message)
 }

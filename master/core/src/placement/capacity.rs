@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use dulse_master_raft::cluster_state::ClusterState;
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     capacity::Work,
     id::{ReplicaPlacement, ServerId, VolumeId},
@@ -41,6 +42,8 @@ pub struct ServerCapacity {
     pub(crate) repair_slots: u64,
     /// The bytes for stubs, and for shards that replace larger files. It includes most of the reserve.
     pub(crate) reclaim_bytes: u64,
+    /// Of the disk that would get a new replica.
+    pub(crate) disk: DiskStatus,
 }
 
 impl ServerCapacity {
@@ -127,8 +130,19 @@ pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskTyp
     commonest.map_or(&hdd, |(disk, _)| disk).clone()
 }
 
-/// The capacities of all servers that accept volumes and have disks of this type. Never empty.
+/// The capacities of the servers that accept volumes now, and have disks of this type.
 pub fn capacities(
+    topology: &Topology,
+    state: &ClusterState,
+    disk: &DiskType,
+) -> Result<Vec<ServerCapacity>, PlacementError> {
+    let mut capacities = all_capacities(topology, state, disk)?;
+    capacities.retain(|capacity| capacity.disk < DiskStatus::Hung);
+    Ok(capacities)
+}
+
+/// Like [`capacities`], with the disks that hang. Never empty.
+pub(crate) fn all_capacities(
     topology: &Topology,
     state: &ClusterState,
     disk: &DiskType,
@@ -157,6 +171,7 @@ pub fn capacities(
             repair_bytes: server.usable_bytes(disk, Work::Repair),
             repair_slots: server.repair_slots(disk).saturating_sub(reserved),
             reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
+            disk: server.disk_for_new_replica(disk),
         }
     };
     let capacities: Vec<ServerCapacity> = suited.map(capacity).collect();

@@ -6,7 +6,10 @@
 //! without a replica come first, and one is drawn with a probability proportional to its free
 //! bytes. In a rack with at least z + 1 machines, no two replicas share a machine.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
@@ -124,7 +127,7 @@ pub fn place_replica(
 }
 
 /// Of the servers that the placement allows beside `others`, the one with the most free space. A machine
-/// without a replica comes first.
+/// without a replica comes first, and then a disk that is not stalled.
 pub(crate) fn choose_server<'a>(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
@@ -148,7 +151,8 @@ pub(crate) fn choose_server<'a>(
         machines.all(|machine| machine != capacity.host())
     };
     let capacities = capacities.iter_mut().filter(|capacity| can_take(capacity) && fits(capacity));
-    capacities.max_by_key(|capacity| (is_alone(capacity), capacity.free_bytes))
+    capacities
+        .max_by_key(|capacity| (is_alone(capacity), Reverse(capacity.disk), capacity.free_bytes))
 }
 
 /// Whether replicas on these servers are in racks and data centers that the placement allows.

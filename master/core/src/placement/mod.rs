@@ -12,7 +12,7 @@ mod location;
 mod pending;
 mod targets;
 
-pub(crate) use capacity::{MIN_VOLUME_SPACE_BYTES, default_disk, is_staying};
+pub(crate) use capacity::{MIN_VOLUME_SPACE_BYTES, all_capacities, default_disk, is_staying};
 pub use capacity::{ServerCapacity, capacities, has_left, is_forgotten, takes_volumes};
 pub use choice::{allows, check_copies, place_replica, place_volumes};
 pub(crate) use choice::{can_place, choose_server};

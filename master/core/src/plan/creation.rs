@@ -69,7 +69,8 @@ pub(crate) fn creations_of(
 }
 
 /// Up to `limit` pending creations. A server with a failed directory is skipped: the volume may be
-/// in that directory, created too recently to have been recorded.
+/// in that directory, created too recently to have been recorded. So is one with a disk that hangs, where each
+/// attempt would block another thread.
 pub(crate) fn plan_creations(
     state: &ClusterState,
     topology: &Topology,
@@ -78,7 +79,9 @@ pub(crate) fn plan_creations(
 ) -> Vec<Creation> {
     let has_all_dirs = |creation: &Creation| {
         let server = topology.server(creation.member.server);
-        server.is_some_and(|server| server.dirs.iter().all(|dir| dir.trouble.is_none()))
+        server.is_some_and(|server| {
+            server.hung_disks() == 0 && server.dirs.iter().all(|dir| dir.trouble.is_none())
+        })
     };
     let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
     let creations = unmade.flat_map(|config| creations_of(state, config, topology));

@@ -7,6 +7,7 @@
 //! gets volumes on every server: see `idle_server`. `newcomers` get theirs at once.
 
 use dulse_master_raft::cluster_state::ClusterState;
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
     wire::DiskType,
@@ -118,6 +119,7 @@ fn idle_servers<'a>(
     let used = writable.servers();
     topology.alive().filter(move |server| {
         takes_volumes(state, server)
+            && server.disk_for_new_replica(disk) == DiskStatus::Working
             && server.empty_slots(Some(disk)) > 0
             && location.matches(&server.data_center, &server.rack, &server.url)
             && !used.contains(&server.id)
@@ -132,7 +134,8 @@ pub(crate) fn may_be_preferred(
     disk: &DiskType,
     url: &str,
 ) -> bool {
-    let usable = || topology.alive().filter(|server| takes_volumes(state, server));
+    let usable =
+        || topology.alive().filter(|it| takes_volumes(state, it) && it.stalled_disks() == 0);
     let free: u128 = usable().map(|server| u128::from(server.free_bytes(disk))).sum();
     let average = free / usable().count().max(1) as u128;
     usable().any(|server| server.url == url && u128::from(server.free_bytes(disk)) * 2 >= average)

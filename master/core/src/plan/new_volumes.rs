@@ -4,20 +4,23 @@
 use std::collections::HashSet;
 
 use dulse_master_raft::cluster_state::{ClusterState, Command};
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::wire::{Code, Member, Problem};
 use rand::Rng;
 
 use crate::{
     placement::{
-        LocationFilter, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerCapacity, can_place,
-        capacities, place_volumes,
+        LocationFilter, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerCapacity, all_capacities,
+        can_place, place_volumes,
     },
     topology::Topology,
-    volume_layout::LayoutKey,
+    volume_layout::{LayoutKey, Layouts},
 };
 
 /// Servers named in one message.
 const MAX_NAMED: usize = 5;
+/// With this many empty volumes in the cluster, a layout without volumes gets none.
+const MAX_UNUSED: usize = 1_000;
 
 /// Why a layout cannot grow.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -56,7 +59,8 @@ pub(crate) struct Growth<'a> {
 }
 
 impl Growth<'_> {
-    /// Plans up to `count(servers with a free slot)` volumes, and at least one.
+    /// Plans up to `count(servers with a free slot)` volumes, and at least one. Stalled disks get them only
+    /// if the others cannot.
     pub(crate) fn plan(
         &self,
         state: &ClusterState,
@@ -65,9 +69,9 @@ impl Growth<'_> {
         rng: &mut impl Rng,
     ) -> Result<Command, GrowthError> {
         let Self { key, location, .. } = *self;
-        let all = capacities(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
-        let working: Vec<ServerCapacity> =
-            all.iter().filter(|capacity| !self.is_failing(capacity)).cloned().collect();
+        let all = all_capacities(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
+        let worst_disk = self.needed_among(&all).unwrap_or(DiskStatus::Hung);
+        let working = self.usable(&all, worst_disk);
         let servers = match location.is_none() {
             true => working.iter().filter(|capacity| capacity.free_slots > 0).count(),
             false => 1,
@@ -83,20 +87,56 @@ impl Growth<'_> {
         })
     }
 
+    /// Keeps creations from piling up on a disk that hangs, or on a stalled one that has not finished the last.
+    pub(crate) fn check_disks(
+        &self,
+        state: &ClusterState,
+        topology: &Topology,
+    ) -> Result<(), Problem> {
+        let is_creating = || {
+            let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
+            let mut members = unmade.filter(|it| self.key.is_of(it)).flat_map(|it| &it.members);
+            members.any(|it| topology.server(it.server).is_some_and(|at| at.stalled_disks() > 0))
+        };
+        match self.needed_disk(state, topology) {
+            Some(DiskStatus::Hung) => Err(waiting_for_disk()),
+            Some(DiskStatus::Stalled) if is_creating() => Err(waiting_for_disk()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The status of the worst disk that a new volume needs. `None` if no volume can be placed.
+    pub(crate) fn needed_disk(
+        &self,
+        state: &ClusterState,
+        topology: &Topology,
+    ) -> Option<DiskStatus> {
+        self.needed_among(&all_capacities(topology, state, &self.key.disk).ok()?)
+    }
+
+    fn needed_among(&self, all: &[ServerCapacity]) -> Option<DiskStatus> {
+        let steps = [DiskStatus::Working, DiskStatus::Stalled, DiskStatus::Hung];
+        steps.into_iter().find(|worst_disk| self.is_placeable(&self.usable(all, *worst_disk)))
+    }
+
+    fn usable(&self, all: &[ServerCapacity], worst_disk: DiskStatus) -> Vec<ServerCapacity> {
+        let usable = all.iter().filter(|it| it.disk <= worst_disk && !self.is_failing(it));
+        usable.cloned().collect()
+    }
+
+    fn is_placeable(&self, capacities: &[ServerCapacity]) -> bool {
+        can_place(self.key.placement, capacities)
+            && capacities.iter().any(|it| it.free_slots > 0 && it.matches(self.location))
+    }
+
     fn is_failing(&self, capacity: &ServerCapacity) -> bool {
         self.failing.contains(&Member { server: capacity.server, run: capacity.incarnation })
     }
 
     /// Lifts one limit after the other, until a volume could be placed.
     fn diagnose(&self, error: PlacementError, mut capacities: Vec<ServerCapacity>) -> GrowthError {
-        let is_placeable = |capacities: &[ServerCapacity]| {
-            can_place(self.key.placement, capacities)
-                && capacities
-                    .iter()
-                    .any(|capacity| capacity.free_slots > 0 && capacity.matches(self.location))
-        };
         let failing = capacities.iter().filter(|capacity| self.is_failing(capacity)).count();
-        if failing > 0 && is_placeable(&capacities) {
+        if failing > 0 && self.is_placeable(&capacities) {
             return GrowthError::CreationFails { failing, all: capacities.len() };
         }
         let mut at_limit = Vec::new();
@@ -110,7 +150,7 @@ impl Growth<'_> {
                 at_limit.extend(is_relevant.then(|| capacity.url.clone()));
             }
         }
-        if !at_limit.is_empty() && is_placeable(&capacities) {
+        if !at_limit.is_empty() && self.is_placeable(&capacities) {
             return GrowthError::NoSlots(listed(at_limit));
         }
         capacities.iter_mut().for_each(|capacity| capacity.free_slots = 1);
@@ -119,6 +159,26 @@ impl Growth<'_> {
             false => GrowthError::NoServers(error),
         }
     }
+}
+
+/// Any client that may assign can name new collections. This keeps unused ones from exhausting
+/// memory.
+pub(crate) fn check_unused(layouts: &Layouts, key: &LayoutKey) -> Result<(), Problem> {
+    if layouts.unused < MAX_UNUSED || layouts.layouts.contains_key(key) {
+        return Ok(());
+    }
+    let message = format!(
+        "no writable volumes: the limit on empty volumes is reached ({} in other collections); \
+         write to them, or wait until they are deleted after one day",
+        layouts.unused
+    );
+    Err(Problem::new(Code::NoWritableVolume, message))
+}
+
+pub(crate) fn waiting_for_disk() -> Problem {
+    let message = "no writable volumes: a new volume is waiting for a disk that has stalled; try \
+                   again, and see `dulse status` if this persists";
+    Problem::new(Code::NoWritableVolume, message)
 }
 
 /// Addresses for a message, up to a limit.

@@ -173,7 +173,7 @@ impl VolumeServer {
 
     /// Applies a report. The caller has checked its sequence number and its base.
     pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> Change {
-        let (was_stalled, about_server) = (self.is_stalled(), self.describe(&heartbeat));
+        let about_server = self.describe(&heartbeat);
         let Heartbeat {
             seq, since, dirs, volumes, gone, foreign, unserved, warnings, traffic, ..
         } = heartbeat;
@@ -183,8 +183,6 @@ impl VolumeServer {
         self.foreign = foreign;
         self.unserved = bounded(unserved);
         self.warnings = warnings;
-        let about_stall =
-            if was_stalled == self.is_stalled() { Change::None } else { Change::Layout };
         self.traffic = traffic;
         self.seq = seq;
         let about_volumes = if since == 0 {
@@ -192,7 +190,7 @@ impl VolumeServer {
         } else {
             self.update_volumes(volumes, &gone).max(self.forget_unmentioned(now))
         };
-        about_server.max(about_stall).max(about_foreign).max(about_space).max(about_volumes)
+        about_server.max(about_foreign).max(about_space).max(about_volumes)
     }
 
     /// Updates the version, addresses and location.
@@ -334,7 +332,7 @@ impl VolumeServer {
 
     /// Whether new volumes and writes may be sent there.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.is_alive && !self.stopping && !self.is_stalled() && !self.is_avoided
+        self.is_alive && !self.stopping && !self.is_avoided
     }
 
     /// Whether the two are known to have a file system in common.
@@ -444,10 +442,11 @@ pub(crate) fn full_address(url: &str, cluster_url: &str) -> String {
     address.map_or_else(|_| url.to_owned(), |address| address.to_string())
 }
 
-/// Whether a server last reported a replica that is neither damaged, failed nor deleted. It may
-/// still have corrupt needles, and the server may be dead.
+/// Whether a server last reported a replica that is neither damaged, failed nor deleted, on a disk that does not
+/// hang. It may still have corrupt needles, and the server may be dead.
 pub fn has_healthy_replica(server: &VolumeServer, id: VolumeId) -> bool {
     server.volumes.get(&id).is_some_and(|report| {
         !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
+            && !server.has_hung_replica(id)
     })
 }

@@ -1,67 +1,120 @@
-//! Which disks of volume servers have stalled, and whether they are taken out of service.
+//! What follows from the [status](DiskStatus) of the volume servers' disks.
 //!
-//! A server reports the replicas on such a disk as failed, so failover and repair need no rule for it.
+//! A stalled disk is the last choice for new data, and nothing else: its replicas stay members, and its space counts.
+//! A replica on a disk that hangs leaves its volume like a dead server's, but only for one whose disk works.
 
-use std::time::Duration;
-
-use dulse_protocol::{disk_progress::SLOW_LIMIT, heartbeat::DiskState};
+use dulse_protocol::{disk_progress::DiskStatus, heartbeat::DiskState};
 use dulse_shared::{
-    id::{ServerId, VolumeId},
-    wire::FindingCode,
+    id::VolumeId,
+    wire::{Condition, DiskType, VolumeConfig},
 };
 
-use super::{Topology, VolumeServer};
+use super::{Topology, VolumeServer, has_healthy_replica};
 
 impl Topology {
-    /// Whether a server has stalled disks that it should take out of service. If most disks of the cluster are
-    /// slow at once they are overloaded, and slow uploads are better than none.
-    pub(crate) fn avoids_stalled_disks(&self, server: ServerId) -> bool {
-        let is_slow = |disk: &&DiskState| {
-            disk.is_stalled || Duration::from_millis(disk.waited_ms) >= SLOW_LIMIT
+    /// Whether a volume waits for a member whose disk hangs, because no other can take its place.
+    pub(crate) fn waits_for_disk(&self, config: &VolumeConfig, server: &VolumeServer) -> bool {
+        let has_failed = server.volumes.get(&config.id).is_none_or(|report| {
+            matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
+        });
+        let can_go_on = |other: &VolumeServer| {
+            other.is_alive
+                && other.disk_of(config.id) == DiskStatus::Working
+                && has_healthy_replica(other, config.id)
+                && !other.is_stale(config)
         };
-        let slow = || self.alive().flat_map(|it| &it.disks).filter(is_slow).count();
-        let all = || self.alive().map(|it| it.dirs.len()).sum();
-        self.server(server).is_some_and(|it| it.disks.iter().any(|disk| disk.is_stalled))
-            && slow() * 2 <= all()
+        config.has_member(server.id)
+            && !has_failed
+            && !config.holders().filter_map(|holder| self.server(holder.server)).any(can_go_on)
     }
 }
 
 impl VolumeServer {
-    /// Whether all its disks hang. An earlier release says so only by a warning.
+    /// Whether none of its disks works.
     pub fn is_stalled(&self) -> bool {
-        match self.disks.is_empty() {
-            true => self.warnings.iter().any(|it| it.code == FindingCode::DiskStalled.as_str()),
-            false => self.disks.iter().all(|disk| disk.hangs),
-        }
+        self.best_disk() > DiskStatus::Working
+    }
+
+    /// The number of its disks that are stalled or hang.
+    pub(crate) fn stalled_disks(&self) -> usize {
+        self.disks.iter().filter(|disk| disk.is_stalled).count()
     }
 
     pub(crate) fn hung_disks(&self) -> usize {
         self.disks.iter().filter(|disk| disk.hangs).count()
     }
 
-    /// Whether it has a replica of the volume on a disk that hangs.
+    /// Whether its replica of the volume is on a disk that hangs, or would be.
     pub(crate) fn has_hung_replica(&self, id: VolumeId) -> bool {
-        let is_on = |device| self.volumes.get(&id).is_some_and(|report| report.device == device);
-        self.disks.iter().any(|disk| disk.hangs && is_on(disk.device))
+        self.disk_of(id) == DiskStatus::Hung
+    }
+
+    /// The status of the disk that has its replica of the volume, or else of its best disk.
+    pub(crate) fn disk_of(&self, id: VolumeId) -> DiskStatus {
+        if self.stalled_disks() == 0 {
+            return DiskStatus::Working;
+        }
+        self.volumes
+            .get(&id)
+            .map_or_else(|| self.best_disk(), |report| self.status_of(report.device))
+    }
+
+    /// The status of the disk on which it would create a replica.
+    pub(crate) fn disk_for_new_replica(&self, disk: &DiskType) -> DiskStatus {
+        let dirs = self.dirs.iter().zip(&self.file_systems);
+        let usable = dirs
+            .filter(|(dir, _)| dir.disk == *disk && !dir.is_low && dir.volumes < dir.max_volumes);
+        usable.map(|(_, device)| self.status_of(*device)).min().unwrap_or_else(|| self.best_disk())
+    }
+
+    fn status_of(&self, device: u64) -> DiskStatus {
+        let disk = self.disks.iter().find(|disk| disk.device == device);
+        disk.map(DiskState::status).unwrap_or_default()
+    }
+
+    fn best_disk(&self) -> DiskStatus {
+        self.disks.iter().map(DiskState::status).min().unwrap_or_default()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::clock::BootTime;
+    use dulse_master_raft::cluster_state::{ClusterState, Command};
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{Incarnation, VolumeReport},
+    };
 
     use super::*;
-    use crate::testing::{heartbeat, server};
+    use crate::testing::{heartbeat, plain_layout, report, server, volume};
 
     #[test]
-    fn a_stalled_disk_is_avoided_unless_most_are_slow() {
+    fn a_volume_goes_on_without_a_hung_replica_only_if_another_member_s_disk_works() {
+        let layout = plain_layout();
+        let placement = "001".parse().unwrap();
+        let mut state = ClusterState::default();
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement,
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
+        });
+        let replica = VolumeReport { placement, ..report(1) };
         let mut topology = Topology::default();
         for n in 1..=3 {
-            topology.receive(heartbeat(n, Vec::new()), BootTime::default()).unwrap();
+            topology.receive(heartbeat(n, vec![replica.clone()]), BootTime::default()).unwrap();
         }
-        topology.note_disks(server(1), vec![DiskState { is_stalled: true, ..Default::default() }]);
-        assert_eq!([1, 2].map(|n| topology.avoids_stalled_disks(server(n))), [true, false]);
-        topology.note_disks(server(2), vec![DiskState { waited_ms: 2_000, ..Default::default() }]);
-        assert!(!topology.avoids_stalled_disks(server(1)));
+        let waits = |topology: &Topology| {
+            let hung = topology.server(server(1)).unwrap();
+            topology.waits_for_disk(state.volume(volume(1)).unwrap(), hung)
+        };
+        topology.note_disks(server(1), vec![DiskState::new(replica.device, DiskStatus::Hung)]);
+        assert!(!waits(&topology));
+        topology.note_disks(server(2), vec![DiskState::new(replica.device, DiskStatus::Stalled)]);
+        assert!(waits(&topology), "the third server is no member");
+        topology.note_disks(server(2), Vec::new());
+        topology.declare_dead(server(2), Incarnation(1));
+        assert!(waits(&topology));
     }
 }

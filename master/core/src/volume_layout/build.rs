@@ -7,6 +7,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use dulse_master_raft::cluster_state::ClusterState;
+use dulse_protocol::disk_progress::DiskStatus;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, Ttl},
     wire::{Condition, DiskType, VolumeConfig, VolumeReport, VolumeState},
@@ -74,6 +75,7 @@ struct MemberView<'a> {
     report: Option<&'a VolumeReport>,
     /// It reports a different volume under this id.
     is_other_kind: bool,
+    disk: DiskStatus,
 }
 
 struct Builder<'a> {
@@ -127,7 +129,8 @@ impl<'a> MemberView<'a> {
         let report = reported.filter(|report| is_same_kind(config, report));
         let is_other_kind = report.is_none() && reported.is_some();
         let report = report.filter(|_| alive.is_some_and(|seen| !seen.server.is_stale(config)));
-        Self { id, seen, report, is_other_kind }
+        let disk = alive.map(|seen| seen.server.disk_of(config.id)).unwrap_or_default();
+        Self { id, seen, report, is_other_kind, disk }
     }
 
     fn status(
@@ -152,7 +155,7 @@ impl<'a> MemberView<'a> {
                 false => VolumeStatus::NotThere,
             };
         };
-        if server.has_hung_replica(config.id) {
+        if config.is_shared() && self.disk == DiskStatus::Hung {
             return VolumeStatus::Stopping;
         }
         let by_server =
@@ -174,6 +177,7 @@ impl<'a> Builder<'a> {
             status,
             holders: holders(&members),
             is_in_sync: is_in_sync(config, &members),
+            is_stalled: members.iter().any(|member| member.disk > DiskStatus::Working),
         };
         let is_heard =
             |member: &MemberView<'_>| member.seen.is_some_and(|seen| seen.server.seq > 0);
@@ -330,6 +334,7 @@ fn is_in_sync(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
     config.state == VolumeState::Writable
         && members.len() >= config.log_copies()
         && members.iter().all(|member| member.report.is_some_and(takes_part))
+        && members.iter().all(|member| member.disk < DiskStatus::Hung)
 }
 
 /// Whether all replicas are present, and only a new epoch is missing before the volume is writable

@@ -32,7 +32,7 @@ pub enum VolumeStatus {
     Closed,
     /// Committed, but not yet created on every member.
     Creating,
-    /// A member is shutting down, or its disk has stalled.
+    /// A member is shutting down, or the disk of one of several hangs.
     Stopping,
     /// A member reports another epoch than the current one.
     Behind,
@@ -77,7 +77,7 @@ impl VolumeStatus {
             Self::Writable => "accepts new needles",
             Self::Closed => "is imported: readable, but excluded from new assignments",
             Self::Creating => "is being created",
-            Self::Stopping => "is on a server that is shutting down, or whose disk has stalled",
+            Self::Stopping => "is on a server that is shutting down, or whose disk hangs",
             Self::Behind => {
                 "is waiting for a server to apply the latest configuration: check the volume \
                  server's log if this persists"
@@ -137,6 +137,8 @@ pub struct PlacedVolume {
     /// Whether the current epoch is writable and has all its members, and each is healthy and
     /// reports that epoch. If not, the replication loop attends to a replicated volume.
     pub is_in_sync: bool,
+    /// Whether a member's disk is stalled. Assignments then pick it only as a last resort.
+    pub(crate) is_stalled: bool,
 }
 
 /// The progress of the running repairs.
@@ -186,6 +188,10 @@ pub struct Layouts {
 }
 
 impl Layouts {
+    pub(crate) fn is_stalled(&self, id: VolumeId) -> bool {
+        self.volumes.get(&id).is_some_and(|volume| volume.is_stalled)
+    }
+
     /// The number of volumes whose status is selected.
     pub fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
         let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));

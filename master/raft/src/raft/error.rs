@@ -14,10 +14,7 @@ use super::type_config::TypeConfig;
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
     /// The directory cannot be created or written.
-    #[error(
-        "cannot use {path} for the master's state: {source}; \
-         make it writable for this user, or choose another directory"
-    )]
+    #[error("cannot use {path} for the master's state: {source}; {}", remedy(.source))]
     Unwritable {
         /// The directory or the database in it.
         path: PathBuf,
@@ -36,6 +33,15 @@ pub enum RaftStartError {
     /// The database was opened, but the node did not start.
     #[error("cannot start the master from {path}: {reason}")]
     Failed { path: PathBuf, reason: String },
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "its disk is full, so free some space on it"
+        }
+        _ => "make it writable for this user, or choose another directory",
+    }
 }
 
 /// Why a command was not committed, or may not have been.

@@ -1,15 +1,22 @@
 //! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
 //! one, which have a full or stalled disk. Each condition is a health finding, and a log line when it begins. Without a
 //! leader every master watches, since such disks may be the reason.
+//!
+//! A leader whose own catalog is damaged, or whose own disk is blocked, makes way if it finds a successor.
 
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::{
+    disk::parent,
     net::{address::ServerAddress, peer::PeerError},
     wire::{FindingCode, bounded_sentence},
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::{joining, naming, node::Raft, rpc, stray, type_config::NodeId};
 use crate::finding::{Finding, Verdict};
@@ -19,6 +26,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const STALL_ROUNDS: usize = 3;
 /// A master responds from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
+/// Followers that take longer to store an entry would lead no better.
+const SUCCESSOR_LIMIT: Duration = Duration::from_secs(1);
 
 /// What a master reports about its catalog and its disk.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -50,7 +59,7 @@ pub(super) async fn run(raft: &Raft) {
             tracing::warn!("{}", finding.sentence);
         }
         logged = findings;
-        tokio::time::sleep(ROUND_PAUSE).await;
+        sleep(ROUND_PAUSE).await;
     }
 }
 
@@ -102,6 +111,35 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
     }
 }
 
+/// Judges this master's disk, and resigns when that is blocked while a quorum of the others can write.
+pub(super) async fn watch_own_disk(raft: &Raft) {
+    let disk = raft.disk_progress();
+    let changed = Notify::new();
+    let resign = async {
+        loop {
+            changed.notified().await;
+            while disk.is_stalled() {
+                let should_resign = || raft.status.is_blocked() && raft.status.is_elected();
+                if should_resign() && others_commit(raft).await && should_resign() {
+                    tracing::warn!("giving up leadership because this master's disk has stalled");
+                    // If the transfer fails, this master's silence leads to an election.
+                    raft.members.hand_over(None).await;
+                }
+                sleep(ROUND_PAUSE).await;
+            }
+        }
+    };
+    let watch = disk.clone().watch(parent(&raft.path).to_owned(), || changed.notify_one());
+    tokio::join!(watch, resign);
+}
+
+/// Whether an entry is committed in time, although this master cannot store it. The followers' own reports would not
+/// do: storage that all masters share blocks them at once, and an idle master notices that later.
+async fn others_commit(raft: &Raft) -> bool {
+    let began = Instant::now();
+    raft.core.write_blank().await.is_ok() && began.elapsed() < SUCCESSOR_LIMIT
+}
+
 impl Raft {
     pub fn masters_with_full_disks(&self) -> Vec<String> {
         let stalled = stalled_masters(self).into_iter().map(|(master, _)| master.to_string());
@@ -121,7 +159,7 @@ impl Raft {
             return vec![stray.clone()];
         }
         let stalled = stalled_masters(self).into_iter().map(|(master, stall)| {
-            Finding::new(FindingCode::DiskStalled, format!("master {master}: {stall}"))
+            Finding::new(FindingCode::DiskStalled, format!("on master {master}, {stall}"))
         });
         let all = own.into_iter().chain(full).chain(stalled).chain(joining::finding(self));
         all.chain(stray::findings(self))
@@ -168,7 +206,8 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
     let overdue = observations.log_ends.front().copied();
     let mut findings = Vec::new();
     for (node, address) in status.others().into_iter().filter(|(node, _)| status.was_heard(*node)) {
-        if let Some((_, report)) = observations.reports.iter().find(|(id, _)| *id == node) {
+        let report = observations.reports.iter().find(|(id, _)| *id == node);
+        if let Some((_, report)) = report {
             findings
                 .extend(report.damage.iter().map(|why| damaged(Verdict::AtRisk, &address, why)));
             findings.extend(report.transfer_failure.iter().map(|failure| {
@@ -176,7 +215,8 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
                 Finding::new(FindingCode::CatalogTransferFailed, message)
             }));
         }
-        if status.replicated(node) < overdue {
+        let is_explained = report.is_some_and(|(_, report)| report.disk_stall.is_some());
+        if status.replicated(node) < overdue && !is_explained {
             let message = format!(
                 "master {address} responds, but has not caught up with the Raft log: do not stop \
                  another master until it has, and check its log if this persists"

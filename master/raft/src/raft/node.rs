@@ -8,7 +8,7 @@ use std::{
 };
 
 use axum::Router;
-use dulse_protocol::disk_progress::{DiskProgress, describe_stall};
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     clock::Clock,
     disk::parent,
@@ -130,8 +130,8 @@ impl Raft {
             return Err(error);
         }
         raft.storage.full_disk.allow_waiting();
-        let dir = parent(&raft.path).to_owned();
-        raft.spawn("disk progress", tasks, raft.disk_progress().clone().watch(dir, || ()));
+        let watched = raft.clone();
+        raft.spawn("disk progress", tasks, async move { monitor::watch_own_disk(&watched).await });
         raft.spawn_watch(tasks);
         raft.spawn_discovery(tasks);
         raft.spawn_maintenance(scrub_interval, tasks);
@@ -167,7 +167,7 @@ impl Raft {
 
     /// Names this master's disk, if that has stalled.
     pub fn disk_stall(&self) -> Option<String> {
-        self.disk_progress().is_stalled().then(|| describe_stall(parent(&self.path)))
+        self.disk_progress().describe(parent(&self.path))
     }
 
     /// Raft's threads, which should also serve the cluster port.
@@ -313,7 +313,7 @@ impl Raft {
             return self.sole_voter.obstacle();
         }
         let noted = self.obstacle.lock().clone();
-        noted.or_else(|| self.naming.lost_cluster())
+        noted.or_else(|| self.naming.obstacle())
     }
 
     pub(super) fn failed(&self, reason: impl ToString) -> RaftStartError {

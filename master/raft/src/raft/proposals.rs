@@ -1,10 +1,10 @@
 //! Proposes commands, with limits on their number, their size and their duration.
 
-use std::time::Duration;
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::timeout};
 
-use super::{error::ProposeError, type_config::Core};
+use super::{error::ProposeError, status::Status, type_config::Core};
 use crate::cluster_state::{Outcome, desired::Proposal};
 
 /// Concurrent proposals. Each stays in memory until it is applied.
@@ -13,6 +13,8 @@ const MAX_PROPOSALS: usize = 1_024;
 const MAX_COMMAND_BYTES: usize = 512 << 10;
 /// A command that is not committed by then lacks a quorum.
 const LIMIT: Duration = Duration::from_secs(5);
+/// The limit while the leader's disk is stalled, and no successor has taken over.
+const STALLED_LIMIT: Duration = Duration::from_secs(60);
 
 /// A new leader settles its predecessor's entries within a few round trips.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(1);
@@ -21,11 +23,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Proposals {
     core: Core,
     places: Semaphore,
+    /// Present if a proposal waits for a stalled disk.
+    status: Option<Arc<Status>>,
 }
 
 impl Proposals {
     pub(super) fn new(core: Core) -> Self {
-        Self { core, places: Semaphore::new(MAX_PROPOSALS) }
+        Self { core, places: Semaphore::new(MAX_PROPOSALS), status: None }
+    }
+
+    /// For the commands of clients, which would rather wait than get an unknown outcome.
+    pub(super) fn outlasting_stalls(self, status: Arc<Status>) -> Self {
+        Self { status: Some(status), ..self }
     }
 
     /// Commits and applies `command`, and returns its outcome. Fails unless this master leads. A
@@ -34,13 +43,26 @@ impl Proposals {
         let command = command.into();
         check_size(&command)?;
         let _place = self.places.try_acquire().map_err(|_| ProposeError::Overloaded)?;
-        let written = tokio::time::timeout(LIMIT, self.core.client_write(command)).await;
-        let written = written.map_err(|_| ProposeError::Unknown {
-            reason: format!("the Raft commit timed out after {} s", LIMIT.as_secs()),
-        })??;
+        let mut writing = pin!(self.core.client_write(command));
+        let mut waited = Duration::ZERO;
+        let written = loop {
+            if let Ok(written) = timeout(LIMIT, &mut writing).await {
+                break written?;
+            }
+            waited += LIMIT;
+            if waited >= STALLED_LIMIT || !self.waits_for_disk() {
+                let reason = format!("the Raft commit timed out after {} s", waited.as_secs());
+                return Err(ProposeError::Unknown { reason });
+            }
+        };
         written.data.ok_or_else(|| ProposeError::Unknown {
             reason: "the Raft log entry was applied but returned no result".to_owned(),
         })
+    }
+
+    fn waits_for_disk(&self) -> bool {
+        let status = self.status.as_ref();
+        status.is_some_and(|status| status.full_disk.progress().is_stalled() && status.is_elected())
     }
 
     /// After a transfer of leadership, waits until the successor has decided the open proposals.
@@ -50,7 +72,7 @@ impl Proposals {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        drop(tokio::time::timeout(HANDOVER_LIMIT, decided).await);
+        drop(timeout(HANDOVER_LIMIT, decided).await);
     }
 }
 

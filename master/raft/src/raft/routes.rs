@@ -3,7 +3,7 @@
 //! A handler decodes the request, checks that it is addressed to this node, and passes it to the
 //! core. Bodies are bounded before they are read.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
@@ -53,6 +53,9 @@ const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 
 /// More elections than an absent master can have missed.
 const MAX_LEAP: u64 = 1 << 32;
+
+/// A heartbeat that the core has not acknowledged by then waits for the disk.
+const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
@@ -142,17 +145,53 @@ async fn append(
 ) -> JsonResult<AppendEntriesResponse<TypeConfig>> {
     let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
-    if raft.status.is_sidelined() {
-        raft.status.hear_refused_leader(entries.vote.leader_id);
+    let status = &raft.status;
+    let is_full = status.full_disk.is_full();
+    let needs_no_disk = !is_full && !status.is_sole_voter() && is_stored(&raft, &entries);
+    if !needs_no_disk {
+        if is_full || status.is_blocked() {
+            status.hear_refused_leader(entries.vote.leader_id);
+        }
+        require_participation(&raft)?;
     }
-    require_participation(&raft)?;
     let named = entries.entries.iter().map(|entry| entry.log_id).chain(entries.prev_log_id);
     divergence::check(&raft, &entries.vote, named.chain(entries.leader_commit))?;
-    let response = raft.core.append_entries(entries).await.map_err(stopped)?;
+    let vote = entries.vote;
+    let response = tokio::select! {
+        biased;
+        response = raft.core.append_entries(entries) => response.map_err(stopped)?,
+        () = has_heard(&raft, vote), if needs_no_disk => AppendEntriesResponse::Success,
+    };
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         raft.status.hear_leader();
     }
     Ok(Json(response))
+}
+
+/// Whether a request is a heartbeat whose vote and position are already durable here. The position is of the
+/// leader's own term, so any later one on the disk implies it.
+fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let AppendEntriesRequest { vote, prev_log_id, entries, .. } = request;
+    entries.is_empty()
+        && prev_log_id.is_some_and(|log_id| *log_id.leader_id == vote.leader_id.term)
+        && raft
+            .core
+            .watch_log_progress()
+            .get()
+            .is_some_and(|flushed| flushed.vote == *vote && flushed.last_log_id >= *prev_log_id)
+}
+
+/// Resolves once the core has handled a heartbeat of `vote`, and so refuses other candidates for a while.
+///
+/// The core's own response would wait until all earlier entries are durable. A blocked disk under most masters
+/// would then cost the leader its quorum, and stop all reads.
+async fn has_heard(raft: &Raft, vote: Vote) {
+    tokio::time::sleep(HEARTBEAT_WAIT).await;
+    // The core takes its messages in order.
+    let follows = raft.core.with_raft_state(move |state| *state.vote_ref() == vote).await;
+    if !follows.unwrap_or(false) {
+        std::future::pending().await
+    }
 }
 
 async fn vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {

@@ -16,7 +16,6 @@ use std::{
     time::Duration,
 };
 
-use dulse_protocol::disk_progress::STALL_LIMIT;
 use dulse_shared::{
     clock::{BootTime, Clock},
     net::address::ServerAddress,
@@ -133,16 +132,29 @@ impl Status {
         self.metrics.borrow_watched().membership_config.membership().voter_ids().eq([self.id])
     }
 
-    /// Whether this master neither leads, votes nor accepts entries, because its disk is full or hangs.
+    /// Whether this master neither leads, votes nor accepts entries, because its disk is full or blocked.
     pub(super) fn is_sidelined(&self) -> bool {
         self.is_sidelined_by(&self.metrics.borrow_watched())
     }
 
-    /// The only voter has no successor, and still assigns fids from memory. Any progress counts, so that
-    /// masters that are all overloaded still elect a leader.
+    /// A leader without a successor stays, because it serves reads and assigns fids from memory.
     fn is_sidelined_by(&self, metrics: &Metrics) -> bool {
-        self.full_disk.is_full()
-            || (self.full_disk.progress().waited() >= STALL_LIMIT && !has_one_voter(metrics))
+        let is_replaceable = || {
+            metrics.state != ServerState::Leader
+                || self.transferred_term.load(Ordering::SeqCst) >= metrics.current_term
+                || self.newer_leader(metrics).is_some()
+        };
+        self.full_disk.is_full() || (self.is_blocked_by(metrics) && is_replaceable())
+    }
+
+    /// Whether this master's disk is blocked, and there are other voters. Any progress ends that, so that masters
+    /// that are all overloaded still elect a leader.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_blocked_by(&self.metrics.borrow_watched())
+    }
+
+    fn is_blocked_by(&self, metrics: &Metrics) -> bool {
+        self.full_disk.progress().is_blocked() && !has_one_voter(metrics)
     }
 
     /// Notes a message from a leader.
@@ -206,7 +218,7 @@ impl Status {
             && self.transferred_term.load(Ordering::SeqCst) < metrics.current_term
     }
 
-    /// Call it before leadership is transferred.
+    /// Call it before leadership is transferred. A leader whose disk is blocked then resigns.
     pub(super) fn give_up_read_lease(&self) {
         let term = self.metrics.borrow_watched().current_term;
         self.transferred_term.fetch_max(term, Ordering::SeqCst);

@@ -8,6 +8,8 @@
 
 use std::{io, sync::Arc, thread};
 
+use dulse_protocol::disk_progress::DiskProgress;
+use dulse_shared::disk::parent;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -55,7 +57,7 @@ impl Storage {
     /// Hands `database` to a new thread.
     pub(super) fn spawn(database: Database) -> io::Result<Self> {
         let (queue, requests) = mpsc::channel(QUEUE);
-        let full_disk = FullDisk::default();
+        let full_disk = FullDisk::on(DiskProgress::of(parent(database.path())));
         database.retries.enable(&full_disk);
         let (worker, unsent) = (Worker::new(database), Arc::default());
         let left_over = Arc::clone(&unsent);

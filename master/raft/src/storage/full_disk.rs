@@ -34,6 +34,10 @@ struct State {
 }
 
 impl FullDisk {
+    pub(crate) fn on(progress: DiskProgress) -> Self {
+        Self(Arc::new(State { progress, ..State::default() }))
+    }
+
     /// Whether a write is waiting for space.
     pub(crate) fn is_full(&self) -> bool {
         self.0.waiting.load(Ordering::Acquire) > 0

@@ -65,10 +65,11 @@ fn report_failures(machine: &Machine) {
     }
 }
 
-/// No master moves to a disk that hangs.
+/// No master moves to a stalled disk.
 fn note_stalls(machine: &Machine) {
     for disk in 0..machine.dirs.len() {
-        let is_stalled = machine.live.volume(disk).is_some_and(|live| live.server.has_hung_disk());
+        let is_stalled =
+            machine.live.volume(disk).is_some_and(|live| live.server.has_stalled_disk());
         machine.state.lock().disks[disk].is_stalled = is_stalled;
     }
 }

@@ -1,7 +1,7 @@
 //! Monitors one disk: whether it works, and which one it is.
 //!
 //! A disk is touched only by its own monitor, one call at a time, so one that hangs delays no other.
-//! The roles on it notice a stall by themselves, long before the disk counts as failed here.
+//! A stall is no failure: the roles on the disk keep running, and report it.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -22,8 +22,8 @@ use crate::roles::mounts;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two test writes, each of which costs a sync.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// A disk that takes longer has failed. Linux gives a SCSI command as long.
-const HANG_LIMIT: Duration = Duration::from_secs(30);
+/// The server starts without a disk whose first check takes longer. Linux gives a SCSI command as long.
+const START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
     let (clock, mut probed) = (Clock::System, None);
@@ -34,11 +34,14 @@ pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
         let found = loop {
             tokio::select! {
                 () = tasks.stopped() => return,
-                found = timeout(HANG_LIMIT, &mut check) => if let Ok(found) = found {
+                found = timeout(START_LIMIT, &mut check) => if let Ok(found) = found {
                     break found.unwrap_or_else(|error| Err(error.to_string()));
                 }
             }
-            set_condition(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}")));
+            if machine.state.lock().disks[disk].condition == Condition::Unexamined {
+                let reason = format!("it has not responded for {START_LIMIT:?}");
+                set_condition(&machine, disk, Err(reason));
+            }
         };
         probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| found.is_ok());
         set_condition(&machine, disk, found);

@@ -1,16 +1,13 @@
-//! When a directory whose disk has stalled is taken out of service.
+//! A directory's view of the [progress](dulse_protocol::disk_progress) of its disk.
 //!
-//! It then *hangs*: its replicas count as failed, so the masters replace them like a dead server's. Unlike a
-//! failure, that ends by itself when the disk responds.
+//! A stall fails nothing here. The masters hear of it, and they decide whether a volume goes on without a replica.
 
-use std::{sync::atomic::Ordering, time::Duration};
-
-use dulse_protocol::{disk_progress::DiskProgress, heartbeat::DiskState};
+use dulse_protocol::{
+    disk_progress::{DiskProgress, DiskStatus},
+    heartbeat::DiskState,
+};
 
 use super::DataDir;
-
-/// No overload explains a longer wait, so the disk then hangs whatever the masters say.
-const OVERLOAD_LIMIT: Duration = Duration::from_secs(10);
 
 /// How a directory's disk responds.
 pub(crate) struct Liveness<'a>(&'a DataDir);
@@ -26,35 +23,25 @@ impl<'a> Liveness<'a> {
         &self.0.progress
     }
 
-    /// A directory that has failed is reported as that.
+    /// A directory that has failed is reported as that, and not as stalled.
+    pub(crate) fn status(&self) -> DiskStatus {
+        if self.0.failure().is_some() { DiskStatus::Working } else { self.0.progress.status() }
+    }
+
     pub(crate) fn is_stalled(&self) -> bool {
-        self.0.progress.is_stalled() && self.0.failure().is_none()
+        self.status() >= DiskStatus::Stalled
     }
 
     pub(crate) fn hangs(&self) -> bool {
-        self.is_stalled()
-            && (self.0.is_avoided.load(Ordering::Relaxed)
-                || self.0.progress.waited() >= OVERLOAD_LIMIT)
+        self.status() == DiskStatus::Hung
     }
 
-    /// Whether new files may be created in it.
+    /// Whether new files may be created in the directory.
     pub(crate) fn is_in_service(&self) -> bool {
         self.0.failure().is_none() && !self.hangs()
     }
 
-    /// Records the masters' decision. Returns whether that took it out of service.
-    pub(crate) fn avoid_if_stalled(&self, is_avoided: bool) -> bool {
-        let hung = self.hangs();
-        self.0.is_avoided.store(is_avoided, Ordering::Relaxed);
-        !hung && self.hangs()
-    }
-
     pub(crate) fn disk_state(&self) -> DiskState {
-        DiskState {
-            device: self.0.device(),
-            waited_ms: u64::try_from(self.0.progress.waited().as_millis()).unwrap_or(u64::MAX),
-            is_stalled: self.is_stalled(),
-            hangs: self.hangs(),
-        }
+        DiskState::new(self.0.device(), self.status())
     }
 }

@@ -6,11 +6,13 @@
 
 use std::{io, sync::Arc};
 
+use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{
     capacity::Work,
     net::gateway::SpoolSpace,
     wire::{Code, Problem},
 };
+use futures_util::future::BoxFuture;
 
 use super::{Counts, DirSpace};
 
@@ -137,5 +139,10 @@ impl SpoolSpace for SpoolClaim {
         self.try_grow_to(total).map_err(|shortage| self.refusal(shortage))?;
         self.consume(bytes);
         Ok(())
+    }
+
+    fn stalled(&self) -> BoxFuture<'static, ()> {
+        let progress = DiskProgress::of_device(self.space.device());
+        Box::pin(async move { progress.stalled().await })
     }
 }

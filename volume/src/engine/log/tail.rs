@@ -114,9 +114,7 @@ impl Log {
         let may_preallocate = !volume.dir.is_low() && self.repair_claim.is_none();
         let zeros = if may_preallocate { self.fill.zeros_after(start, end) } else { 0 };
         volume.dir.take_room(zeros);
-        let written =
-            volume.dir.liveness().progress().write(|| append_records(&*dat, records, zeros, start));
-        match written {
+        match append_records(&*dat, records, zeros, start) {
             Ok(zeros) => self.fill.reaches(end + zeros),
             Err(error) => return Err(self.roll_back(volume, error)),
         }
@@ -178,10 +176,7 @@ impl Log {
     pub(super) fn sync(&self, volume: &Volume) -> Result<(), Failure> {
         let before_sync = volume.clock().boot();
         let dat = volume.published().dat.clone();
-        *volume.syncing_since.lock() = Some(before_sync);
-        let synced = volume.dir.liveness().progress().sync(|| dat.sync_data());
-        *volume.syncing_since.lock() = None;
-        synced.map_err(|error| {
+        dat.sync_data().map_err(|error| {
             volume.fail("syncing the volume file", &error);
             Failure::Disk
         })?;

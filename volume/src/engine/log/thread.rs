@@ -45,7 +45,7 @@ const MAX_SLOW_BATCH_DELAY: Duration = Duration::from_millis(20);
 const REPLICATED_COMMIT_FACTOR: u32 = 3;
 /// After a longer one, the next batch waits for the acknowledgements.
 const SLOW_COMMIT: Duration = Duration::from_millis(5);
-/// A follower is considered stalled after this time without progress.
+/// A follower is considered stalled after this time without progress. One that waits for a slow disk says so.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes, which the follower has
 /// to write and sync.
@@ -67,7 +67,8 @@ const IDLE: Duration = Duration::from_secs(10);
 /// thread keeps running, and still trims and checkpoints when idle.
 pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
     let is_only_replica = volume.config().members.len() == 1;
-    let may_commit_inline = is_only_replica && !write.is_large() && is_alone();
+    let may_commit_inline =
+        is_only_replica && !write.is_large() && is_alone() && !volume.dir.liveness().is_stalled();
     let receiver = if may_commit_inline && volume.queue.is_idle() {
         block_alone(|| commit_inline(volume, write))
     } else {

@@ -129,7 +129,7 @@ async fn read_here(
         return Err(Problem::new(Code::Forbidden, message));
     }
     let reads = match volume.reads(false) {
-        Reads::Refused => volume.reads(state.settings.links.confirm(&volume).await),
+        Reads::Refused => volume.reads(state.settings.links.confirm(&volume).await == Some(true)),
         reads => reads,
     };
     if reads == Reads::Refused {

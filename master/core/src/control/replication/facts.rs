@@ -51,9 +51,20 @@ pub(crate) fn is_being_created(
     topology: &Topology,
     config: &VolumeConfig,
 ) -> bool {
-    let is_alive =
-        |server| topology.server(server).is_some_and(|it| it.is_alive && !it.is_stalled());
-    state.unmade.contains(&config.id) && config.members.iter().all(|m| is_alive(m.server))
+    let is_awaited = |server: &VolumeServer| {
+        server.is_alive && !(config.is_shared() && server.has_hung_replica(config.id))
+    };
+    state.unmade.contains(&config.id)
+        && config.members.iter().all(|m| topology.server(m.server).is_some_and(is_awaited))
+}
+
+/// Whether a server's replica can take part in an epoch, provided that the server runs.
+pub(super) fn is_usable(server: &VolumeServer, config: &VolumeConfig, topology: &Topology) -> bool {
+    if server.has_hung_replica(config.id) {
+        return topology.waits_for_disk(config, server);
+    }
+    config.state == (VolumeState::Repairing { target: server.id })
+        || has_healthy_replica(server, config.id)
 }
 
 /// Whether a running server has reported that it has no replica. It then cannot serve a stale read.

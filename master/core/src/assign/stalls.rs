@@ -1,0 +1,52 @@
+//! Steers uploads around stalled disks.
+//!
+//! An upload prefers a volume on disks that work, and then a new one on such disks. Failing both it waits: on a
+//! stalled volume, or else for a new one.
+
+use std::collections::HashSet;
+
+use dulse_protocol::disk_progress::DiskStatus;
+use dulse_shared::{id::VolumeId, wire::Member};
+
+use crate::{
+    cluster::Cluster,
+    placement::LocationFilter,
+    plan::new_volumes::Growth,
+    volume_layout::{LayoutKey, Turn, Wanted},
+};
+
+/// Whether an upload to `volume` should start again under a new fid. Any master can tell, from its own heartbeats.
+pub(crate) fn has_detour(cluster: &Cluster, volume: VolumeId, location: &LocationFilter) -> bool {
+    let layouts = cluster.layouts();
+    if !layouts.is_stalled(volume) {
+        return false;
+    }
+    let Some(config) = cluster.log.read(|state| state.volume(volume).cloned()) else {
+        return false;
+    };
+    let key = LayoutKey {
+        collection: config.collection,
+        placement: config.placement,
+        ttl: config.ttl,
+        disk: config.disk,
+    };
+    let wanted = Wanted { avoid: &[], location, turn: Turn(0), expected_bytes: &|_| 0 };
+    let has_volume = layouts.layouts.get(&key).is_some_and(|layout| {
+        layout.writable.pick_if(&wanted, &|id| !layouts.is_stalled(id), &mut rand::rng()).is_some()
+    });
+    has_volume || needed_disk(cluster, &key, location, &HashSet::new()) == Some(DiskStatus::Working)
+}
+
+/// The status of the worst disk that a new volume needs. `None` if no volume can be placed.
+pub(super) fn needed_disk(
+    cluster: &Cluster,
+    key: &LayoutKey,
+    location: &LocationFilter,
+    failing: &HashSet<Member>,
+) -> Option<DiskStatus> {
+    cluster.read(|state, topology| Growth { key, location, failing }.needed_disk(state, topology))
+}
+
+pub(super) fn is_any_disk_stalled(cluster: &Cluster) -> bool {
+    cluster.read(|_, topology| topology.alive().any(|server| server.stalled_disks() > 0))
+}
