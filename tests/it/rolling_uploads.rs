@@ -1,4 +1,4 @@
-//! Uploads to `/submit` of a running master need no retries while the other servers restart in turn.
+//! Uploads to `/submit` and to S3 of a running server need no retries while the other servers restart in turn.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -14,6 +14,7 @@ use crate::{
     http::send,
     masters::{Addresses, ready},
     needles::{Needles, body},
+    s3_client::Caller,
 };
 
 /// Bounds the data of a run.
@@ -43,11 +44,25 @@ fn upload_until(is_done: impl Fn() -> bool, master_url: &str, size_bytes: usize)
     needles
 }
 
+/// Overwrites an object that is streamed to its volume, and reads the last version back.
+fn put_until(is_done: impl Fn() -> bool, caller: &Caller) {
+    let data = body(1, 5_000_000);
+    while !is_done() {
+        caller.put("/bucket/large", data.clone());
+    }
+    assert!(caller.get("/bucket/large").body == data);
+}
+
 fn restart_each_under_uploads(prepare: impl Fn(&Addresses, &Server) + Sync) {
     let addresses = Addresses::choose();
     let mut servers = ready((0..3).map(|n| addresses.both(n, &[])).collect());
     await_whole(&addresses);
     let mut needles = Needles::default();
+    let root = Caller::of(&servers[0]);
+    root.put("/bucket", Vec::new());
+    let caller_at =
+        |server: &Server| Caller { host: server.s3_url().replace("http://", ""), ..root.clone() };
+    let callers: Vec<Caller> = servers.iter().map(caller_at).collect();
     for (n, server) in servers.iter_mut().enumerate() {
         let master_url = addresses.url((n + 1) % 3);
         let operator_has_ended = AtomicBool::new(false);
@@ -56,6 +71,8 @@ fn restart_each_under_uploads(prepare: impl Fn(&Addresses, &Server) + Sync) {
             let master_url = &master_url;
             let clients =
                 SIZES.map(|size| scope.spawn(move || upload_until(is_done, master_url, size)));
+            let caller = &callers[(n + 1) % 3];
+            scope.spawn(move || put_until(is_done, caller));
             let operator = scope.spawn(|| {
                 prepare(&addresses, server);
                 assert!(server.terminate().success());

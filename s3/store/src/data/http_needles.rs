@@ -10,13 +10,13 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     clock::Clock,
-    id::Fid,
+    id::{Fid, VolumeId},
     net::{
         gateway::LocalVolumes,
         server::Answer,
         token::{Claim, TokenKeys},
     },
-    wire::{AssignResponse, Code, Problem, ProblemBody},
+    wire::{AssignResponse, Code, Problem, ProblemBody, route},
 };
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header, request::Builder};
@@ -35,6 +35,8 @@ pub const COLLECTION: &str = "s3";
 const MAX_JSON_BYTES: usize = 1 << 20;
 /// For the response head of a request without a body, so that a frozen server blocks no worker.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often an unfinished write asks whether it should leave a stalled disk.
+const DETOUR_INTERVAL: Duration = Duration::from_millis(500);
 /// The header that is stored with a needle as its [`Record`].
 const RECORD: &str = "seaweed-s3";
 /// Addresses a manifest itself, instead of the needles that it lists.
@@ -61,6 +63,11 @@ pub struct HttpNeedles {
 }
 
 impl HttpNeedles {
+    async fn has_detour(&self, volume: VolumeId) -> Result<bool> {
+        let request = Request::get(format!("{}?volumeId={volume}", route::DETOUR));
+        json(send(&*self.master, request).await?).await
+    }
+
     fn request(&self, method: Method, fid: Fid, query: &str, may_list: bool) -> Builder {
         let key = if method.is_safe() { &self.tokens.read } else { &self.tokens.write };
         let claim = Claim { may_list, ..fid.into() };
@@ -100,6 +107,23 @@ impl NeedleStore for HttpNeedles {
         }
         successful(self.volumes.ask(request.body(body).map_err(Error::internal)?).await).await?;
         Ok(())
+    }
+
+    async fn await_detour(&self, fid: Fid, may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
+        let volume = fid.volume;
+        loop {
+            tokio::time::sleep(DETOUR_INTERVAL).await;
+            // After an error, as from a master of an earlier release, the write goes on waiting.
+            if may_leave() && self.has_detour(volume).await == Ok(true) && may_leave() {
+                let text =
+                    format!("a disk of volume {volume} stalled during the upload: try again");
+                return Problem::new(Code::VolumeUnavailable, text).into();
+            }
+        }
+    }
+
+    async fn pause(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
     }
 
     async fn describe(&self, fid: Fid) -> Result<Option<Needle>> {

@@ -8,6 +8,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use axum::body::{Body, HttpBody, to_bytes};
@@ -27,6 +28,7 @@ use super::{
     fids::{NewNeedle, SizeClass},
     needles::BUFFERED_BYTES,
     record::Record,
+    retained::RetainedBody,
     shared_md5::SharedMd5,
     storage::Storage,
 };
@@ -42,7 +44,10 @@ use crate::{
 /// Needles in flight: one receives bytes while the others are synced.
 const CONCURRENT_PIECES: usize = 4;
 /// Volumes that are tried for one needle.
-const MAX_ATTEMPTS: usize = 8;
+const MAX_ATTEMPTS: usize = 10;
+/// The pause before the second attempt. It doubles each time, to 2.6 s in total: the masters go on assigning the
+/// volumes of a dead server until they notice.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 /// A body, and what the client declared about it.
 pub struct Payload {
@@ -127,7 +132,6 @@ struct Digests {
 }
 
 /// The next bytes of the source, as the body of one needle.
-#[derive(Clone)]
 struct PieceBody {
     source: Arc<Mutex<Source>>,
     remaining: u64,
@@ -313,8 +317,8 @@ async fn store_piece(
         let bytes = to_bytes(Body::new(body), size as usize).await.map_err(invalid_body)?;
         store_bytes(storage, &record, bytes).await?
     } else {
-        let is_unread = || body.source.lock().position == record.offset;
-        store_needle(storage, &record, size, || Body::new(body.clone()), is_unread).await?
+        let body = RetainedBody::new(Body::new(body), size);
+        store_needle(storage, &record, size, || body.next_attempt(), || body.may_leave()).await?
     };
     Ok((Piece { fid: needle.fid, size }, needle))
 }
@@ -324,29 +328,38 @@ pub(crate) async fn store_bytes(
     record: &Record,
     bytes: Bytes,
 ) -> Result<NewNeedle> {
-    store_needle(storage, record, bytes.len() as u64, || bytes.clone().into(), || true).await
+    store_needle(storage, record, bytes.len() as u64, || Some(bytes.clone().into()), || true).await
 }
 
+/// Tries one volume after another, each under a new fid, for as long as `next_body` can start again. `may_leave`
+/// tells whether an attempt may be cancelled for a stalled disk.
 async fn store_needle(
     storage: &Storage,
     record: &Record,
     size: u64,
-    body: impl Fn() -> Body,
-    can_retry: impl Fn() -> bool,
+    next_body: impl Fn() -> Option<Body>,
+    may_leave: impl Fn() -> bool + Sync,
 ) -> Result<NewNeedle> {
-    let class = if size <= storage.sizes.small_bytes { SizeClass::Small } else { SizeClass::Large };
+    let Storage { store, needles, fids, sizes, .. } = storage;
+    let class = if size <= sizes.small_bytes { SizeClass::Small } else { SizeClass::Large };
     let mut failed = Vec::new();
+    let mut body = next_body().ok_or_else(|| Error::internal("a needle's body was read twice"))?;
     loop {
-        let mut needle = storage.fids.take(&storage.store, &*storage.needles, class, size).await?;
-        let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
+        let mut needle = fids.take(store, &**needles, class, size).await?;
+        let is_last = failed.len() + 1 == MAX_ATTEMPTS;
+        let stored = tokio::select! {
+            biased;
+            stored = needles.put(needle.fid, record, body, size) => stored,
+            error = needles.await_detour(needle.fid, &may_leave), if !is_last => Err(error),
+        };
+        let Err(error) = stored else {
             needle.mark_written(failed);
             return Ok(needle);
         };
-        storage.fids.avoid(&needle);
+        fids.avoid(&needle);
+        body = next_body().filter(|_| !is_last).ok_or(error)?;
+        fids.pause_locality(store.clock.boot());
+        needles.pause(FIRST_PAUSE * (1 << failed.len())).await;
         failed.push(needle);
-        if failed.len() == MAX_ATTEMPTS || !can_retry() {
-            return Err(error);
-        }
-        storage.fids.pause_locality(storage.store.clock.boot());
     }
 }

@@ -13,6 +13,7 @@ mod late_checksums;
 pub mod needles;
 pub mod read;
 pub mod record;
+mod retained;
 mod shared_md5;
 pub mod spool;
 pub mod storage;

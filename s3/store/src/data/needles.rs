@@ -1,6 +1,6 @@
 //! What S3 needs from the volume servers.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -14,7 +14,7 @@ use crate::{
     metadata::codec::RowValue,
 };
 
-/// A needle up to this size is buffered, so that it can be retried on another volume.
+/// A needle up to this size is received whole before it is sent. Larger ones are streamed.
 pub(super) const BUFFERED_BYTES: u64 = 64 << 10;
 
 /// A stored needle, without its bytes.
@@ -58,6 +58,15 @@ pub trait NeedleStore: Send + Sync {
 
     /// Stores a needle durably. After an error it may exist, or appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
+
+    /// Resolves once a write to `fid` should start again elsewhere, because a disk has stalled. The masters are
+    /// asked only while `may_leave`.
+    async fn await_detour(&self, _fid: Fid, _may_leave: &(dyn Fn() -> bool + Sync)) -> Error {
+        std::future::pending().await
+    }
+
+    /// Gives the masters time to notice a failure. A simulation has no time to give.
+    async fn pause(&self, _duration: Duration) {}
 
     async fn describe(&self, fid: Fid) -> Result<Option<Needle>>;
 

@@ -1,13 +1,16 @@
 //! Holds a body until its length is known, which needle records and encryption keys depend on.
 //!
 //! One block stays in memory. Earlier ones go to an unnamed file, sealed with a key that only this
-//! spool has: no plaintext reaches the disk, and what the disk corrupts is not stored.
+//! spool has: no plaintext reaches the disk, and what the disk corrupts is not stored. If the disk stalls, the
+//! rest goes to the temporary directory.
 
 use std::{
     fs::File,
+    future::pending,
     io::{self, Write},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -34,32 +37,37 @@ const SEALED_BYTES: usize = BLOCK_BYTES + MAX_TAG_LEN;
 const MAX_SPARED_BYTES: u64 = 1 << 30;
 
 pub struct Spool {
-    /// `None` after a failure.
+    /// Where the next block goes. `None` after a failure.
     disk: Option<Disk>,
-    /// What follows the file's blocks.
+    /// The file of each block, and its offset there.
+    blocks: Vec<(Arc<BlockFile>, u64)>,
+    /// Created with the first block.
+    cipher: Option<Arc<LessSafeKey>>,
+    /// What follows the blocks.
     tail: Vec<u8>,
 }
 
 /// The blocking part of a spool.
 struct Disk {
-    /// Closed before its space is returned.
-    file: Option<BlockFile>,
+    file: Option<Arc<BlockFile>>,
+    len: u64,
     space: Box<dyn SpoolSpace>,
 }
 
 struct BlockFile {
     file: File,
     dir: PathBuf,
-    cipher: LessSafeKey,
-    blocks: u64,
 }
 
 impl Spool {
     /// A spool in a data directory of `local`, or else in the temporary directory.
     pub fn new(local: Option<&dyn LocalVolumes>) -> Self {
         let space = local.and_then(LocalVolumes::spool_space);
-        let space = space.unwrap_or_else(|| Box::new(TemporaryDirectory::find()));
-        Self { disk: Some(Disk { file: None, space }), tail: Vec::new() }
+        Self::in_space(space.unwrap_or_else(|| Box::new(TemporaryDirectory::find())))
+    }
+
+    fn in_space(space: Box<dyn SpoolSpace>) -> Self {
+        Self { disk: Some(Disk::new(space)), blocks: Vec::new(), cipher: None, tail: Vec::new() }
     }
 
     pub fn size(&self) -> u64 {
@@ -67,8 +75,7 @@ impl Spool {
     }
 
     pub fn bytes_on_disk(&self) -> u64 {
-        let file = self.disk.as_ref().and_then(|disk| disk.file.as_ref());
-        file.map_or(0, |file| file.blocks * BLOCK_BYTES as u64)
+        (self.blocks.len() * BLOCK_BYTES) as u64
     }
 
     pub async fn append(&mut self, mut data: &[u8]) -> Result<()> {
@@ -84,62 +91,96 @@ impl Spool {
     }
 
     async fn write_tail(&mut self) -> Result<()> {
-        let mut disk = self.disk.take().ok_or_else(|| Error::internal("the spool has failed"))?;
-        let mut block = std::mem::take(&mut self.tail);
-        let writing = spawn_blocking(move || disk.write(&mut block).map(|()| (disk, block)));
-        let (disk, block) = writing.await.map_err(Error::internal)??;
-        (self.disk, self.tail) = (Some(disk), block);
+        let disk = self.disk.take().ok_or_else(|| Error::internal("the spool has failed"))?;
+        let block = self.seal_tail()?;
+        let stalled = disk.space.stalled();
+        let elsewhere = async {
+            stalled.await;
+            let temporary = Disk::new(Box::new(TemporaryDirectory::find()));
+            match temporary.write(block.clone()).await {
+                Ok(written) => written,
+                // The stalled disk is all there is.
+                Err(_) => pending().await,
+            }
+        };
+        let (disk, file) = tokio::select! {
+            biased;
+            written = disk.write(block.clone()) => written?,
+            written = elsewhere => written,
+        };
+        self.blocks.push((file, disk.len - SEALED_BYTES as u64));
+        self.disk = Some(disk);
+        self.tail = block.try_into_mut().map(Vec::from).unwrap_or_default();
         self.tail.clear();
         Ok(())
     }
 
-    /// The file is gone once the stream has passed it, or is dropped. The space that was kept for the copy of its
+    /// Encrypts the tail in place, and takes it.
+    fn seal_tail(&mut self) -> Result<Bytes> {
+        let cipher = match &mut self.cipher {
+            Some(cipher) => cipher,
+            none => {
+                none.insert(Secret(random_bytes()?).cipher(Purpose::Segments, &[], &[])?.into())
+            }
+        };
+        let mut block = std::mem::take(&mut self.tail);
+        block.reserve_exact(MAX_TAG_LEN);
+        let nonce = nonce(self.blocks.len() as u64);
+        let sealed = cipher.seal_in_place_append_tag(nonce, Aad::empty(), &mut block);
+        sealed.map_err(|_| Error::internal("cannot encrypt a block of a spool"))?;
+        Ok(block.into())
+    }
+
+    /// A file is gone once the stream has passed it, or is dropped. The space that was kept for the copy of its
     /// data is released now, because the needles need it.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
-        let file = self.disk.and_then(|disk| disk.file);
-        let blocks = stream::try_unfold((file, 0), |(file, index)| async move {
-            let Some(file) = file.filter(|file| index < file.blocks) else { return Ok(None) };
-            let (block, file) =
-                spawn_blocking(move || (file.read(index), file)).await.map_err(Error::internal)?;
-            let block = block.map_err(|cause| unavailable(&file.dir, &cause))?;
-            Ok(Some((block, (Some(file), index + 1))))
-        });
-        blocks.chain(stream::iter([Ok(self.tail.into())]))
+        let Self { blocks, cipher, tail, .. } = self;
+        let blocks =
+            stream::iter(blocks.into_iter().zip(0..)).then(move |((file, offset), index)| {
+                let cipher = cipher.clone();
+                let read = move || {
+                    let cipher = cipher.ok_or_else(|| Error::internal("a spool has no key"))?;
+                    let block = file.read(offset, index, &cipher);
+                    block.map_err(|cause| Error::from(unavailable(&file.dir, &cause)))
+                };
+                async { spawn_blocking(read).await.map_err(Error::internal)? }
+            });
+        blocks.chain(stream::iter([Ok(tail.into())]))
     }
 }
 
 impl Disk {
-    fn write(&mut self, block: &mut Vec<u8>) -> Result<()> {
-        self.space.take(SEALED_BYTES as u64)?;
-        let file = match &mut self.file {
-            Some(file) => file,
-            none => none.insert(BlockFile::create(self.space.dir())?),
+    fn new(space: Box<dyn SpoolSpace>) -> Self {
+        Self { file: None, len: 0, space }
+    }
+
+    /// Appends a sealed block, and returns the file that has it.
+    async fn write(mut self, block: Bytes) -> Result<(Self, Arc<BlockFile>)> {
+        let write = move || {
+            self.space.take(SEALED_BYTES as u64)?;
+            let file = match &self.file {
+                Some(file) => file.clone(),
+                None => self.file.insert(BlockFile::create(self.space.dir())?.into()).clone(),
+            };
+            (&file.file).write_all(&block).map_err(|cause| unavailable(&file.dir, &cause))?;
+            self.len += SEALED_BYTES as u64;
+            Ok::<_, Error>((self, file))
         };
-        file.write(block).map_err(|cause| unavailable(&file.dir, &cause).into())
+        spawn_blocking(write).await.map_err(Error::internal)?
     }
 }
 
 impl BlockFile {
     fn create(dir: &Path) -> Result<Self> {
-        let cipher = Secret(random_bytes()?).cipher(Purpose::Segments, &[], &[])?;
         let file = tempfile::tempfile_in(dir).map_err(|cause| unavailable(dir, &cause))?;
-        Ok(Self { file, dir: dir.to_owned(), cipher, blocks: 0 })
+        Ok(Self { file, dir: dir.to_owned() })
     }
 
-    /// Encrypts the block in place.
-    fn write(&mut self, block: &mut Vec<u8>) -> io::Result<()> {
-        block.reserve_exact(MAX_TAG_LEN);
-        let sealed = self.cipher.seal_in_place_append_tag(nonce(self.blocks), Aad::empty(), block);
-        sealed.map_err(|_| io::Error::other("cannot encrypt a block"))?;
-        self.file.write_all(block)?;
-        self.blocks += 1;
-        Ok(())
-    }
-
-    fn read(&self, index: u64) -> io::Result<Bytes> {
+    /// `index` is the block's number in the spool.
+    fn read(&self, offset: u64, index: u64, cipher: &LessSafeKey) -> io::Result<Bytes> {
         let mut block = vec![0; SEALED_BYTES];
-        self.file.read_exact_at(&mut block, index * SEALED_BYTES as u64)?;
-        let opened = self.cipher.open_in_place(nonce(index), Aad::empty(), &mut block);
+        self.file.read_exact_at(&mut block, offset)?;
+        let opened = cipher.open_in_place(nonce(index), Aad::empty(), &mut block);
         opened.map_err(|_| io::Error::other("the file is corrupt"))?;
         block.truncate(BLOCK_BYTES);
         Ok(block.into())
@@ -197,7 +238,7 @@ fn unavailable(dir: &Path, cause: &io::Error) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::TryStreamExt;
+    use futures_util::{TryStreamExt, future::BoxFuture};
 
     use super::*;
 
@@ -223,10 +264,44 @@ mod tests {
         }
     }
 
+    /// Takes one block, and then hangs until the test ends.
+    struct Stalling {
+        dir: PathBuf,
+        has_block: bool,
+        thaw: std::sync::mpsc::Receiver<()>,
+    }
+
+    impl SpoolSpace for Stalling {
+        fn dir(&self) -> &Path {
+            &self.dir
+        }
+
+        fn take(&mut self, _: u64) -> Result<(), Problem> {
+            if std::mem::replace(&mut self.has_block, true) {
+                self.thaw.recv().unwrap_err();
+            }
+            Ok(())
+        }
+
+        fn stalled(&self) -> BoxFuture<'static, ()> {
+            if self.has_block { Box::pin(async {}) } else { Box::pin(pending()) }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_spool_continues_elsewhere_when_its_disk_stalls() {
+        let (_frozen, thaw) = std::sync::mpsc::channel();
+        let space = Stalling { dir: std::env::temp_dir(), has_block: false, thaw };
+        let mut spool = Spool::in_space(Box::new(space));
+        let data: Vec<u8> = (0..4 * BLOCK_BYTES).map(|index| (index % 251) as u8).collect();
+        spool.append(&data).await.unwrap();
+        assert!(spool.into_stream().try_collect::<Vec<_>>().await.unwrap().concat() == data);
+    }
+
     #[tokio::test]
     async fn the_file_has_no_plaintext_and_its_corruption_is_an_error() {
         let spool = spool_of(&vec![b'a'; 2 * BLOCK_BYTES]).await;
-        let file = &spool.disk.as_ref().unwrap().file.as_ref().unwrap().file;
+        let file = &spool.blocks[0].0.file;
         let mut stored = vec![0; SEALED_BYTES];
         file.read_exact_at(&mut stored, 0).unwrap();
         assert!(!stored.windows(8).any(|it| it == b"aaaaaaaa"));
