@@ -64,11 +64,11 @@ pub(crate) enum ClusterCommand {
     /// It may stop once no replica, shard or master is missing. Stop it within a minute: no other server gets
     /// a turn meanwhile, or until its replicas are back.
     #[command(
-        before_help = "Example:\n  dulse cluster prepare-stop 10.0.0.2:8080 && systemctl restart dulse"
+        before_help = "Example:\n  dulse cluster prepare-stop 10.0.0.2 && systemctl restart dulse"
     )]
     PrepareStop {
-        /// The volume server.
-        #[arg(value_name = "HOST:PORT")]
+        /// The machine, or one of its volume servers.
+        #[arg(value_name = "HOST[:PORT]")]
         server: String,
         /// Maximum time to wait.
         #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_interval)]
@@ -76,16 +76,16 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Suspend replica repair for a volume server during planned downtime.
+    /// Suspend replica repair for a machine or volume server during planned downtime.
     ///
     /// Run this before stopping the server. Until it returns, its volumes are read-only and served by their
     /// other replicas; new files go to other volumes.
     #[command(before_help = "Examples:\n  \
-        dulse cluster maintenance 10.0.0.2:8080 --for 10m\n  \
-        dulse cluster maintenance 10.0.0.2:8080 --for 0s")]
+        dulse cluster maintenance 10.0.0.2 --for 10m\n  \
+        dulse cluster maintenance 10.0.0.2 --for 0s")]
     Maintenance {
-        /// The volume server.
-        #[arg(value_name = "HOST:PORT")]
+        /// The machine, or one of its volume servers.
+        #[arg(value_name = "HOST[:PORT]")]
         server: String,
         /// Length of the maintenance window, at most 1d; 0s ends it.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_interval)]
@@ -107,15 +107,15 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Move all replicas off a volume server so that it can be decommissioned.
+    /// Move all replicas off a machine or volume server so that it can be decommissioned.
     ///
     /// The drain continues if this command is interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
-        dulse cluster drain 10.0.0.2:8080\n  \
-        dulse cluster drain 10.0.0.2:8080 --cancel")]
+        dulse cluster drain 10.0.0.2\n  \
+        dulse cluster drain 10.0.0.2 --cancel")]
     Drain {
-        /// The volume server.
-        #[arg(value_name = "HOST:PORT")]
+        /// The machine, or one of its volume servers.
+        #[arg(value_name = "HOST[:PORT]")]
         server: String,
         /// Cancel the drain. Replicas that have moved are not moved back.
         #[arg(long)]
@@ -123,13 +123,13 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a permanently lost volume server, and the volumes that have no other replica.
+    /// Remove a permanently lost machine or volume server, and the volumes that have no other replica.
     #[command(before_help = "Examples:\n  \
-        dulse cluster forget 10.0.0.2:8080\n  \
-        dulse cluster forget 10.0.0.2:8080 --yes")]
+        dulse cluster forget 10.0.0.2\n  \
+        dulse cluster forget 10.0.0.2 --yes")]
     Forget {
-        /// The volume server.
-        #[arg(value_name = "HOST:PORT")]
+        /// The machine, or one of its volume servers.
+        #[arg(value_name = "HOST[:PORT]")]
         server: String,
         #[command(flatten)]
         confirm: ConfirmArgs,
@@ -138,10 +138,10 @@ pub(crate) enum ClusterCommand {
     ///
     /// Start the server on them first. Volumes that have a current replica elsewhere are not affected. Without
     /// --yes, this only prints which volumes may lose their later writes.
-    #[command(before_help = "Example:\n  dulse cluster accept-copy 10.0.0.2:8080 --yes")]
+    #[command(before_help = "Example:\n  dulse cluster accept-copy 10.0.0.2 --yes")]
     AcceptCopy {
-        /// The volume server that runs on the copy.
-        #[arg(value_name = "HOST:PORT")]
+        /// The machine or volume server that runs on the copy.
+        #[arg(value_name = "HOST[:PORT]")]
         server: String,
         #[command(flatten)]
         confirm: ConfirmArgs,
@@ -150,15 +150,13 @@ pub(crate) enum ClusterCommand {
     ///
     /// Collections with a replication of their own keep it. A volume gives up one replica at a time. Without
     /// --yes, a lower replication is only described.
-    #[command(
-        before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1:8080 --yes"
-    )]
+    #[command(before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1 --yes")]
     SetReplication {
         /// Replication, as in --default-replication: 000 is a single replica.
         #[arg(value_name = "XYZ")]
         placement: ReplicaPlacement,
-        /// The volume server whose replicas stay, where there is a choice.
-        #[arg(long, value_name = "HOST:PORT")]
+        /// The machine or volume server whose replicas stay, where there is a choice.
+        #[arg(long, value_name = "HOST[:PORT]")]
         keep: Option<String>,
         #[command(flatten)]
         confirm: ConfirmArgs,

@@ -48,15 +48,13 @@ fn a_stopped_server_is_missed_unless_it_was_drained() {
 }
 
 #[test]
-fn each_of_two_lost_servers_at_one_address_can_be_forgotten() {
+fn two_lost_servers_at_one_address_are_forgotten_together() {
     let machines = Machines::new();
     let _first = machines.alone(0).start();
     for _ in 0..2 {
         assert!(machines.volume_server(1, 1).start().terminate().success());
         std::fs::remove_dir_all(machines.dir(1)).unwrap();
     }
-    for _ in 0..2 {
-        machines.apply_remedy(&machines.await_finding(0, "SERVER_GONE", &machines.volume(1)));
-    }
+    machines.succeed(&["cluster", "forget", &machines.volume(1)]);
     machines.await_healthy(1);
 }

@@ -2,13 +2,14 @@
 //!
 //! A refused directory is enrolled first. Then each volume without a current replica is reset to this server's.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use dulse_master_core::{
     cluster::Cluster,
     control::enrollment::{Enrollment, level_4::irreplaceable},
     topology::{
-        addresses::find_server,
+        addresses::{find_servers, servers_at},
+        host_of,
         replicas::{absent_holders, find_replicas, needed_from, out_of_service},
     },
 };
@@ -40,13 +41,53 @@ struct Plan {
     absent: Vec<String>,
 }
 
+/// Of a machine's several servers, those that have nothing to accept are only named.
 pub(super) async fn accept_copy(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    name: &str,
+    is_sure: bool,
+) -> Result<CopiesChanged, Problem> {
+    let _alone = cluster.decisions.lock().await;
+    let name = cluster.server_name(name);
+    let mut addresses: BTreeSet<String> = cluster.read(|_, topology| {
+        let refused = topology.copies.iter().map(|copy| &copy.entry.url);
+        let refused = refused.filter(|url| *url == name || host_of(url) == name);
+        let running = servers_at(topology, name).into_iter().filter(|server| server.is_alive);
+        refused.chain(running.map(|server| &server.url)).cloned().collect()
+    });
+    if addresses.len() < 2 {
+        let address = addresses.pop_first().unwrap_or_else(|| name.to_owned());
+        return accept_one(cluster, peers, &address, is_sure).await;
+    }
+    let mut lines = Vec::new();
+    let mut has_anything = false;
+    let mut is_asked = false;
+    for address in addresses {
+        match accept_one(cluster, peers, &address, is_sure).await {
+            Ok(outcome) => {
+                has_anything = true;
+                is_asked |= outcome.is_asked;
+                lines.push(outcome.done);
+            }
+            Err(problem) if matches!(problem.code, Code::Conflict | Code::BadRequest) => {
+                lines.push(problem.message);
+            }
+            Err(problem) => return Err(problem),
+        }
+    }
+    if !has_anything {
+        return Err(Problem::new(Code::Conflict, lines.join("\n")));
+    }
+    Ok(CopiesChanged { is_asked, ..completed(lines.join("\n")) })
+}
+
+async fn accept_one(
     cluster: &Cluster,
     peers: &PeerClient,
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let _alone = cluster.decisions.lock().await;
     let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
     let is_refused =
         cluster.read(|_, topology| topology.copies.iter().any(|copy| copy.entry.url == address));
@@ -138,7 +179,7 @@ async fn await_tests(cluster: &Cluster, address: &str) {
     let began = cluster.clock.boot();
     let has_tested = || {
         cluster.read(|state, topology| {
-            let server = find_server(topology, address).ok().filter(|server| server.is_alive);
+            let server = servers_at(topology, address).into_iter().find(|server| server.is_alive);
             server.is_some_and(|server| {
                 server.volumes.values().all(|report| {
                     let config = state
@@ -160,7 +201,7 @@ async fn await_tests(cluster: &Cluster, address: &str) {
 
 fn plan(cluster: &Cluster, address: &str) -> Result<Plan, Problem> {
     cluster.read_marks(|state, topology, marks| {
-        let server = find_server(topology, address)?;
+        let server = find_servers(topology, address)?[0];
         if !server.is_alive {
             return Err(Problem::new(
                 Code::Conflict,

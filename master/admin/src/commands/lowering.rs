@@ -10,7 +10,7 @@ use dulse_master_core::{
     cluster::Cluster,
     convergence::flags_of_others,
     placement::{allows, has_left, is_forgotten},
-    topology::{Topology, VolumeServer, addresses::find_server},
+    topology::{Topology, VolumeServer, addresses::find_servers},
     volume_layout::{Layouts, VolumeStatus},
 };
 use dulse_master_raft::{
@@ -119,6 +119,7 @@ async fn check_flags(
 fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Problem> {
     cluster.rebuild_if_stale();
     let layouts = cluster.layouts();
+    let keep = request.keep.map(|name| cluster.server_name(name));
     cluster.read(|state, topology| {
         // Its old replicas could no longer be told from other volumes with the same ids.
         let mut missing =
@@ -128,8 +129,8 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
                 format!("nothing was changed, because {} is down: start or forget it", server.url);
             return Err(Problem::new(Code::Conflict, message));
         }
-        let keep = request.keep.map(|address| find_server(topology, address)).transpose()?;
-        let keep = keep.map(|server| server.id);
+        let keep = keep.map(|name| find_servers(topology, name)).transpose()?;
+        let keep = keep.into_iter().flatten().map(|server| server.id).collect();
         let planner =
             Planner { state, topology, layouts: &layouts, placement: request.placement, keep };
         let is_meant = |config: &&VolumeConfig| match request.collection {
@@ -154,7 +155,7 @@ struct Planner<'a> {
     topology: &'a Topology,
     layouts: &'a Layouts,
     placement: ReplicaPlacement,
-    keep: Option<ServerId>,
+    keep: BTreeSet<ServerId>,
 }
 
 impl Planner<'_> {
@@ -211,7 +212,7 @@ impl Planner<'_> {
             let rest: Vec<_> = members.iter().copied().filter(|it| it.id != spare.id).collect();
             let machines: BTreeSet<&str> = rest.iter().map(|it| host_of(&it.url)).collect();
             let rank = (
-                self.keep != Some(spare.id),
+                !self.keep.contains(&spare.id),
                 self.state.leaving.contains(&spare.id),
                 machines.len(),
             );

@@ -1,8 +1,11 @@
 //! Maintenance periods, during which a stopped server's replicas are not replaced.
 
-use dulse_master_core::{cluster::Cluster, topology::addresses::find_server};
+use dulse_master_core::{cluster::Cluster, topology::addresses::find_servers};
 use dulse_master_raft::cluster_state::Command;
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    id::ServerId,
+    wire::{Code, Problem},
+};
 
 /// A server that is down for longer counts as lost.
 const LONGEST_WAIT_SECS: u64 = 24 * 3600;
@@ -22,10 +25,14 @@ pub(super) async fn set_maintenance(
     secs: u64,
 ) -> Result<String, Problem> {
     check_period(secs)?;
-    let server =
-        cluster.read(|_, topology| find_server(topology, address).map(|found| found.id))?;
+    let address = cluster.server_name(address);
+    let servers: Vec<ServerId> = cluster.read(|_, topology| {
+        find_servers(topology, address).map(|found| found.iter().map(|it| it.id).collect())
+    })?;
     let until_secs = cluster.clock.wall_secs() + secs;
-    cluster.log.propose(Command::AwaitServer { server, until_secs }).await?;
+    for server in servers {
+        cluster.log.propose(Command::AwaitServer { server, until_secs }).await?;
+    }
     Ok(match secs {
         0 => format!("{address} is no longer in maintenance"),
         _ => format!(

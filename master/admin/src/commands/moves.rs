@@ -4,15 +4,17 @@
 //! A move is part of the cluster state, so any leader continues it. The replication loop copies the
 //! data as in a repair.
 
+use std::cmp::Reverse;
+
 use dulse_master_core::{
     cluster::Cluster,
     coding::{ClusterView, moves_under_way, plan_shard_moves},
     control::replication::is_move_complete,
-    placement::{ReplicaTarget, TargetFinder},
+    placement::{ReplicaTarget, TargetFinder, takes_volumes},
     plan::balance::plan_moves,
     topology::{
-        Topology,
-        addresses::{find_server, no_such_volume},
+        Topology, VolumeServer,
+        addresses::{find_holder, find_servers, no_such_volume},
     },
 };
 use dulse_master_raft::cluster_state::{ClusterState, Command, Move, desired::DesiredChange};
@@ -31,9 +33,11 @@ pub(crate) async fn move_replica(
     from: Option<&str>,
     to: &str,
 ) -> Result<CopiesChanged, Problem> {
+    let from = from.map(|name| cluster.server_name(name));
+    let to = cluster.server_name(to);
     let (moved, is_recalled) = cluster.read(|state, topology| {
         let moved = choose(state, topology, id, from, to)?;
-        let target = find_server(topology, to)?.id;
+        let target = find_target(state, topology, id, to)?;
         // Moving a replica back to the source of its current move cancels that move.
         let is_leaving = state.moves.get(&id).is_some_and(|leaving| leaving.from == target);
         Ok::<_, Problem>((moved, moved.is_none() && is_leaving))
@@ -49,6 +53,23 @@ pub(crate) async fn move_replica(
     Ok(CopiesChanged { left: 1, ..completed(summary) })
 }
 
+/// Of a machine's servers, the one that is getting or has the replica, or else the one with most free space.
+fn find_target(
+    state: &ClusterState,
+    topology: &Topology,
+    id: VolumeId,
+    name: &str,
+) -> Result<ServerId, Problem> {
+    let rank = |server: &&VolumeServer| {
+        let is_target = state.moves.get(&id).is_some_and(|moved| moved.to == server.id);
+        let free_bytes = server.dirs.iter().map(|dir| dir.free_bytes).max();
+        (is_target, state.has_member(id, server.id), takes_volumes(state, server), free_bytes)
+    };
+    let mut servers = find_servers(topology, name)?;
+    servers.sort_by_key(|server| Reverse(rank(server)));
+    Ok(servers[0].id)
+}
+
 /// Validates the move. `None` if the target already has a replica.
 fn choose(
     state: &ClusterState,
@@ -59,19 +80,20 @@ fn choose(
 ) -> Result<Option<Move>, Problem> {
     let refused = |message| Err(Problem::new(Code::BadRequest, message));
     let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
-    let target = find_server(topology, to)?.id;
+    let target = find_target(state, topology, id, to)?;
     let has_replica = |server| topology.live_report(server, id).is_some();
     let is_under_way = |moved: &&Move| moved.to == target && has_replica(moved.from);
     if let Some(under_way) = state.moves.get(&id).filter(is_under_way) {
         return Ok(Some(*under_way));
     }
-    let from = from.map(|from| find_server(topology, from)).transpose()?.map(|server| server.id);
     if config.has_member(target) {
-        return match from.filter(|from| *from != target && config.has_member(*from)) {
-            None => Ok(None),
-            Some(_) => refused(format!("cannot move volume {id}: {to} already has a replica")),
-        };
+        let sources = from.map(|from| find_servers(topology, from)).transpose()?;
+        if sources.iter().flatten().any(|it| it.id != target && config.has_member(it.id)) {
+            return refused(format!("cannot move volume {id}: {to} already has a replica"));
+        }
+        return Ok(None);
     }
+    let from = from.map(|from| find_holder(topology, from, id)).transpose()?.map(|it| it.id);
     let from = match (from, config.members.as_slice()) {
         (Some(from), _) => from,
         (None, [only]) => only.server,

@@ -13,10 +13,10 @@ use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_master_core::{
     cluster::Cluster,
     coding::coding_status,
-    placement::{has_left, is_forgotten},
+    placement::is_forgotten,
     topology::{
-        Topology,
-        addresses::{find_server, servers_at},
+        Topology, VolumeServer,
+        addresses::{find_servers, servers_at},
         replicas::{find_replicas, has_current_replica},
     },
 };
@@ -70,36 +70,45 @@ impl Deletions {
     }
 }
 
-/// Finds a dead server and its last run. One that has not reported since this master started, or
-/// for a day, can be named only by its id.
+/// Finds the dead servers with this name, and their last runs. One that is not in the roster, and has not reported
+/// since this master started or for a day, can be named only by its id.
 fn find_gone(
     state: &ClusterState,
     topology: &Topology,
     named: &str,
-) -> Result<(ServerId, Incarnation), Problem> {
+) -> Result<Vec<Member>, Problem> {
     let id = named.parse().ok().filter(|id: &ServerId| topology.server(*id).is_none());
     let runs = state.configs().flat_map(VolumeConfig::holders);
     if let Some(known) = runs.filter(|holder| Some(holder.server) == id).max_by_key(|h| h.run) {
-        return Ok((known.server, known.run));
+        return Ok(vec![known]);
     }
     let is_named = |id: &ServerId| {
         state.leaving.contains(id) || state.configs().any(|config| config.has_shard_on(*id))
     };
     if let Some(server) = id.filter(is_named) {
-        return Ok((server, Incarnation::default()));
+        return Ok(vec![Member { server, run: Incarnation::default() }]);
     }
-    // Another server may have taken over its address.
-    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| {
-        (!has_left(state, topology, s), !is_forgotten(state, topology, s.id), s.last_seen)
-    });
-    let by_id = || topology.server(named.parse().ok()?);
-    let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
-    if server.is_alive {
-        let message =
+    find_servers(topology, named)?;
+    let (running, mut gone): (Vec<&VolumeServer>, Vec<&VolumeServer>) =
+        servers_at(topology, named).into_iter().partition(|server| server.is_alive);
+    // Repeating the command gives up the volumes that a recovery has found since.
+    if !gone.iter().all(|server| is_forgotten(state, topology, server.id)) {
+        gone.retain(|server| !is_forgotten(state, topology, server.id));
+    }
+    // The servers that run must be the replacement, which may have more or fewer disks.
+    let is_within = |some: &[&VolumeServer], all: &[&VolumeServer]| {
+        some.iter().all(|server| all.iter().any(|other| other.url == server.url))
+    };
+    if gone.is_empty() || !(is_within(&running, &gone) || is_within(&gone, &running)) {
+        let mut message =
             format!("cannot forget {named} while it is running: drain it first, then stop it");
+        if !gone.is_empty() {
+            let urls: Vec<&str> = gone.iter().map(|server| &*server.url).collect();
+            message += &format!("; or name only what has stopped: {}", urls.join(", "));
+        }
         return Err(Problem::new(Code::Conflict, message));
     }
-    Ok((server.id, server.incarnation))
+    Ok(gone.iter().map(|server| Member { server: server.id, run: server.incarnation }).collect())
 }
 
 /// Handles an address from which no server has reported since this master started. Only ids are replicated, so
@@ -144,10 +153,9 @@ async fn await_exit(cluster: &Cluster, address: &str) {
     }
 }
 
-/// What forgetting a server would do.
+/// What forgetting a server, or those of a machine, would do.
 pub(super) struct ForgetPlan {
-    server: ServerId,
-    run: Incarnation,
+    servers: Vec<Member>,
     lost: Deletions,
     /// Its volumes of which running servers have files, but none in service.
     recoverable: Vec<VolumeId>,
@@ -157,10 +165,13 @@ pub(super) struct ForgetPlan {
 
 pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan, Problem> {
     cluster.read(|state, topology| {
-        let (server, run) = find_gone(state, topology, address)?;
+        let servers = find_gone(state, topology, address)?;
+        let is_named = |server| servers.iter().any(|named| named.server == server);
         let survey = cluster.coding.survey();
-        let is_gone = |holder| holder == server || is_forgotten(state, topology, holder);
-        let loses_shards = |config: &VolumeConfig| config.has_shard_on(server) && survey.is_lost(config, is_gone);
+        let is_gone = |holder| is_named(holder) || is_forgotten(state, topology, holder);
+        let loses_shards = |config: &VolumeConfig| {
+            servers.iter().any(|it| config.has_shard_on(it.server)) && survey.is_lost(config, is_gone)
+        };
         let orphaned = || {
             state.configs().filter(|config| config.holders().all(|it| is_gone(it.server)) || loses_shards(config))
         };
@@ -189,7 +200,7 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
                 lost.names()
             )
         });
-        let held = state.configs().filter(|config| config.holders().any(|it| it.server == server));
+        let held = state.configs().filter(|config| config.holders().any(|it| is_named(it.server)));
         let recoverable = held.filter(|it| !has_current_replica(state, topology, it) && has_files(it));
         let recoverable: Vec<_> = recoverable.map(|config| config.id).collect();
         let doubt = (!recoverable.is_empty()).then(|| {
@@ -200,16 +211,17 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
             )
         });
         let warning = warning.into_iter().chain(doubt).reduce(|loss, doubt| format!("{loss}; {doubt}"));
-        Ok(ForgetPlan { server, run, lost, recoverable, warning })
+        Ok(ForgetPlan { servers, lost, recoverable, warning })
     })
 }
 
-/// Stops waiting for a dead server, and gives up the volumes that no running server has.
+/// Stops waiting for a dead server or machine, and gives up the volumes that no running server has.
 pub(crate) async fn forget(
     cluster: &Cluster,
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
+    let address = cluster.server_name(address);
     await_exit(cluster, address).await;
     let unknown = cluster.read(|state, topology| {
         let problem = find_gone(state, topology, address).err()?;
@@ -219,7 +231,7 @@ pub(crate) async fn forget(
     if let Some(outcome) = unknown {
         return outcome;
     }
-    let ForgetPlan { server, run, lost, recoverable, warning } = plan_forget(cluster, address)?;
+    let ForgetPlan { servers, lost, recoverable, warning } = plan_forget(cluster, address)?;
     if let Some(warning) = warning.filter(|_| !is_sure) {
         return Ok(unconfirmed(warning));
     }
@@ -229,7 +241,9 @@ pub(crate) async fn forget(
         _ => format!("lost {}", lost.names()),
     };
     delete_all(cluster, &lost, Motive::Lost).await?;
-    cluster.log.propose(Command::ForgetServer { server, run }).await?;
+    for Member { server, run } in servers {
+        cluster.log.propose(Command::ForgetServer { server, run }).await?;
+    }
     cluster.refresh();
     let mut summary = format!("removed {address} from the cluster; {given_up}");
     if !recoverable.is_empty() {

@@ -10,7 +10,7 @@ use dulse_master_core::{
     control::replication::neighbours,
     topology::{
         Topology, VolumeServer,
-        addresses::{find_server, no_such_volume},
+        addresses::{find_holder, no_such_volume},
         has_healthy_replica,
     },
     volume_layout::VolumeStatus,
@@ -50,6 +50,7 @@ pub(super) async fn keep_replica(
     server: &str,
     may_lose: bool,
 ) -> Result<String, Problem> {
+    let server = cluster.server_name(server);
     if cluster.feature_level() >= FeatureLevel::MARKS && !is_diverged_member(cluster, id, server) {
         return continue_with(cluster, peers, id, server, may_lose).await;
     }
@@ -130,7 +131,7 @@ async fn discard_others(
 fn is_diverged_member(cluster: &Cluster, id: VolumeId, address: &str) -> bool {
     cluster.layouts().volumes.get(&id).is_some_and(|volume| volume.status == VolumeStatus::Diverged)
         && cluster.read(|state, topology| {
-            find_server(topology, address).is_ok_and(|server| state.has_member(id, server.id))
+            find_holder(topology, address, id).is_ok_and(|server| state.has_member(id, server.id))
         })
 }
 
@@ -169,7 +170,7 @@ fn choose(
         let is_given = config.state == VolumeState::Repairing { target: server.id };
         server.is_alive && !is_given && has_healthy_replica(server, id)
     };
-    let server = find_server(topology, address)?;
+    let server = find_holder(topology, address, id)?;
     if !is_sound(server) {
         let with_one = topology.servers().filter(|server| is_sound(server));
         let urls: Vec<&str> = with_one.map(|server| &*server.url).collect();

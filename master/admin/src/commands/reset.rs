@@ -10,7 +10,7 @@ use dulse_master_core::{
     control::replication::configure_requests,
     topology::{
         Topology,
-        addresses::{find_server, no_such_volume},
+        addresses::{find_holder, no_such_volume},
         replicas::{FoundReplica, absent_holders, find_replicas, find_set_aside},
     },
 };
@@ -131,6 +131,7 @@ pub(super) async fn discard(
     name: &str,
     may_lose: bool,
 ) -> Result<String, Problem> {
+    let name = cluster.server_name(name);
     let _alone = cluster.decisions.lock().await;
     let choice = cluster.read_marks(|state, topology, marks| {
         let config = marks.config(state, id);
@@ -166,7 +167,7 @@ fn select<'a, 't>(
     if let Some(replica) = found.iter().find(|replica| replica.name() == name) {
         return Ok(replica);
     }
-    let server = find_server(topology, name).ok().map(|server| server.id);
+    let server = find_holder(topology, name, id).ok().map(|server| server.id);
     let mut in_place = found.iter().filter(|replica| replica.set_aside().is_none());
     in_place.find(|replica| Some(replica.server.id) == server).ok_or_else(|| {
         let names: Vec<String> = found.iter().map(FoundReplica::name).collect();

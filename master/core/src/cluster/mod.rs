@@ -15,6 +15,7 @@ mod events;
 pub mod forward;
 mod handle;
 mod leases;
+mod names;
 mod rebuild_budget;
 pub mod rollback;
 pub mod upgrade;

@@ -12,7 +12,7 @@ use dulse_shared::{
 use super::{Assessment, uploads};
 use crate::{
     cluster::{Cluster, boards::StopTurn},
-    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
+    topology::{addresses::find_servers, has_healthy_replica, host_of},
 };
 
 /// A leader that stops hands over first. Its successor waits this long, until that stop shows in the findings.
@@ -55,14 +55,21 @@ pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     })
 }
 
-/// Gives the server at `address` the turn to stop, or returns why it must wait.
+/// Gives the server or machine at `address` the turn to stop, or returns why it must wait.
 pub fn take_turn(
     cluster: &Cluster,
     assessment: &Assessment,
     address: &str,
 ) -> Result<Option<String>, Problem> {
     let term = cluster.log.confirmed_term().ok_or_else(|| cluster.log.not_leading(None))?;
-    let holder = cluster.read(|_, topology| run_at(topology, address))?;
+    let address = cluster.server_name(address);
+    let (holder, servers) = cluster.read(|_, topology| {
+        let named = find_servers(topology, address)?;
+        // Any volume server that runs stands for its process.
+        let first = named.iter().find(|server| server.is_alive).unwrap_or(&named[0]);
+        let holder = Member { server: first.id, run: first.incarnation };
+        Ok::<_, Problem>((holder, named.iter().map(|server| server.id).collect()))
+    })?;
     let (mut turns, now) = (cluster.stop_turns.lock(), cluster.clock.boot());
     turns.term.take_if(|(known, _)| *known != term);
     let (_, first_request_at) = *turns.term.get_or_insert((term, now));
@@ -75,8 +82,6 @@ pub fn take_turn(
     if assessment.masters.len() > 1 && now.since(first_request_at) < NEW_LEADER_WAIT {
         return Ok(Some("the leader is confirming that no other master has stopped".to_owned()));
     }
-    let servers =
-        cluster.read(|_, topology| servers_at(topology, address).map(|it| it.id).collect());
     turns.current =
         Some(StopTurn { address: address.to_owned(), holder, servers, granted_at: now });
     Ok(None)
@@ -93,24 +98,6 @@ pub fn is_redundant(cluster: &Cluster, Assessment { tolerance, masters, .. }: &A
     tolerance.machines != Some(0)
         && hosts().all(|host| hosts().filter(|other| *other == host).count() <= tolerance.masters)
         && uploads::outlast_any_machine(cluster)
-}
-
-/// A server with several disks has its address only as their public one.
-fn servers_at<'a>(topology: &'a Topology, address: &str) -> impl Iterator<Item = &'a VolumeServer> {
-    topology.servers().filter(move |it| it.url == address || it.public_url == address)
-}
-
-/// Any volume server at the address stands for its process.
-fn run_at(topology: &Topology, address: &str) -> Result<Member, Problem> {
-    let named = servers_at(topology, address);
-    let server =
-        named.max_by_key(|it| (it.is_alive, it.url == address, it.id)).ok_or_else(|| {
-            let known: Vec<&str> = topology.alive().map(|server| &*server.url).collect();
-            let message =
-                format!("unknown volume server {address}; connected servers: {}", known.join(", "));
-            Problem::new(Code::BadRequest, message)
-        })?;
-    Ok(Member { server: server.id, run: server.incarnation })
 }
 
 /// The volumes of a restarted server that are about to be in sync. Those that also lack another server's

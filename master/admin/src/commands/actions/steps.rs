@@ -1,6 +1,6 @@
 //! Maps each step of an action to the code behind the command of the same name.
 
-use dulse_master_core::{cluster::Cluster, topology::addresses::find_server};
+use dulse_master_core::{cluster::Cluster, topology::addresses::find_servers};
 use dulse_shared::{
     net::{pages::in_words, peer::PeerClient},
     wire::{Code, Problem, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum},
@@ -48,7 +48,7 @@ async fn preview(cluster: &Cluster, action: &Action) -> Result<Outcome, Problem>
 
 fn preview_maintenance(cluster: &Cluster, server: &str, secs: u64) -> Result<String, Problem> {
     maintenance::check_period(secs)?;
-    cluster.read(|_, topology| find_server(topology, server).map(drop))?;
+    cluster.read(|_, topology| find_servers(topology, server).map(drop))?;
     Ok(match secs {
         0 => format!("The maintenance of {server} will end. If it is down, repairs will begin."),
         _ => format!(
@@ -134,5 +134,7 @@ async fn progress(
 }
 
 fn is_draining(cluster: &Cluster, address: &str) -> Result<bool, Problem> {
-    cluster.read(|state, topology| Ok(state.leaving.contains(&find_server(topology, address)?.id)))
+    cluster.read(|state, topology| {
+        Ok(find_servers(topology, address)?.iter().any(|it| state.leaving.contains(&it.id)))
+    })
 }

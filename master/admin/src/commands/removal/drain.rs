@@ -1,4 +1,4 @@
-//! Drains a server. That ends only when each of its volumes has opened with enough other members.
+//! Drains a server, or all those of a machine. That ends only when each of its volumes has opened with enough other members.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
     placement::{is_forgotten, takes_volumes},
-    topology::{Topology, VolumeServer, addresses::find_server, replicas::has_current_replica},
+    topology::{Topology, VolumeServer, addresses::find_servers, replicas::has_current_replica},
 };
 use dulse_master_raft::{
     cluster_state::{ClusterState, Command},
@@ -25,51 +25,81 @@ use crate::commands::{
     response::completed,
 };
 
-/// Starts or cancels the drain of a server, which also moves a master off its disk. Repeating the
-/// request reports how many volumes remain.
+/// Starts or cancels a drain, which also moves a master off the drained disk. Repeating the request reports how many
+/// volumes remain.
 pub(crate) async fn drain(
     cluster: &Cluster,
     peers: &PeerClient,
     address: &str,
     stays: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let (server, is_leaving) = cluster.read(|state, topology| {
-        let server = find_server(topology, address)?.id;
-        if stays && is_forgotten(state, topology, server) {
-            let message =
-                format!("the server that was at {address} has been forgotten, so it has no drain");
-            return Err(Problem::new(Code::Conflict, message));
-        }
-        let is_leaving = state.leaving.contains(&server);
-        if !stays && !is_leaving {
-            check_others(state, topology, server, address)?;
-        }
-        Ok::<_, Problem>((server, is_leaving))
+    let address = cluster.server_name(address);
+    let servers = cluster.read(|state, topology| {
+        if stays { to_keep(state, topology, address) } else { to_drain(state, topology, address) }
     })?;
-    if is_leaving == stays {
-        cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
-        cluster.refresh();
+    for &server in &servers {
+        if cluster.log.read(|state| state.leaving.contains(&server)) == stays {
+            cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
+            cluster.refresh();
+        }
     }
     if stays {
         return Ok(completed(format!("drain cancelled: {address} accepts new volumes again")));
     }
     let (left, obstacles) = cluster.read(|state, topology| {
-        let is_there = |config: &&VolumeConfig| depends_on(state, topology, config, server);
-        (state.configs().filter(is_there).count(), obstacles(state, topology, server))
+        let is_there = |config: &&VolumeConfig| {
+            servers.iter().any(|server| depends_on(state, topology, config, *server))
+        };
+        (state.configs().filter(is_there).count(), all_obstacles(state, topology, &servers))
     });
     if left == 0 {
-        require_no_kept_files(cluster, server, address)?;
-        return Ok(conclude(address, departure(cluster, peers, server).await?));
+        return conclude(cluster, peers, &servers, address).await;
     }
     let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
     for obstacle in obstacles {
         summary += &format!("; {obstacle}");
     }
-    if is_narrowing(cluster, server) {
+    if is_narrowing(cluster, &servers) {
         summary += "; too few failure domains remain for the present erasure code, so volumes get a \
                  narrower one or are decoded";
     }
     Ok(CopiesChanged { left, ..completed(summary) })
+}
+
+/// The named servers, if the cluster can do without them.
+fn to_drain(
+    state: &ClusterState,
+    topology: &Topology,
+    address: &str,
+) -> Result<Vec<ServerId>, Problem> {
+    let mut servers: Vec<_> = find_servers(topology, address)?.iter().map(|it| it.id).collect();
+    if servers.len() > 1 {
+        servers.retain(|server| !is_forgotten(state, topology, *server));
+    }
+    if !servers.iter().all(|server| state.leaving.contains(server)) {
+        check_others(state, topology, &servers, address)?;
+    }
+    Ok(servers)
+}
+
+/// The named servers whose drain can still be cancelled.
+fn to_keep(
+    state: &ClusterState,
+    topology: &Topology,
+    address: &str,
+) -> Result<Vec<ServerId>, Problem> {
+    let mut servers: Vec<_> = find_servers(topology, address)?.iter().map(|it| it.id).collect();
+    servers.retain(|server| !is_forgotten(state, topology, *server));
+    if servers.is_empty() {
+        let message =
+            format!("the server that was at {address} has been forgotten, so it has no drain");
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    Ok(servers)
+}
+
+fn all_obstacles(state: &ClusterState, topology: &Topology, servers: &[ServerId]) -> Vec<String> {
+    servers.iter().flat_map(|server| obstacles(state, topology, *server)).collect()
 }
 
 /// Whether a volume may still need a server. One that was sealed out has not been replaced by that.
@@ -114,12 +144,11 @@ fn require_no_kept_files(
 
 /// What a drain would do, or why it would be refused.
 pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, Problem> {
-    let (server, mut lines) = cluster.read(|state, topology| {
-        let server = find_server(topology, address)?.id;
-        if !state.leaving.contains(&server) {
-            check_others(state, topology, server, address)?;
-        }
-        let held = state.configs().filter(|it| it.has_member(server) || it.has_shard_on(server));
+    let (servers, mut lines) = cluster.read(|state, topology| {
+        let servers = to_drain(state, topology, address)?;
+        let held = state.configs().filter(|config| {
+            servers.iter().any(|server| config.has_member(*server) || config.has_shard_on(*server))
+        });
         let effect = match held.map(|config| config.id).collect::<Vec<_>>() {
             ids if ids.is_empty() => format!("{address} has no volumes, and will get none."),
             ids => format!(
@@ -129,46 +158,68 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
             ),
         };
         let mut lines = vec![effect];
-        lines.extend(obstacles(state, topology, server).iter().map(ToString::to_string));
-        Ok::<_, Problem>((server, lines))
+        lines.extend(all_obstacles(state, topology, &servers));
+        Ok::<_, Problem>((servers, lines))
     })?;
-    if is_narrowing(cluster, server) {
+    if is_narrowing(cluster, &servers) {
         lines.push("Erasure-coded volumes will get a narrower code, or be decoded.".to_owned());
     }
     Ok(lines.join("\n"))
 }
 
 /// The state of a drain that has moved all volumes.
-fn conclude(address: &str, departure: Departure) -> CopiesChanged {
-    match departure {
-        Departure::Unaffected => completed(format!("{address} is drained and can be shut down")),
-        Departure::Moving(master) => {
-            let summary = format!("draining {address}: master {master} is moving to another disk");
-            CopiesChanged { left: 1, ..completed(summary) }
-        }
-        Departure::Remains(why) | Departure::Blocked(why) => {
-            completed(format!("{address} has no volumes left, but {why}"))
+async fn conclude(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    servers: &[ServerId],
+    address: &str,
+) -> Result<CopiesChanged, Problem> {
+    servers.iter().try_for_each(|server| require_no_kept_files(cluster, *server, address))?;
+    for &server in servers {
+        match departure(cluster, peers, server).await? {
+            Departure::Unaffected => {}
+            Departure::Moving(master) => {
+                let summary =
+                    format!("draining {address}: master {master} is moving to another disk");
+                return Ok(CopiesChanged { left: 1, ..completed(summary) });
+            }
+            Departure::Remains(why) | Departure::Blocked(why) => {
+                return Ok(completed(format!("{address} has no volumes left, but {why}")));
+            }
         }
     }
+    Ok(completed(format!("{address} is drained and can be shut down")))
 }
 
-fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
+fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
     cluster.read(|state, topology| {
-        let mut coded = state.configs().filter(|config| config.has_shard_on(server));
-        coded.any(|config| needs_narrower_code(state, topology, config, server))
+        servers.iter().any(|&server| {
+            let mut coded = state.configs().filter(|config| config.has_shard_on(server));
+            coded.any(|config| needs_narrower_code(state, topology, config, server))
+        })
     })
 }
 
-/// Fails unless enough other servers remain for the replicas that this one holds.
+/// Fails unless enough other servers remain for the replicas that these hold.
 fn check_others(
     state: &ClusterState,
     topology: &Topology,
-    server: ServerId,
+    servers: &[ServerId],
     address: &str,
 ) -> Result<(), Problem> {
-    let held = state.configs().filter(|config| config.has_member(server));
-    let is_other = |other: &&VolumeServer| other.id != server && takes_volumes(state, other);
+    let held = state.configs().filter(|it| servers.iter().any(|server| it.has_member(*server)));
+    let is_other =
+        |other: &&VolumeServer| !servers.contains(&other.id) && takes_volumes(state, other);
     let others = topology.alive().filter(is_other).count();
+    if servers.len() > 1 && others == 0 {
+        let urls: Vec<String> = servers.iter().map(|server| topology.name_of(*server)).collect();
+        let message = format!(
+            "cannot drain {address}: no volume server would remain; add one first, or name a single \
+             one of {}",
+            urls.join(", ")
+        );
+        return Err(Problem::new(Code::Conflict, message));
+    }
     let replicas = held.map(|config| config.placement.copies()).max().unwrap_or(0);
     if others >= replicas {
         return Ok(());
@@ -177,7 +228,7 @@ fn check_others(
         "cannot drain {address}: {replicas} replicas need {replicas} volume servers, but only {others} \
          would remain; add one first, or lower the replication with `dulse cluster set-replication`"
     );
-    let unused = topology.servers().filter(|other| other.id != server && !is_other(other));
+    let unused = topology.servers().filter(|it| !servers.contains(&it.id) && !is_other(it));
     match unused.filter(|other| !is_forgotten(state, topology, other.id)).min_by_key(|s| s.is_alive)
     {
         Some(other) if state.leaving.contains(&other.id) => {

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use dulse_master_core::cluster::Cluster;
+use dulse_master_core::{cluster::Cluster, topology::addresses::servers_at};
 use dulse_master_raft::{
     catalog::mark_outdated,
     cluster_state::{Command, desired::DesiredChange},
@@ -153,15 +153,17 @@ pub(crate) async fn forget(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     let awaited = cluster.awaited_servers.lock().clone();
-    let found = cluster.read(|_, topology| {
-        let is_named = |id: ServerId| named.parse() == Ok(id) || topology.name_of(id) == named;
-        awaited.into_iter().find(|(id, _)| is_named(*id))
+    let found: Vec<_> = cluster.read(|_, topology| {
+        let servers = servers_at(topology, named);
+        let is_named =
+            |id: ServerId| named.parse() == Ok(id) || servers.iter().any(|server| server.id == id);
+        awaited.into_iter().filter(|(id, _)| is_named(*id)).collect()
     });
-    let (server, run) = found.ok_or_else(|| {
+    if found.is_empty() {
         let message =
             format!("the recovery does not wait for {named}: name a server as `dulse status` does");
-        Problem::new(Code::BadRequest, message)
-    })?;
+        return Err(Problem::new(Code::BadRequest, message));
+    }
     if !is_sure {
         let summary = format!(
             "{named} may have writes that no other server has, which are lost if the recovery goes on \
@@ -169,7 +171,9 @@ pub(crate) async fn forget(
         );
         return Ok(unconfirmed(summary));
     }
-    cluster.log.propose(Command::ForgetServer { server, run }).await?;
+    for (server, run) in found {
+        cluster.log.propose(Command::ForgetServer { server, run }).await?;
+    }
     Ok(completed(format!(
         "the recovery goes on without {named}; if `dulse status` then reports volumes that only this \
          server had, repeat this command to give them up"
