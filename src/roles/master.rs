@@ -52,6 +52,7 @@ async fn start(
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
     ready.listener("master", &url, master.cluster_address());
+    ready.status_page(&url);
     ready.state(&dir);
     ready.replicas(master.default_replication());
     ready.suggest(&format!("curl {url}/cluster/status"));

@@ -22,12 +22,20 @@ impl ReadyText {
         self.line(role, &format!("{url}   cluster port {cluster}"));
     }
 
-    /// The S3 endpoint, and the console if it has a port of its own.
+    /// The S3 endpoint, and the ports of the console and the websites, if there are any.
     pub(super) fn s3(&mut self, ports: GatewayPorts, url: impl Fn(SocketAddr) -> String) {
         self.line("S3", &format!("{}   keys: dulse s3 key list", url(ports.s3)));
         if let Some(console) = ports.console {
             self.line("console", &url(console));
         }
+        if let Some(website) = ports.website {
+            self.line("websites", &url(website));
+        }
+    }
+
+    /// The status page of the master at `url`.
+    pub(crate) fn status_page(&mut self, url: &str) {
+        self.line("status page", &format!("{url}/ui"));
     }
 
     /// Where a master keeps the cluster's state.

@@ -12,6 +12,7 @@ use super::{
     one_disk::OneDisk,
     plan::{ServerPlan, dir_configs},
     storage::Storage,
+    unused_store::yield_to_peers,
 };
 use crate::{
     flags::{S3Settings, ServerArgs, minio_tls, server_dirs},
@@ -40,6 +41,9 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     // Its own directory within MinIO's may have a disk of its own.
     if dirs != given_dirs {
         mounts::await_disks(&dirs);
+    }
+    if args.cluster.peers.len() > 1 {
+        dirs.iter().try_for_each(|dir| yield_to_peers(dir))?;
     }
     if let [dir] = dirs.as_slice() {
         refuse_one_of_several(dir)?;
@@ -135,6 +139,7 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
         None => ready.line("volume server", &url(ports.volume)),
     }
     ready.s3(s3, |address| listening::url(s3_at, address));
+    ready.status_page(&url(ports.master));
     storage.describe_data(&mut ready);
     ready.suggest(&first_command(plan.args, &url(ports.master)));
     ready.print();

@@ -14,5 +14,6 @@ mod disks;
 mod one_disk;
 mod plan;
 mod storage;
+mod unused_store;
 
 pub(crate) use assembly::run_server;

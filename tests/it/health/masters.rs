@@ -17,7 +17,9 @@ fn scenario_a_reinstalled_machine_that_founded_a_cluster_names_itself_as_the_str
     // The others would tell it at once.
     servers.iter_mut().for_each(|server| server.kill9());
     fs::remove_dir_all(machines.dir(2)).unwrap();
-    assert!(machines.alone(2).start().terminate().success());
+    let mut stray = machines.alone(2).start();
+    machines.upload(2, 1);
+    assert!(stray.terminate().success());
     servers.iter_mut().for_each(|server| server.spawn());
 
     let finding = machines.await_finding(2, "MASTER_STRAY", &machines.master(2));

@@ -96,7 +96,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let sole_voter = SoleVoterGuard::new(given.iter().any(|peer| *peer != status.address));
     let peers = Arc::new(Peers { given, client, core: core.clone(), status: status.clone() });
     let node = Node {
-        proposals: Proposals::new(core.clone()),
+        proposals: Proposals::new(core.clone()).outlasting_stalls(status.clone()),
         members: Members::new(core.clone(), status.clone(), peers.clone()),
         status,
         applied,
@@ -252,7 +252,9 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
 pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
     if !raft.applied.is_named() && raft.naming.is_due() {
         // A member that supports only the initial level could not decode the command.
-        let level = raft.peers.common_level().await;
+        let common = raft.peers.common_level().await;
+        raft.naming.await_founder(common.as_ref().err());
+        let Ok(level) = common else { return Ok(()) };
         if level > FeatureLevel::INITIAL {
             raft.proposals.propose(Command::RaiseFeatureLevel { level }).await?;
         }

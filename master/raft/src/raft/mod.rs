@@ -41,6 +41,7 @@ mod ticker;
 mod timeline;
 mod timing;
 mod type_config;
+mod unused;
 
 #[cfg(test)]
 mod tests;
@@ -50,3 +51,4 @@ pub use error::{ProposeError, RaftStartError};
 pub use node::{Raft, RaftConfig};
 pub use status::Leadership;
 pub use survivor::{Survivor, SurvivorError};
+pub use unused::UnusedCluster;

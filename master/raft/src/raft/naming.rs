@@ -13,6 +13,7 @@ use std::{
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::ClusterId,
+    net::address::ServerAddress,
     wire::FindingCode,
 };
 use parking_lot::Mutex;
@@ -42,12 +43,20 @@ pub struct Naming {
     listens_since: Option<BootTime>,
     /// The cluster of each volume server, and when it reported.
     heard: Mutex<BTreeMap<String, (ClusterId, BootTime)>>,
+    /// The founder whose feature level the leader is waiting to learn.
+    silent_founder: Mutex<Option<ServerAddress>>,
 }
 
 impl Naming {
     pub(super) fn new(dir: PathBuf, beside: Option<VolumesBeside>, has_peers: bool) -> Self {
         let listens_since = has_peers.then(|| Clock::default().boot());
-        Self { dir, beside, listens_since, heard: Mutex::default() }
+        Self {
+            dir,
+            beside,
+            listens_since,
+            heard: Mutex::default(),
+            silent_founder: Mutex::default(),
+        }
     }
 
     /// Notes that a volume server of `cluster` has reported.
@@ -68,6 +77,21 @@ impl Naming {
             return false;
         }
         self.listens_since.is_none_or(|since| now.since(since) >= LISTEN_FIRST)
+    }
+
+    pub(super) fn await_founder(&self, founder: Option<&ServerAddress>) {
+        *self.silent_founder.lock() = founder.cloned();
+    }
+
+    /// Why the cluster has no id yet, if an operator can change that.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        self.lost_cluster().or_else(|| {
+            let founder = self.silent_founder.lock().clone()?;
+            Some(format!(
+                "waiting for {founder}: a new cluster must learn which features all its masters \
+                 support; start it again"
+            ))
+        })
     }
 
     /// A message with the remedy, if volume servers belong to a cluster that these masters do not

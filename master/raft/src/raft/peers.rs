@@ -128,18 +128,18 @@ impl Peers {
         matches!(levels, Ok(Ok(_)))
     }
 
-    /// The highest feature level that all members support. An unreachable one counts as the oldest.
-    pub(super) async fn common_level(&self) -> FeatureLevel {
-        let membership = self.status.membership();
+    /// The highest feature level that all members support, or the address of one that does not respond.
+    pub(super) async fn common_level(&self) -> Result<FeatureLevel, ServerAddress> {
         let mut common = FeatureLevel::HIGHEST;
-        for (node, peer) in membership.nodes() {
-            if *node != self.status.id {
-                let levels = fetch_levels(&self.client, &peer.address.cluster()).await;
-                common =
-                    common.min(levels.map_or(FeatureLevel::INITIAL, |levels| levels.supported));
-            }
+        for (_, address) in self.status.others() {
+            let supported = match fetch_levels(&self.client, &address.cluster()).await {
+                Ok(levels) => levels.supported,
+                Err(PeerError::Refused { status: 404, .. }) => FeatureLevel::INITIAL,
+                Err(_) => return Err(address),
+            };
+            common = common.min(supported);
         }
-        common
+        Ok(common)
     }
 
     /// Remembers where a master says it is, if it is a member or this one's leader.

@@ -156,12 +156,12 @@ fn drop_uncommitted_volume_changes(contents: &mut Contents) {
     }
 }
 
-fn unapplied(contents: &Contents) -> impl Iterator<Item = &Entry> {
+pub(super) fn unapplied(contents: &Contents) -> impl Iterator<Item = &Entry> {
     let applied = contents.snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
     contents.log.range(applied.map_or(0, |log_id| log_id.index + 1)..).map(|(_, entry)| entry)
 }
 
-fn replay(contents: &Contents) -> (Membership, ReplicatedState) {
+pub(super) fn replay(contents: &Contents) -> (Membership, ReplicatedState) {
     let (meta, mut state) = contents.snapshot.clone().unwrap_or_default();
     let mut membership = meta.last_membership.membership().clone();
     for entry in unapplied(contents) {

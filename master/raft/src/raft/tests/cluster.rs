@@ -399,3 +399,24 @@ async fn a_request_for_another_node_or_of_a_term_that_leaps_is_refused() {
     assert!(cluster.members[0].raft.status.leadership().term < 1_000_000);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_waits_for_the_feature_level_of_every_founder() {
+    let dir = tempfile::tempdir().unwrap();
+    let cuts = Cuts::default();
+    let mut members = Vec::new();
+    for n in 0..3 {
+        members.push(Member::open(dir.path().join(n.to_string()), free_port(), &cuts).await);
+    }
+    let voters: Vec<_> = members.iter().map(|it| (it.id, it.raft.status.address.clone())).collect();
+    let (third_dir, third_port) = members.pop().unwrap().kill().await;
+    bootstrap::initialize(&members[0].raft, voters).await.unwrap();
+    let is_waiting = |member: &Member| {
+        member.raft.obstacle().is_some_and(|why| why.contains(&format!(".{third_port}")))
+    };
+    eventually("the wait", || members.iter().any(is_waiting).then_some(())).await;
+    assert!(!members.iter().any(|member| member.raft.applied.is_named()));
+
+    let _third = Member::open(third_dir, third_port, &cuts).await;
+    eventually("a cluster id", || members[0].raft.applied.is_named().then_some(())).await;
+}
