@@ -6,6 +6,7 @@ mod defaults;
 mod dispatch;
 mod help;
 mod parser;
+mod relative_dir;
 mod seaweedfs_flags;
 mod server_file;
 mod service_links;

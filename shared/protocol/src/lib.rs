@@ -11,3 +11,4 @@ pub mod legacy_heartbeat;
 pub mod marks;
 pub mod replicas;
 pub mod status;
+pub mod wrong_port;

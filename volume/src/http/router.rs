@@ -10,6 +10,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     clock::BootTime,
     net::{
@@ -47,7 +48,11 @@ impl PublicPort {
         let (parts, body) = request.into_parts();
         let has_origin = parts.headers.contains_key(header::ORIGIN);
         let routed = route(self, &parts, body).await;
-        let mut response = routed.unwrap_or_else(Problem::into_response);
+        let mut response = if is_misdirected_s3(&parts, &routed) {
+            refuse_s3("volume server", None)
+        } else {
+            routed.unwrap_or_else(Problem::into_response)
+        };
         if has_origin {
             let headers = response.headers_mut();
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
@@ -56,6 +61,15 @@ impl PublicPort {
         }
         response
     }
+}
+
+/// A proxy may pass an S3 signature on with a fid, so only a request without one is taken for an S3 client's.
+fn is_misdirected_s3(request: &Parts, routed: &Result<Response, Problem>) -> bool {
+    let lacks_fid = match routed {
+        Ok(_) => request.uri.path() == "/",
+        Err(problem) => matches!(problem.code, Code::BadFid | Code::Forbidden),
+    };
+    lacks_fid && is_s3_request(&request.headers)
 }
 
 async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
@@ -146,9 +160,8 @@ pub(super) async fn serve(
         Err(problem) if problem.code == Code::VolumeUnavailable => {
             Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
         }
-        // Other clients know the replicas and try the next. A gateway has only this server.
-        Err(problem) if problem.code == Code::NotReady && state.caller == Caller::Gateway => {
-            Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
+        Err(problem) if problem.code == Code::NotReady => {
+            Box::pin(forward::read_around_failover(state, request)).await.ok_or(problem)
         }
         // Without a body, because some clients take any body for the file.
         Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),
@@ -177,7 +190,7 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
 }
 
 async fn change_here(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
-    if let Err(problem) = hung_disk::check(state, request) {
+    if let Err(problem) = hung_disk::admit(state, request).await {
         return refuse(request, body, problem).await;
     }
     let changed = async {

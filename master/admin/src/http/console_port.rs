@@ -9,9 +9,10 @@ use axum::{
     extract::Request,
     http::{StatusCode, header},
     middleware::{Next, from_fn},
-    response::{IntoResponse, Response},
+    response::Response,
     routing::get,
 };
+use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     net::pages::{Frame, page},
     wire::Problem,
@@ -39,20 +40,12 @@ pub fn console_routes(s3_port: u16) -> Router {
         .route("/minio/health/live", get(async || StatusCode::OK));
     let with_page = |routes: Router, path| routes.route(path, get(async move || console(s3_port)));
     let routes = PAGE_PATHS.into_iter().fold(assets, with_page);
-    routes.layer(from_fn(move |request, next| refuse_s3(s3_port, request, next)))
-}
-
-/// An S3 client that is given this port would take the page for a listing, and a 404 for a missing bucket.
-async fn refuse_s3(s3_port: u16, request: Request, next: Next) -> Response {
-    let authorization = request.headers().get(header::AUTHORIZATION);
-    if !authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS")) {
-        return next.run(request).await;
-    }
-    let error = format!(
-        "<Error><Code>InvalidArgument</Code><Message>this is the console's port: S3 listens on \
-         {s3_port}</Message></Error>"
-    );
-    (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "application/xml")], error).into_response()
+    routes.layer(from_fn(move |request: Request, next: Next| async move {
+        if is_s3_request(request.headers()) {
+            return refuse_s3("console", Some(s3_port));
+        }
+        next.run(request).await
+    }))
 }
 
 fn console(s3_port: u16) -> Result<Response, Problem> {

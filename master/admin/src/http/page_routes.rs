@@ -8,7 +8,7 @@ use axum::{
     response::Response,
     routing::{any, get, post},
 };
-use dulse_master_core::http::state::HttpState;
+use dulse_master_core::http::{routes::name_s3_port, state::HttpState};
 use dulse_shared::{
     net::origin::refuse_pages,
     wire::{Code, Problem},
@@ -33,7 +33,7 @@ pub fn page_routes(state: &HttpState) -> Router<HttpState> {
         .route("/openapi.json", get(openapi::master))
         .route("/openapi-volume.json", get(openapi::volume))
         .route("/favicon.ico", get(async || StatusCode::NO_CONTENT))
-        .route("/", get(ui::cluster))
+        .route("/", get(ui::cluster).layer(from_fn_with_state(state.clone(), name_s3_port)))
         .route("/ui", get(ui::cluster))
         .route("/ui/", get(ui::cluster))
         .route("/ui/index.html", get(ui::cluster))

@@ -2,12 +2,14 @@
 
 use axum::{
     Extension, Router,
-    extract::DefaultBodyLimit,
+    extract::{DefaultBodyLimit, Request, State},
+    handler::Handler,
     http::{Method, Uri},
-    middleware::from_fn,
-    response::Redirect,
+    middleware::{Next, from_fn, from_fn_with_state},
+    response::{Redirect, Response},
     routing::{any, get, post},
 };
+use dulse_protocol::wrong_port::{is_s3_request, refuse_s3};
 use dulse_shared::{
     net::origin::{refuse_other_pages, refuse_pages},
     wire::{Code, Problem},
@@ -26,6 +28,7 @@ use super::{
 };
 
 pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Router {
+    let for_s3_clients = from_fn_with_state(state.clone(), name_s3_port);
     Router::new()
         .route("/dir/assign", any(assign::assign))
         .route_layer(from_fn(refuse_pages))
@@ -42,8 +45,8 @@ pub fn public_router(state: HttpState, administration: Router<HttpState>) -> Rou
         .route("/readyz", get(health::readyz))
         .route("/cluster/healthz", get(health::readyz))
         .route("/metrics", get(health::metrics))
-        .route("/{fid}", any(lookup::redirect))
-        .fallback(unknown_route)
+        .route("/{fid}", any(lookup::redirect).layer(for_s3_clients.clone()))
+        .fallback(unknown_route.layer(for_s3_clients))
         .method_not_allowed_fallback(wrong_method)
         // Handlers that read a body limit it themselves.
         .layer(DefaultBodyLimit::disable())
@@ -67,6 +70,18 @@ fn for_friends(state: &HttpState) -> Router<HttpState> {
         .route("/dir/lookup", any(lookup::lookup))
         .route("/submit", post(submit::submit).route_layer(from_fn(refuse_other_pages)));
     if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
+}
+
+/// For the paths that an S3 client requests. A proxy may pass its signature on with a fid, which is served.
+pub async fn name_s3_port(
+    State(state): State<HttpState>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if is_s3_request(request.headers()) && !request.uri().path().contains(',') {
+        return refuse_s3("master", state.s3_port.get().copied());
+    }
+    next.run(request).await
 }
 
 /// The error for an unknown path.

@@ -1,0 +1,25 @@
+//! The response to an S3 client that was given another port of the server.
+//!
+//! Such a client would take a page for a listing and a 404 for a missing bucket, and it shows only errors in S3's
+//! own format.
+
+use axum::{
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use dulse_shared::net::address::DEFAULT_S3_PORT;
+
+/// Whether a request has one of S3's signatures.
+pub fn is_s3_request(headers: &HeaderMap) -> bool {
+    headers.get(header::AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"AWS"))
+}
+
+/// The refusal on the port of `role`. `s3_port` is that of this process, if it is known.
+pub fn refuse_s3(role: &str, s3_port: Option<u16>) -> Response {
+    let port = s3_port.map_or_else(|| format!("{DEFAULT_S3_PORT} by default"), |it| it.to_string());
+    let error = format!(
+        "<Error><Code>InvalidArgument</Code><Message>this is the {role}'s port: S3 listens on \
+         {port}</Message></Error>"
+    );
+    (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "application/xml")], error).into_response()
+}
