@@ -6,10 +6,11 @@ use std::{
 };
 
 use dulse_s3_store::{
+    audit,
     data::storage::Storage,
     error::{Error, Result},
     metadata::{
-        access_keys, lease, outdated,
+        access_keys, dialect, lease, outdated,
         range_leases::{self, Work},
         restore, root_keys,
     },
@@ -142,11 +143,15 @@ pub(crate) fn spawn(
             tokio::time::sleep(START_PAUSE).await;
         }
         has_started.send_replace(true);
-        inner.spawn("s3 worker", scheduler.clone().watch_keys(keys, inner.clone()));
+        inner.spawn(
+            "s3 worker",
+            audit::inherited(scheduler.clone().watch_keys(keys, inner.clone())),
+        );
         spawn_until_stopped(
             &inner,
             scheduler.clone().deliver_events(has_unique_name, inner.clone()),
         );
+        spawn_until_stopped(&inner, scheduler.clone().follow_level());
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
         }
@@ -159,6 +164,7 @@ pub(crate) fn spawn(
 
 fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 'static) {
     let inner = tasks.clone();
+    let work = audit::inherited(work);
     tasks.spawn("s3 worker", async move {
         tokio::select! {
             () = inner.stopped() => {}
@@ -189,6 +195,7 @@ async fn log_progress(
 
 impl Scheduler {
     async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
+        dialect::record_if_new(&self.storage.store).await?;
         self.renew_lease().await?;
         keys.synchronize().await?;
         self.registered_at.get_or_init(|| self.storage.store.clock.boot());
@@ -213,6 +220,17 @@ impl Scheduler {
             }
             self.report(name, self.run(worker).await.err(), &mut last_error);
             tokio::time::sleep(self.duration_of(ticks)).await;
+        }
+    }
+
+    /// No worker waits for this one, and its failures are not counted: a gateway on a database works without the masters.
+    async fn follow_level(self: Arc<Self>) {
+        let store = &self.storage.store;
+        while !store.has_last_relevant_level() {
+            tokio::time::sleep(self.duration_of(1)).await;
+            if let Err(error) = store.refresh_level().await {
+                tracing::debug!("S3: cannot read the feature level: {error}");
+            }
         }
     }
 

@@ -30,9 +30,11 @@ use crate::error::{Error, Result};
 
 /// How rarely the only gateway may persist the time.
 const MAX_CLOCK_ROW_LAG: Duration = Duration::from_secs(5 * 60);
-/// The highest feature level that a gateway's behaviour depends on. From there on it does not ask the masters for the
-/// level, so that their outage cannot delay the work on a database.
-const LAST_RELEVANT_LEVEL: FeatureLevel = FeatureLevel::SHARED_WORK;
+/// From this level on only [`Store::refresh_level`] asks the masters for the level, so that their outage cannot delay
+/// the work on a database. Nothing may rely on how soon a gateway learns of a later one.
+const LAST_AWAITED_LEVEL: FeatureLevel = FeatureLevel::SHARED_WORK;
+/// The highest feature level that a gateway's behaviour depends on. From there on it does not ask at all.
+const LAST_RELEVANT_LEVEL: FeatureLevel = FeatureLevel::GENERATIONS;
 
 pub struct Store {
     catalog: Arc<dyn Catalog>,
@@ -51,6 +53,8 @@ pub struct Shared {
     trusted: Mutex<Option<TrustedClock>>,
     feature_level: AtomicU32,
     is_only_gateway: AtomicBool,
+    /// Whether a new catalog gets MinIO's dialect.
+    pub(super) is_for_minio: AtomicBool,
     random: Mutex<StdRng>,
     pub(crate) turns: Turns,
     pub keyring: Keyring,
@@ -83,6 +87,7 @@ impl Store {
             trusted: Mutex::default(),
             feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
             is_only_gateway: AtomicBool::new(false),
+            is_for_minio: AtomicBool::new(false),
             random: Mutex::new(random),
             turns: Turns::default(),
             keyring: Keyring::default(),
@@ -138,6 +143,20 @@ impl Store {
         self.feature_level.load(Ordering::Relaxed) >= level.0
     }
 
+    /// Whether no later feature level would change what this gateway does.
+    pub fn has_last_relevant_level(&self) -> bool {
+        self.has_level(LAST_RELEVANT_LEVEL)
+    }
+
+    /// Asks the masters for the feature level, unless no later one matters. This waits while they are unreachable.
+    pub async fn refresh_level(&self) -> Result<()> {
+        if !self.has_last_relevant_level() {
+            let level = self.catalog.feature_level().await?;
+            self.feature_level.fetch_max(level.0, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
     /// Whether no other gateway is registered. Rows that only show others that this one lives are then not renewed.
     pub fn is_only_gateway(&self) -> bool {
         self.is_only_gateway.load(Ordering::Relaxed)
@@ -169,7 +188,7 @@ impl Store {
         self.trusted.lock().as_ref().is_none_or(TrustedClock::is_starting)
     }
 
-    /// Catches up with the feature level and the persisted time, and advances the latter.
+    /// Catches up with the persisted time, and advances it. Below feature level 5 it also refreshes the level.
     pub async fn synchronize(&self) -> Result<()> {
         let mut txn = self.begin();
         if let Some(next) = self.observe(&mut txn).await? {
@@ -181,14 +200,14 @@ impl Store {
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
-        if !self.has_level(LAST_RELEVANT_LEVEL) {
-            match self.catalog.feature_level().await {
-                Ok(level) => _ = self.feature_level.fetch_max(level.0, Ordering::Relaxed),
+        if !self.has_level(LAST_AWAITED_LEVEL) {
+            match self.refresh_level().await {
+                Ok(()) => {}
                 // A database works without the masters, and time must go on meanwhile.
                 Err(error) if self.has_level(FeatureLevel::PROTECTED_S3) => {
                     tracing::debug!("S3: cannot read the feature level: {error}");
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
