@@ -1,5 +1,7 @@
 //! The S3 port: a gateway's own operations, and the administrative APIs beside them.
 
+use std::sync::Arc;
+
 use axum::{extract::Request, response::Response};
 use dulse_s3_admin::hook::ADMIN_API;
 use dulse_s3_gateway::{
@@ -9,7 +11,7 @@ use dulse_s3_gateway::{
 use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
 
 /// Serves a gateway over HTTP.
-pub struct S3Port(GatewayPort);
+pub struct S3Port(Arc<GatewayPort>);
 
 impl S3Port {
     /// A port with default settings, which serves `metrics` if there are any.
@@ -21,7 +23,12 @@ impl S3Port {
 
     /// A port with these settings.
     pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
-        Self(GatewayPort::new(gateway, &ADMIN_API, config))
+        let website = config.website.clone();
+        let port = Arc::new(GatewayPort::new(gateway, &ADMIN_API, config));
+        if let Some(website) = website {
+            website.hand_over(port.clone());
+        }
+        Self(port)
     }
 
     /// Reports to all masters until `tasks` stop. `masters` has the `host:port` of at least one's cluster

@@ -7,7 +7,7 @@ use dulse_postgres::Database;
 use dulse_process::Exit;
 use dulse_s3::{AccessLog, KeyFile, Keys, PortConfig, TrustedProxies, check_bucket_name};
 use dulse_s3_admin::provisioning::Provisioning;
-use dulse_s3_gateway::api::ConsoleLocation;
+use dulse_s3_gateway::api::{ConsoleLocation, WebsiteHosts};
 use dulse_shared::net::address::DEFAULT_S3_PORT;
 
 use super::{CatalogArgs, DeclarationFile, KeyFileArgs, parse_interval, root_key::RootKeyArgs};
@@ -19,11 +19,18 @@ pub(crate) struct S3Args {
     #[arg(long, value_name = "PORT", env = "DULSE_S3_PORT", default_value_t = DEFAULT_S3_PORT)]
     s3_port: u16,
     /// Also serve the S3 console here, without the status pages [default: only on the master's port].
-    #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_CONSOLE", value_parser = parse_console)]
-    s3_console: Option<ConsoleAddress>,
+    #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_CONSOLE", value_parser = parse_address)]
+    s3_console: Option<PortAddress>,
     /// Where to send a browser that opens the S3 port, or 'off' [default: the port of --s3-console, if any].
     #[arg(long, value_name = "URL", env = "DULSE_S3_CONSOLE_URL", value_parser = parse_console_url)]
     s3_console_url: Option<ConsoleUrl>,
+    /// Serve the buckets that have a website configuration on this port, to anonymous visitors [default: off].
+    #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_WEBSITE", value_parser = parse_address)]
+    s3_website: Option<PortAddress>,
+    /// Comma-separated domains of websites at BUCKET.DOMAIN. Behind a proxy, write the first as its public URL,
+    /// such as https://sites.example.com [default: localhost].
+    #[arg(long, value_name = "DOMAIN", env = "DULSE_S3_WEBSITE_DOMAIN", value_delimiter = ',')]
+    s3_website_domain: Vec<String>,
     #[command(flatten)]
     root_key: RootKeyArgs,
     #[command(flatten)]
@@ -67,9 +74,9 @@ pub(crate) struct S3Args {
     s3_bucket_metrics: Option<bool>,
 }
 
-/// Where the console has a port of its own.
+/// Where the console or the websites have a port of their own.
 #[derive(Clone, Debug)]
-pub(crate) struct ConsoleAddress {
+pub(crate) struct PortAddress {
     /// `None` for the address of the other ports.
     pub(crate) host: Option<String>,
     pub(crate) port: u16,
@@ -79,10 +86,33 @@ pub(crate) struct ConsoleAddress {
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleUrl(Option<String>);
 
+pub(crate) struct WebsiteSettings {
+    pub(crate) address: PortAddress,
+    domains: Vec<WebsiteDomain>,
+}
+
+struct WebsiteDomain {
+    name: String,
+    /// Whether its URL has `https`, and the port there. None if it was given as a name.
+    url: Option<(bool, Option<u16>)>,
+}
+
+impl WebsiteSettings {
+    /// The arguments describe the port that was opened.
+    pub(crate) fn hosts(&self, is_tls: bool, port: u16) -> WebsiteHosts {
+        let default_port = if is_tls { 443 } else { 80 };
+        let own = (is_tls, Some(port).filter(|port| *port != default_port));
+        let (is_tls, port) = self.domains.first().and_then(|first| first.url).unwrap_or(own);
+        let domains = self.domains.iter().map(|domain| domain.name.clone()).collect();
+        WebsiteHosts { domains, is_tls, port }
+    }
+}
+
 /// The validated flags and the files that they name, read before anything starts.
 pub(crate) struct S3Settings {
     pub(crate) port: u16,
-    pub(crate) console: Option<ConsoleAddress>,
+    pub(crate) console: Option<PortAddress>,
+    pub(crate) website: Option<WebsiteSettings>,
     pub(crate) keys: Option<Keys>,
     pub(crate) key_file: Option<KeyFile>,
     pub(crate) database: Option<Arc<dyn Database>>,
@@ -138,6 +168,7 @@ impl S3Args {
         Ok(S3Settings {
             port: self.s3_port,
             console: self.s3_console.clone(),
+            website: self.website()?,
             keys,
             key_file,
             database: self.catalog.database()?,
@@ -148,14 +179,29 @@ impl S3Args {
             has_bucket_metrics: self.s3_bucket_metrics,
         })
     }
+
+    fn website(&self) -> Result<Option<WebsiteSettings>, Exit> {
+        let mut domains =
+            read_list("--s3-website-domain", &self.s3_website_domain, website_domain)?;
+        let Some(address) = self.s3_website.clone() else {
+            if domains.is_empty() {
+                return Ok(None);
+            }
+            return Err(Exit::Usage("--s3-website-domain requires --s3-website PORT".to_owned()));
+        };
+        if self.s3_website_domain.is_empty() {
+            domains.push(WebsiteDomain { name: "localhost".to_owned(), url: None });
+        }
+        Ok(Some(WebsiteSettings { address, domains }))
+    }
 }
 
 /// Ignores spaces and empty entries.
-fn read_list(
+fn read_list<T>(
     flag: &str,
     entries: &[String],
-    read: impl Fn(&str) -> Result<String, String>,
-) -> Result<Vec<String>, Exit> {
+    read: impl Fn(&str) -> Result<T, String>,
+) -> Result<Vec<T>, Exit> {
     let names = entries.iter().flat_map(|entry| entry.split_whitespace());
     names.map(|name| read(name).map_err(|error| Exit::Usage(format!("{flag}: {error}")))).collect()
 }
@@ -172,6 +218,22 @@ fn domain(text: &str) -> Result<String, String> {
     Err(format!("invalid domain {text:?}: expected a host name without scheme or port"))
 }
 
+fn website_domain(text: &str) -> Result<WebsiteDomain, String> {
+    let invalid =
+        || format!("invalid domain {text:?}: expected a host name, or a URL without a path");
+    let (is_tls, authority) = match text.split_once("://") {
+        None => return Ok(WebsiteDomain { name: domain(text).map_err(|_| invalid())?, url: None }),
+        Some(("http", rest)) => (false, rest.trim_end_matches('/')),
+        Some(("https", rest)) => (true, rest.trim_end_matches('/')),
+        Some(_) => return Err(invalid()),
+    };
+    let (name, port) = match authority.split_once(':') {
+        Some((name, port)) => (name, Some(port.parse().map_err(|_| invalid())?)),
+        None => (authority, None),
+    };
+    Ok(WebsiteDomain { name: domain(name).map_err(|_| invalid())?, url: Some((is_tls, port)) })
+}
+
 /// As in MinIO, `minio.DOMAIN` is an endpoint and not a bucket. Applications use the variable for URLs too.
 fn minio_domains() -> Vec<String> {
     let list = std::env::var("MINIO_DOMAIN").unwrap_or_default();
@@ -181,10 +243,10 @@ fn minio_domains() -> Vec<String> {
     names.flat_map(|name| [format!("minio.{name}"), name]).collect()
 }
 
-fn parse_console(text: &str) -> Result<ConsoleAddress, &'static str> {
+fn parse_address(text: &str) -> Result<PortAddress, &'static str> {
     let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
     let port = port.parse().map_err(|_| "expected PORT or HOST:PORT")?;
-    Ok(ConsoleAddress { host: Some(host.to_owned()).filter(|host| !host.is_empty()), port })
+    Ok(PortAddress { host: Some(host.to_owned()).filter(|host| !host.is_empty()), port })
 }
 
 pub(crate) fn parse_console_url(text: &str) -> Result<ConsoleUrl, String> {

@@ -9,6 +9,7 @@ use dulse_process::{Exit, one_line};
 use dulse_routing::remote::wait_for_cluster;
 use dulse_s3::{AccessAdmin, Gateway, GatewayConfig, S3Port, check_spool_directory};
 use dulse_s3_admin::provisioning::Provisioning;
+use dulse_s3_gateway::audit::{self, Source};
 use dulse_shared::net::{
     address::master_address, listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks,
 };
@@ -16,7 +17,7 @@ use dulse_shared::net::{
 use super::{
     lifetime::{Running, run},
     listening::{from_args, url},
-    minio::MinioDirs,
+    minio::{MinioDirs, dialect},
     ready::ReadyText,
     s3_listener::{GatewayPorts, S3Listener},
 };
@@ -75,8 +76,21 @@ impl Running for StandaloneGateway {
     async fn close(self) {}
 }
 
-/// Starts a gateway, and returns its addresses.
+/// Starts a gateway, and returns its addresses. What it changes by itself, now or later, goes to its access log.
 pub(super) async fn serve(
+    listener: S3Listener,
+    settings: S3Settings,
+    host: Host,
+    at: &Listening,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<GatewayPorts, Exit> {
+    let recorder = settings.config.access_log.as_ref().map(dulse_s3::AccessLog::recorder);
+    let start = Box::pin(assemble(listener, settings, host, at, metrics, tasks));
+    audit::recorded(recorder, Source::Gateway, start).await
+}
+
+async fn assemble(
     listener: S3Listener,
     settings: S3Settings,
     Host { mut config, masters, is_server, minio }: Host,
@@ -99,10 +113,12 @@ pub(super) async fn serve(
     catalog.clone().spawn_watcher(config.name.clone(), tasks);
     config.catalog = catalog.clone();
     let gateway = Gateway::open(config);
+    dialect::request(&gateway);
     gateway.spawn_workers(metrics, tasks);
     gateway.set_starting(true);
     let mut config = settings.config;
     config.console = console;
+    config.website.clone_from(&listener.website);
     config.is_tls = at.tls.is_some();
     config.tasks = listener.requests.clone();
     config.metrics = metrics.clone();
@@ -118,7 +134,7 @@ pub(super) async fn serve(
     if let Some(takeover) = &minio.takeover {
         let admin = AccessAdmin::new(catalog).with_key_file(settings.key_file);
         let import = takeover.run(&gateway, &admin, settings.keys, provisioning);
-        start_after(import, &gateway, open_port).await?;
+        start_after(audit::attributed(Source::Import, import), &gateway, open_port).await?;
     } else {
         start(&gateway, provisioning, tasks).await?;
         open_port();
@@ -153,6 +169,7 @@ async fn start(gateway: &Gateway, provisioning: Provisioning, tasks: &Tasks) -> 
     let gateway = gateway.clone();
     let mut starting = Box::pin(async move {
         gateway.started().await;
+        dialect::settle(&gateway).await?;
         provisioning.apply(&gateway).await?;
         gateway.set_starting(false);
         Ok(())
@@ -161,6 +178,7 @@ async fn start(gateway: &Gateway, provisioning: Provisioning, tasks: &Tasks) -> 
         return result.map_err(Exit::Failed);
     }
     let inner = tasks.clone();
+    let starting = audit::inherited(starting);
     tasks.spawn_contained(async move {
         tokio::select! {
             () = inner.stopped() => {}

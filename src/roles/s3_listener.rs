@@ -1,9 +1,10 @@
-//! Opens the S3 port and the console's.
+//! Opens the S3 port, the console's and the websites'.
 
 use std::net::SocketAddr;
 
 use dulse_process::{Exit, one_line};
 use dulse_routing::starting_gateway::StartingGateway;
+use dulse_s3_gateway::api::WebsitePort;
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -21,6 +22,7 @@ use crate::flags::S3Settings;
 pub(super) struct GatewayPorts {
     pub(super) s3: SocketAddr,
     pub(super) console: Option<SocketAddr>,
+    pub(super) website: Option<SocketAddr>,
 }
 
 pub(super) struct S3Listener {
@@ -28,6 +30,7 @@ pub(super) struct S3Listener {
     /// Its connections, and the work that their requests have begun.
     pub(super) requests: Tasks,
     pub(super) gateway: StartingGateway,
+    pub(super) website: Option<WebsitePort>,
 }
 
 impl S3Listener {
@@ -39,12 +42,10 @@ impl S3Listener {
     ) -> Result<Self, Exit> {
         let failed = |error| Exit::Failed(one_line(&error));
         let port = Port::open_for_clients(at, settings.port, "--s3-port").await.map_err(failed)?;
-        let mut ports = GatewayPorts { s3: port.address, console: None };
+        let mut ports = GatewayPorts { s3: port.address, console: None, website: None };
         if let Some(address) = &settings.console {
-            let at =
-                Listening { bind: address.host.as_ref().unwrap_or(&at.bind).clone(), ..at.clone() };
-            let console = Port::open_for_clients(&at, address.port, "--s3-console").await;
-            let console = console.map_err(failed)?;
+            let console =
+                open_beside(at, address.host.as_deref(), address.port, "--s3-console").await?;
             ports.console = Some(console.address);
             let routes = dulse_master::console_routes(ports.s3.port());
             console.serve(
@@ -55,8 +56,31 @@ impl S3Listener {
             );
         }
         let requests = tasks.independent();
+        let mut website = None;
+        if let Some(settings) = &settings.website {
+            let address = &settings.address;
+            let port =
+                open_beside(at, address.host.as_deref(), address.port, "--s3-website").await?;
+            ports.website = Some(port.address);
+            let pages = WebsitePort::new(settings.hosts(at.tls.is_some(), port.address.port()));
+            let metrics = RequestMetrics::register(metrics, "website");
+            port.serve(pages.clone(), metrics, Clock::System, &requests);
+            website = Some(pages);
+        }
         let gateway =
             StartingGateway::serve(port, RequestMetrics::register(metrics, "s3"), &requests);
-        Ok(Self { ports, requests, gateway })
+        Ok(Self { ports, requests, gateway, website })
     }
+}
+
+/// Without a `host`, the port has the S3 port's address.
+async fn open_beside(
+    at: &Listening,
+    host: Option<&str>,
+    port: u16,
+    flag: &'static str,
+) -> Result<Port, Exit> {
+    let at = Listening { bind: host.unwrap_or(&at.bind).to_owned(), ..at.clone() };
+    let port = Port::open_for_clients(&at, port, flag).await;
+    port.map_err(|error| Exit::Failed(one_line(&error)))
 }

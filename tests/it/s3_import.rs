@@ -240,8 +240,14 @@ fn locks_and_settings_are_copied_and_access_rules_are_reported() {
                      <Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
     let policy = r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::bucket/*"}]}"#;
     let lock = LOCK.replace("</ObjectLockC", default);
-    let copied =
-        [("object-lock", &*lock), ("cors", cors), ("tagging", TAGS), ("lifecycle", lifecycle)];
+    let website = "<WebsiteConfiguration><IndexDocument><Suffix>held</Suffix></IndexDocument></WebsiteConfiguration>";
+    let copied = [
+        ("object-lock", &*lock),
+        ("cors", cors),
+        ("tagging", TAGS),
+        ("lifecycle", lifecycle),
+        ("website", website),
+    ];
     for (name, text) in copied.into_iter().chain([("policy", policy)]) {
         source.ok(&format!("PUT /bucket?{name}"), &[], text);
     }

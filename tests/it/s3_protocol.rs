@@ -22,3 +22,4 @@ mod stored_headers;
 mod unimplemented;
 mod unknown_length;
 mod unusual_input;
+mod website;

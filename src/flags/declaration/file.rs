@@ -60,6 +60,7 @@ struct BucketEntry {
     policy: Option<Value>,
     cors: Option<Value>,
     lifecycle: Option<Value>,
+    website: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -234,6 +235,7 @@ fn bucket(entry: BucketEntry) -> Result<DeclaredBucket, String> {
     bucket.policy = entry.policy.map(json_text);
     bucket.cors = entry.cors.map(json_text);
     bucket.lifecycle = entry.lifecycle.map(json_text);
+    bucket.website = entry.website.map(json_text);
     if let Some(limit) = entry.quota_versions {
         if !limit.is_u64() && limit != "" {
             return Err("quota-versions must be a whole number, or \"\" for no limit".to_owned());

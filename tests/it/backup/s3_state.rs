@@ -18,6 +18,8 @@ const VERSIONING: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const CORS: &str = "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod>\
     <AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>";
+const WEBSITE: &str = "<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix>\
+    </IndexDocument></WebsiteConfiguration>";
 const LIFECYCLE: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Filter><Prefix>tmp/</Prefix></Filter>\
     <Status>Enabled</Status><Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>";
 const RETENTION: &str = "<Retention><Mode>COMPLIANCE</Mode>\
@@ -52,6 +54,7 @@ pub fn populate(server: &Server) -> Caller {
     send(Method::POST, "/", &[], &policy);
     put("/plain?policy", BUCKET_POLICY);
     put("/plain?cors", CORS);
+    put("/plain?website", WEBSITE);
     put("/plain?lifecycle", LIFECYCLE);
     send(Method::PUT, "/empty", &[("x-amz-acl", "public-read")], "");
     send(Method::PUT, "/plain/private", &[("x-amz-acl", "public-read")], "once public");
@@ -121,6 +124,7 @@ pub fn observe(server: &Server, root: &Caller) -> S3State {
             "tagging",
             "usage",
             "versioning",
+            "website",
         ] {
             read(format!("/{bucket}?{setting}"));
         }

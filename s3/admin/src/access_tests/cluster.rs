@@ -21,14 +21,14 @@ use axum::{
 use bytes::Bytes;
 use dulse_catalog::{Catalog, MemoryCatalog};
 use dulse_s3_gateway::{
-    api::{GatewayPort, request::query::canonical},
+    api::{GatewayPort, PortConfig, WebsiteHosts, WebsitePort, request::query::canonical},
     gateway::{Gateway, GatewayConfig},
 };
 use dulse_s3_store::{
     data::http_needles::HttpTransport,
     metadata::{access_keys::Keys, permissions::Permission},
 };
-use dulse_shared::clock::Clock;
+use dulse_shared::{clock::Clock, net::server::Answer as _};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request};
 use parking_lot::Mutex;
@@ -81,6 +81,15 @@ pub(super) struct Answer {
 }
 
 impl Answer {
+    async fn read(response: Response) -> Self {
+        let (head, body) = response.into_parts();
+        let is_endless =
+            head.headers.get("content-type").is_some_and(|it| it == "text/event-stream");
+        let body = if is_endless { Body::empty() } else { body };
+        let text = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
+        Self { status: head.status.as_u16(), headers: head.headers, text }
+    }
+
     /// The text of the first element with this name.
     #[track_caller]
     pub(super) fn element(&self, name: &str) -> &str {
@@ -200,12 +209,18 @@ impl Cluster {
     }
 
     pub(super) async fn deliver(&self, request: Request<Body>) -> Answer {
-        let (head, body) = self.respond(request).await.into_parts();
-        let is_endless =
-            head.headers.get("content-type").is_some_and(|it| it == "text/event-stream");
-        let body = if is_endless { Body::empty() } else { body };
-        let text = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
-        Answer { status: head.status.as_u16(), headers: head.headers, text }
+        Answer::read(self.respond(request).await).await
+    }
+
+    /// A request to this gateway's website port, whose domain is `localhost`.
+    pub(super) async fn visit(&self, host: &str, request: &str, headers: Pairs<'_>) -> Answer {
+        let hosts = WebsiteHosts { domains: vec!["localhost".to_owned()], ..Default::default() };
+        let port = WebsitePort::new(hosts);
+        let gateway = GatewayPort::new(self.gateway.clone(), &ADMIN_API, PortConfig::default());
+        port.hand_over(Arc::new(gateway));
+        let mut request = self.request(&None, request, headers, "");
+        request.headers_mut().insert("host", host.parse().unwrap());
+        Answer::read(port.answer(request).await).await
     }
 
     /// As the SDKs do: only requests to S3 carry the hash of their body.

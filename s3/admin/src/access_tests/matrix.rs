@@ -16,7 +16,7 @@ use super::cluster::{Answer, Caller, Cluster, FIRST_PART, VERSIONING, policy, ta
 use crate::accounts::OPERATIONS;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Who {
+pub(super) enum Who {
     Administrator,
     Anonymous,
     /// A key that may create its own buckets.
@@ -50,7 +50,7 @@ const EVERYONE: [Who; 12] = [
 ];
 
 #[derive(Clone, Copy)]
-enum Subject {
+pub(super) enum Subject {
     Service(&'static Operation),
     Bucket(&'static Operation),
     Object(&'static Operation),
@@ -58,7 +58,7 @@ enum Subject {
 }
 
 impl Subject {
-    fn all() -> impl Iterator<Item = Self> {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
         let operations = |routes: &'static [Route]| routes.iter().map(|route| &route.operation);
         let s3 = operations(ON_SERVICE)
             .map(Self::Service)
@@ -67,7 +67,7 @@ impl Subject {
         s3.chain(operations(ON_OBJECT).map(Self::Object)).chain(queries)
     }
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Service(it) | Self::Bucket(it) | Self::Object(it) => it.name,
             Self::Query(name, _) => name,
@@ -130,21 +130,25 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
     ),
     ("notification", "<NotificationConfiguration/>"),
     ("quota", "<Quota><MaxBytes>1000000</MaxBytes></Quota>"),
+    (
+        "website",
+        "<WebsiteConfiguration><IndexDocument><Suffix>key</Suffix></IndexDocument></WebsiteConfiguration>",
+    ),
 ];
 
 fn bucket_policy(bucket: &str) -> String {
     policy(&[&format!("Deny to barred s3:* {bucket},{bucket}/*")])
 }
 
-struct Scene {
-    cluster: Cluster,
+pub(super) struct Scene {
+    pub(super) cluster: Cluster,
     caller: Caller,
     upload: String,
     target_key: Caller,
 }
 
 impl Scene {
-    async fn new(who: Who) -> Self {
+    pub(super) async fn new(who: Who) -> Self {
         let cluster = Cluster::new().await;
         cluster.gateway.store().keyring.use_keys(&[("default", 1)]);
         for (subresource, xml) in SETTINGS {
@@ -220,7 +224,7 @@ impl Scene {
         caller
     }
 
-    async fn send(&self, subject: Subject) -> Answer {
+    pub(super) async fn send(&self, subject: Subject) -> Answer {
         let (operation, path) = match subject {
             Subject::Query(name, parameters) => return self.call(name, parameters).await,
             Subject::Service(operation) => (operation, "/"),

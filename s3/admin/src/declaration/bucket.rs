@@ -1,5 +1,7 @@
 //! Compares one bucket with its declaration, and applies that.
 
+mod website;
+
 use dulse_catalog::Problem;
 use dulse_s3_gateway::api::check_bucket_name;
 use dulse_s3_store::{
@@ -35,7 +37,8 @@ pub(super) fn is_bare(declared: &DeclaredBucket) -> bool {
             policy: None,
             quota_versions: None,
             cors: None,
-            lifecycle: None
+            lifecycle: None,
+            website: None
         }
     )
 }
@@ -69,6 +72,9 @@ pub(super) async fn plan(
             }
         }
     }
+    if declared.website.is_some() {
+        store.refresh_level().await?;
+    }
     let mut wanted = stored.clone();
     set_versioning_and_lock(&mut wanted, declared)?;
     set_rules(store, &mut wanted, declared)?;
@@ -83,12 +89,14 @@ pub(super) async fn plan(
         (declared.policy.is_some() && wanted_policy != policy, "set policy"),
         (CORS.of(&wanted) != CORS.of(&stored), "set CORS rules"),
         (LIFECYCLE.of(&wanted) != LIFECYCLE.of(&stored), "set lifecycle rules"),
+        (website::of(&wanted) != website::of(&stored), "set website"),
     ];
     let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
     let undeclared = those_that_hold([
         (declared.policy.is_none() && policy.is_some(), "policy"),
         (declared.cors.is_none() && CORS.of(&stored).is_some(), "CORS rules"),
         (declared.lifecycle.is_none() && LIFECYCLE.of(&stored).is_some(), "lifecycle rules"),
+        (declared.website.is_none() && website::of(&stored).is_some(), "website"),
     ]);
     let has_other_owner =
         !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
@@ -177,9 +185,18 @@ fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Re
     }
 }
 
+/// The bucket with its declared settings, other than its policy.
+pub(super) fn wanted(store: &Store, stored: &Bucket, declared: &DeclaredBucket) -> Result<Bucket> {
+    let mut wanted = Bucket { quota: quota_of(declared, stored.quota), ..stored.clone() };
+    set_versioning_and_lock(&mut wanted, declared)?;
+    set_rules(store, &mut wanted, declared)?;
+    Ok(wanted)
+}
+
 fn set_rules(store: &Store, bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
     CORS.set(store, bucket, declared.cors.as_deref())?;
-    LIFECYCLE.set(store, bucket, declared.lifecycle.as_deref())
+    LIFECYCLE.set(store, bucket, declared.lifecycle.as_deref())?;
+    website::set(store, bucket, declared.website.as_deref())
 }
 
 fn policy_of(declared: &DeclaredBucket) -> Option<&str> {

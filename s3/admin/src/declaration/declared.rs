@@ -51,6 +51,8 @@ pub struct DeclaredBucket {
     pub cors: Option<String>,
     /// All of its lifecycle rules, likewise.
     pub lifecycle: Option<String>,
+    /// Its website configuration, in the JSON of AWS's command line. An empty text removes it.
+    pub website: Option<String>,
 }
 
 /// A target. It replaces all settings of an existing one, which keeps its queue, its subscriptions and a pause.

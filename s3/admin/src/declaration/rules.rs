@@ -90,11 +90,12 @@ impl RuleKind {
 
 /// The rules that a gateway applies to the buckets without any.
 pub fn default_cors(json: &str) -> Result<DefaultCors, String> {
+    super::origins::warn_of_unmatchable("default-cors", json);
     CORS.document(json)?.map_or(Ok(DefaultCors::default()), admit_default_cors)
 }
 
 /// The JSON parser has limited the depth.
-fn element(name: &str, value: &Value) -> Result<Element, String> {
+pub(super) fn element(name: &str, value: &Value) -> Result<Element, String> {
     let members = match value {
         Value::Object(members) => members,
         Value::String(text) => return Ok(Element::leaf(name, text)),

@@ -5,10 +5,7 @@
 
 use axum::response::Response;
 
-use super::{
-    errors::{S3Result, s3_error},
-    response::xml::respond,
-};
+use super::{errors::S3Result, response::xml::respond};
 
 pub(super) async fn acceleration() -> S3Result<Response> {
     Ok(respond("AccelerateConfiguration", |_| {}))
@@ -22,8 +19,4 @@ pub(super) async fn request_payment() -> S3Result<Response> {
     Ok(respond("RequestPaymentConfiguration", |xml| {
         xml.text("Payer", "BucketOwner");
     }))
-}
-
-pub(super) async fn website() -> S3Result<Response> {
-    Err(s3_error!(NoSuchWebsiteConfiguration))
 }

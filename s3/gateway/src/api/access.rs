@@ -23,7 +23,7 @@ use dulse_s3_store::{
         objects::{self, Found},
         rows::{Bucket, Object, ObjectMetadata},
         upload_rows::UploadRows,
-        uploads,
+        uploads, website,
     },
 };
 use http::Method;
@@ -78,6 +78,9 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     let reads_nothing = match action {
         Action::GetBucketNotification => cx.grounds.rules.bucket.notifications.is_empty(),
         Action::GetReplicationConfiguration => cx.grounds.rules.bucket.replication.is_none(),
+        Action::GetBucketWebsite => {
+            !cx.grounds.rules.bucket.settings.contains_key(website::SETTING)
+        }
         _ => false,
     };
     if reads_nothing

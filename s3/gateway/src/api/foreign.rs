@@ -1,7 +1,7 @@
 //! Holds the settings and metadata of another store, or of a declaration, to the rules of the requests that would set them here.
 
 use dulse_s3_store::metadata::{
-    events::rules::Rule, rows::ObjectMetadata, store::Store, xml::Element,
+    events::rules::Rule, rows::ObjectMetadata, store::Store, website, xml::Element,
 };
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
     request::head::MAX_KEY_BYTES,
     settings::{Setting, stored_form},
     tagging::{self, TAGGING},
+    website::configuration::{self, WEBSITE},
     xml_body::{malformed, normalized},
 };
 
@@ -34,6 +35,10 @@ pub fn admit_setting(store: &Store, document: Element) -> Result<String, String>
         name if name == ENCRYPTION.schema.name => admit(&ENCRYPTION, document, |it| {
             bucket_encryption::default_of(it)?.wrapping_key(&store.keyring)?;
             Ok(())
+        }),
+        name if name == WEBSITE.schema.name => admit(&WEBSITE, document, |it| {
+            configuration::validate(it)?;
+            Ok(website::require_level(store)?)
         }),
         name => Err(malformed(format!("{name} is no bucket setting"))),
     };
@@ -72,6 +77,7 @@ pub(crate) fn check_metadata(metadata: &ObjectMetadata) -> Result<(), String> {
     tagging::check_object_tags(&metadata.tags).map_err(message)
 }
 
+/// The author of a declaration has written no XML.
 fn message(error: S3Error) -> String {
-    error.message().to_owned()
+    error.message().trim_start_matches(malformed("").message()).to_owned()
 }

@@ -6,8 +6,8 @@ use dulse_s3_store::{
     metadata::rows::ObjectMetadata,
     protocol::{
         headers::{
-            LEGAL_HOLD, LOCK_MODE, METADATA_PREFIX, RETAIN_UNTIL, STORED_HEADERS, TAGGING,
-            decoded_words_in, text_of,
+            LEGAL_HOLD, LOCK_MODE, METADATA_PREFIX, REDIRECT, RETAIN_UNTIL, STORED_HEADERS,
+            TAGGING, decoded_words_in, text_of,
         },
         timestamp::Timestamp,
     },
@@ -21,6 +21,7 @@ use super::{
     object_lock::{parse_legal_hold, parse_retention},
     request::head::Head,
     tagging,
+    website::redirects,
 };
 
 const MAX_METADATA_BYTES: usize = 2 << 10;
@@ -100,6 +101,7 @@ fn stored_headers(head: &Head) -> S3Result<BTreeMap<String, String>> {
         let value = head.header(name)?.split(',').filter(is_kept).collect::<Vec<_>>().join(",");
         (!value.is_empty()).then(|| (name.to_owned(), value.trim_ascii().to_owned()))
     };
+    head.header(REDIRECT).map_or(Ok(()), redirects::check_stored)?;
     let headers = STORED_HEADERS.into_iter().filter_map(stored).collect();
     check_stored(&headers)?;
     Ok(headers)

@@ -49,6 +49,7 @@ mod served_backup;
 mod settings;
 pub mod signing;
 mod tagging;
+mod website;
 mod xml_body;
 
 pub use console_redirect::ConsoleLocation;
@@ -56,3 +57,4 @@ pub use cors::DefaultCors;
 pub use port::{GatewayPort, PortConfig};
 pub use request::{head::check_bucket_name, proxies::TrustedProxies};
 pub use response::access_log::AccessLog;
+pub use website::{WebsiteHosts, WebsitePort};

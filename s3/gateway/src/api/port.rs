@@ -25,6 +25,7 @@ use super::{
         observation::{Observation, Observer},
     },
     served_backup,
+    website::{Hosting, WebsitePort},
 };
 use crate::gateway::Gateway;
 
@@ -51,6 +52,8 @@ pub struct PortConfig {
     pub default_cors: DefaultCors,
     #[doc(hidden)]
     pub console: Option<ConsoleLocation>,
+    #[doc(hidden)]
+    pub website: Option<WebsitePort>,
 }
 
 impl Default for PortConfig {
@@ -65,6 +68,7 @@ impl Default for PortConfig {
             tasks: Tasks::new(),
             default_cors: DefaultCors::default(),
             console: None,
+            website: None,
         }
     }
 }
@@ -77,8 +81,9 @@ pub struct GatewayPort {
     trusted_proxies: TrustedProxies,
     pub(super) observer: Arc<Observer>,
     served_metrics: Option<Metrics>,
-    default_cors: DefaultCors,
+    pub(super) default_cors: DefaultCors,
     console: Option<ConsoleLocation>,
+    pub(super) hosting: Hosting,
 }
 
 impl GatewayPort {
@@ -93,6 +98,7 @@ impl GatewayPort {
             tasks,
             default_cors,
             console,
+            website,
         } = config;
         Self {
             observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
@@ -103,11 +109,12 @@ impl GatewayPort {
             served_metrics: serves_metrics.then_some(metrics),
             default_cors,
             console,
+            hosting: Hosting::new(website.as_ref()),
         }
     }
 
     /// None without a connection.
-    fn client(
+    pub(super) fn client(
         &self,
         connection: &Extensions,
         headers: &HeaderMap,
@@ -117,6 +124,17 @@ impl GatewayPort {
         peer.map(|peer| self.trusted_proxies.client(peer, headers)).transpose()
     }
 
+    pub(super) fn note_client(
+        &self,
+        client: Result<Option<Client>, String>,
+        entry: &mut Entry,
+    ) -> S3Result<()> {
+        let client = client.map_err(|cause| s3_error!(InvalidRequest, "{cause}"))?;
+        entry.remote = client.map(|client| client.address);
+        entry.is_tls = client.map_or(self.is_tls, |client| client.is_tls);
+        Ok(())
+    }
+
     async fn serve(
         &self,
         head: S3Result<Head>,
@@ -124,9 +142,7 @@ impl GatewayPort {
         body: &RequestBody,
         entry: &mut Entry,
     ) -> S3Result<Response> {
-        let client = client.map_err(|cause| s3_error!(InvalidRequest, "{cause}"))?;
-        entry.remote = client.map(|client| client.address);
-        entry.is_tls = client.map_or(self.is_tls, |client| client.is_tls);
+        self.note_client(client, entry)?;
         let head = head?;
         (entry.bucket, entry.key) = (head.bucket.clone(), head.key.clone());
         if head.headers.contains_key("service-worker") {
@@ -152,7 +168,11 @@ impl GatewayPort {
             entry.operation = "RedirectToConsole";
             return Ok(response);
         }
-        self.pipeline.serve(head, body, entry).await
+        let mut response = self.pipeline.serve(head, body, entry).await?;
+        if entry.operation == "GetBucketWebsite" {
+            Box::pin(self.describe_website(entry, response.headers_mut())).await;
+        }
+        Ok(response)
     }
 
     pub fn answer(&self, request: Request) -> BoxFuture<'_, Response> {

@@ -42,7 +42,16 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
         .get("partNumber")
         .map(|text| text.parse::<i32>().map_err(|_| invalid_part_number(text)));
     let part = part.transpose()?;
-    let Found { bucket, mut version } = find_readable(cx, cx.path(), cx.version_id()).await?;
+    let found = find_readable(cx, cx.path(), cx.version_id()).await?;
+    send(cx, found, part).await
+}
+
+/// The response with a version that `find_readable` has returned for the request's key.
+pub(super) async fn send(
+    cx: &Context,
+    Found { bucket, mut version }: Found,
+    part: Option<i32>,
+) -> S3Result<Response> {
     let key = match encryption::unlock(cx, &mut version.value) {
         Ok(key) => key,
         Err(error) => return Err(Box::pin(locked(cx, &version.value, part, error)).await),

@@ -29,6 +29,7 @@ use super::{
         },
     },
     tagging::{self, TAGGING},
+    website::{self, configuration::WEBSITE},
 };
 
 const ACL: Names = &[
@@ -290,9 +291,12 @@ pub const ON_BUCKET: &[Route] = &[
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket))
         .on_minio(Asks(Action::GetBucketPolicy))
         .plain(|_| absent_settings::request_payment().boxed()),
-    operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket))
-        .on_minio(Asks(Action::GetBucketPolicy))
-        .plain(|_| absent_settings::website().boxed()),
+    operation("GetBucketWebsite", "GET", "website", Bucket(Action::GetBucketWebsite))
+        .plain(|cx| WEBSITE.get(cx).boxed()),
+    operation("PutBucketWebsite", "PUT", "website", Bucket(Action::PutBucketWebsite))
+        .xml(|cx| website::operations::put(cx).boxed()),
+    operation("DeleteBucketWebsite", "DELETE", "website", Bucket(Action::DeleteBucketWebsite))
+        .plain(|cx| WEBSITE.delete(cx).boxed()),
     operation("DeleteObjects", "POST", "delete", Delete)
         .headers(&[BYPASS])
         .xml(|cx| delete_objects(cx).boxed()),
@@ -443,11 +447,19 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
 }
 
 pub(super) fn find(head: &Head) -> S3Result<&'static Route> {
-    let (table, target) = match (&*head.bucket, &*head.key) {
-        ("", _) => (ON_SERVICE, "the service"),
-        (_, "") => (ON_BUCKET, "a bucket"),
-        _ => (ON_OBJECT, "an object"),
-    };
+    match (&*head.bucket, &*head.key) {
+        ("", _) => find_in(ON_SERVICE, "the service", head),
+        (_, "") => find_in(ON_BUCKET, "a bucket", head),
+        _ => find_on_object(head),
+    }
+}
+
+/// Also for an empty key, which on a website stands for the index document.
+pub(super) fn find_on_object(head: &Head) -> S3Result<&'static Route> {
+    find_in(ON_OBJECT, "an object", head)
+}
+
+fn find_in(table: &'static [Route], target: &str, head: &Head) -> S3Result<&'static Route> {
     table.iter().find(|route| route.operation.matches(head)).ok_or_else(|| {
         s3_error!(
             NotImplemented,

@@ -15,11 +15,14 @@ use super::{
     events::rules::Rule,
     generations, keys,
     replication::rules::Replication,
+    website,
 };
 use crate::error::{Error, Result};
 
 /// The id of a version that was stored while versioning was not enabled.
 pub const NULL_VERSION: &str = "null";
+/// The format of the rows that need feature level 6.
+pub const FORMAT_6: u32 = 6;
 /// Ends the head of an object whose ETag is in its sealed digests.
 const SEALED: &str = " sealed";
 
@@ -42,7 +45,7 @@ pub struct Bucket {
     /// None if versioning was never enabled; the bucket then has no version rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versioning: Option<Versioning>,
-    /// Configurations in S3's XML, by the name of their root element.
+    /// Configurations in S3's XML, by the name of their root element. That of a website needs format 6.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
     /// Identifies the policy in its own row. Format 2, like the following fields.
@@ -274,9 +277,12 @@ pub struct Part {
 }
 
 impl RowValue for Bucket {
-    const NEWEST_FORMAT: u32 = generations::FORMAT;
+    const NEWEST_FORMAT: u32 = FORMAT_6;
 
     fn format(&self) -> u32 {
+        if self.settings.contains_key(website::SETTING) {
+            return FORMAT_6;
+        }
         if self.owner_generation > 0 || self.acl.has_generations() {
             return generations::FORMAT;
         }

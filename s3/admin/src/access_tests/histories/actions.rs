@@ -8,10 +8,10 @@ pub(super) fn of_s3(operation: &str) -> Vec<String> {
         "ListObjectVersions" => "ListBucketVersions",
         "ListMultipartUploads" => "ListBucketMultipartUploads",
         // Whoever may list a bucket may learn that it lacks a setting.
-        "GetBucketAccelerateConfiguration"
-        | "GetBucketLogging"
-        | "GetBucketRequestPayment"
-        | "GetBucketWebsite" => "ListBucket",
+        "GetBucketAccelerateConfiguration" | "GetBucketLogging" | "GetBucketRequestPayment" => {
+            "ListBucket"
+        }
+        "GetBucketWebsite" => "GetBucketWebsite ListBucket",
         "GetBucketNotificationConfiguration" => "GetBucketNotification ListBucket",
         "GetBucketReplication" => "GetReplicationConfiguration ListBucket",
         "PutBucketNotificationConfiguration" => "PutBucketNotification",

@@ -15,6 +15,7 @@ use super::{
         Acl, ActorId, BUCKETS, Change, INTERFACES, Id, Interface, OBJECTS, Place, ROOT_KEYS, Step,
         WRITERS_BUCKET,
     },
+    website,
 };
 use crate::access_tests::{
     cluster::{Answer, Cluster, caller},
@@ -48,6 +49,7 @@ impl History {
                 .send(&cluster.root, &format!("PUT /{bucket}"), ownership.as_slice(), "")
                 .await
                 .ok();
+            cluster.as_root(&format!("PUT /{bucket}?website"), website::CONFIGURATION).await;
             for key in OBJECTS {
                 cluster.as_root(&format!("PUT /{bucket}/{key}"), "text").await;
             }
@@ -79,9 +81,14 @@ impl History {
             let step =
                 if now == 1 { self.draw().first_step() } else { self.draw().step(has_backup) };
             self.outcome.log.push(format!("{now:3} {step:?}"));
+            let is_about_identities =
+                matches!(step, Step::Change(..) | Step::Issue(_) | Step::Revoke(..));
             match Box::pin(self.perform(step)).await {
                 Ok(concerned) => {
                     rows::outlast_caches(&self.cluster);
+                    if !is_about_identities {
+                        Box::pin(self.check_websites()).await;
+                    }
                     if !concerned.is_empty() {
                         self.sample(&concerned, PROBES_PER_STEP).await;
                         self.sample(&[], 1).await;

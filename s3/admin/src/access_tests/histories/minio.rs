@@ -47,7 +47,7 @@ pub(super) fn s3_actions(operation: &str) -> Option<Vec<String>> {
         "GetBucketNotificationConfiguration" => "GetBucketNotification",
         "GetBucketReplication" => "GetReplicationConfiguration",
         _ if operation.ends_with("Cors") => operation,
-        _ if ["OwnershipControls", "PublicAccessBlock", "Quota", "Usage"]
+        _ if ["OwnershipControls", "PublicAccessBlock", "Quota", "Usage", "Website"]
             .iter()
             .any(|it| operation.ends_with(it)) =>
         {

@@ -1,4 +1,4 @@
-//! Six properties of access, over seeded histories of administration.
+//! Seven properties of access, over seeded histories of administration.
 //!
 //! `generator` draws each step, `history` performs it on a gateway, and `ledger` records what it granted. Then
 //! `properties` compares a sample of `probes` with the `bound` of those grants, with each other and with `minio`.
@@ -19,3 +19,4 @@ mod properties;
 mod rows;
 mod runs;
 mod steps;
+mod website;

@@ -1,4 +1,5 @@
-//! The properties, and the comparisons that test them. `import` has those with MinIO.
+//! The properties, and the comparisons that test them. `import` has those with MinIO, and `website` those of
+//! the website port.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,15 +24,18 @@ pub(super) enum Property {
     OneAnswer,
     /// An imported key gets MinIO's answers, or the import warns. It makes nothing public.
     Import,
+    /// The website port serves an object exactly if an anonymous GetObject may read it.
+    Website,
 }
 
-pub(super) const PROPERTIES: [Property; 6] = [
+pub(super) const PROPERTIES: [Property; 7] = [
     Property::NothingFromNothing,
     Property::Monotony,
     Property::Descent,
     Property::Reuse,
     Property::OneAnswer,
     Property::Import,
+    Property::Website,
 ];
 
 /// What a history has tested and found.

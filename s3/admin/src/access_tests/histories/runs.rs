@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use super::{
     history::History,
     properties::{Outcome, PROPERTIES},
+    website,
 };
 use crate::accounts::OPERATIONS;
 
@@ -20,6 +21,9 @@ async fn access_is_what_a_history_has_granted() {
     let seeds = seeds_or(DEFAULT_SEEDS);
     let total = run(seeds.clone()).await;
     assert!(seeds != DEFAULT_SEEDS || total.checks.len() == PROPERTIES.len(), "{:?}", total.checks);
+    for is_served in [true, false] {
+        assert!(seeds != DEFAULT_SEEDS || total.answers.contains(&(website::OPERATION, is_served)));
+    }
 }
 
 #[tokio::test]
@@ -32,7 +36,7 @@ async fn exhaustive_access_is_what_a_history_has_granted() {
         assert!(checks >= seeds.clone().count(), "{property:?} was checked only {checks} times");
     }
     let names = routes::operations().map(|it| it.name).chain(OPERATIONS.iter().map(|it| it.0));
-    for name in names.chain(["AssumeRoleWithWebIdentity"]) {
+    for name in names.chain(["AssumeRoleWithWebIdentity", website::OPERATION]) {
         assert!(total.answers.contains(&(name, true)), "{name} was never allowed");
         assert!(total.answers.contains(&(name, false)), "{name} was never denied");
     }

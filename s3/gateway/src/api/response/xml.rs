@@ -34,6 +34,10 @@ impl Xml {
         self.0.reserve(bytes);
     }
 
+    pub(crate) fn into_text(self) -> String {
+        self.0
+    }
+
     pub fn append(&mut self, elements: &Self) -> &mut Self {
         self.push([&elements.0])
     }

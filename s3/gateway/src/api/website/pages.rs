@@ -1,0 +1,165 @@
+//! Finds what a website returns for a request: an object, an index or error document, or a redirect.
+//!
+//! Every object comes from `find_readable`, in the context of an anonymous GetObject. So a website shows nothing that
+//! the S3 port would deny.
+
+use axum::response::Response;
+use dulse_s3_store::{
+    auth::{authorize::Resource, policy::action::Action},
+    metadata::{buckets, objects::Found, rows::Bucket},
+};
+use http::{HeaderName, HeaderValue, StatusCode, header};
+
+use super::{
+    configuration::{Website, WebsiteCache},
+    error_page::ERROR_CODE,
+    redirects::{self, Visit},
+};
+use crate::api::{
+    access::{decide, find_readable},
+    context::Context,
+    error_codes::ErrorCode,
+    errors::{S3Error, S3Result, s3_error},
+    read,
+    request::slashes::trim_head,
+};
+
+/// A directory's page is first read under this name, together with the bucket's row. So nearly every page takes one
+/// read of the catalog, as a GetObject does.
+const USUAL_INDEX: &str = "index.html";
+/// These describe the requested object, and not the error document that replaces it.
+const SELECTING_HEADERS: [HeaderName; 6] = [
+    header::RANGE,
+    header::IF_RANGE,
+    header::IF_MATCH,
+    header::IF_NONE_MATCH,
+    header::IF_MODIFIED_SINCE,
+    header::IF_UNMODIFIED_SINCE,
+];
+
+pub(super) async fn respond(
+    cx: &mut Context,
+    visit: &Visit,
+    websites: &WebsiteCache,
+) -> S3Result<Response> {
+    let is_directory = visit.key.is_empty() || visit.key.ends_with('/');
+    if is_directory {
+        cx.head.key.push_str(USUAL_INDEX);
+    }
+    let mut found = match find_readable(cx, cx.path(), None).await {
+        Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => return Err(error),
+        found => found,
+    };
+    let website = match &found {
+        Ok(found) => websites.of(&cx.head.bucket, &found.bucket)?,
+        Err(_) => websites.of(&cx.head.bucket, &Box::pin(bucket_of(cx)).await?)?,
+    };
+    if let Some(rule) = website.rule_for(&visit.key, None) {
+        return visit.redirect_by(rule);
+    }
+    if is_directory && website.index_suffix != USUAL_INDEX {
+        found = find(cx, [&*visit.key, &website.index_suffix].concat()).await;
+    }
+    let error = match found {
+        Ok(found) => match send(cx, found).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        },
+        Err(error) if is_unreadable(&error) => {
+            let index = format!("{}/{}", visit.key, website.index_suffix);
+            let error = Box::pin(for_visitors(cx, error)).await;
+            if !is_directory && has_page(cx, index).await? {
+                return visit.redirect_to_directory();
+            }
+            error
+        }
+        Err(error) => error,
+    };
+    Box::pin(fail(cx, visit, &website, error)).await
+}
+
+async fn bucket_of(cx: &Context) -> S3Result<Bucket> {
+    Ok(buckets::find(cx.store(), &cx.head.bucket).await?)
+}
+
+/// Makes another key the request's. All its decisions share one request's limit on work.
+async fn find(cx: &mut Context, key: String) -> S3Result<Found> {
+    cx.head.key = key;
+    trim_head(cx.gateway.store(), &mut cx.head).await?;
+    Box::pin(find_readable(cx, cx.path(), None)).await
+}
+
+async fn has_page(cx: &mut Context, key: String) -> S3Result<bool> {
+    match find(cx, key).await {
+        Err(error) if error.status().is_server_error() => Err(error),
+        found => Ok(found.is_ok()),
+    }
+}
+
+async fn send(cx: &Context, found: Found) -> S3Result<Response> {
+    match redirects::of_object(&found.version.value) {
+        Some(redirect) => redirect,
+        None => read::send(cx, found, None).await,
+    }
+}
+
+fn is_unreadable(error: &S3Error) -> bool {
+    matches!(error.code(), ErrorCode::NoSuchKey | ErrorCode::AccessDenied)
+}
+
+/// A key that the bucket's policy opens to everyone is "not found" even without the permission to list. That depends
+/// on the key alone, so it does not show whether a hidden object has it.
+async fn for_visitors(cx: &Context, error: S3Error) -> S3Error {
+    if error.code() != ErrorCode::AccessDenied {
+        return error;
+    }
+    match is_open(cx).await {
+        Ok(true) => s3_error!(NoSuchKey),
+        // The cause would differ between a private object and none.
+        Ok(false) => s3_error!(AccessDenied, "Access Denied"),
+        Err(error) => error,
+    }
+}
+
+async fn is_open(cx: &Context) -> S3Result<bool> {
+    let name = &cx.head.bucket;
+    let rules = cx.gateway.policies.rules(cx.store(), name, bucket_of(cx).await?).await?;
+    let resource = Resource::bucket(name, &rules).with_key(&cx.head.key);
+    Ok(decide(cx, Action::GetObject, resource, None)?.is_allowed())
+}
+
+/// Applies the website's rules and its error document to a failed read.
+async fn fail(
+    cx: &mut Context,
+    visit: &Visit,
+    website: &Website,
+    error: S3Error,
+) -> S3Result<Response> {
+    let status = error.status();
+    if let Some(rule) = website.rule_for(&visit.key, Some(status)) {
+        return visit.redirect_by(rule);
+    }
+    // Browsers and caches act on these two, and show neither.
+    let is_shown = status.is_client_error()
+        && !matches!(error.code(), ErrorCode::PreconditionFailed | ErrorCode::InvalidRange);
+    let Some(key) = website.error_key.clone().filter(|_| is_shown) else { return Err(error) };
+    for name in SELECTING_HEADERS {
+        cx.head.headers.remove(name);
+    }
+    let document = match find(cx, key).await {
+        Ok(found) => send(cx, found).await,
+        Err(error) => Err(error),
+    };
+    match document {
+        Ok(mut response) if response.status().is_success() => {
+            *response.status_mut() = status;
+            let headers = response.headers_mut();
+            headers.remove(header::ACCEPT_RANGES);
+            headers.insert(ERROR_CODE, HeaderValue::from_static(error.code().as_str()));
+            Ok(response)
+        }
+        Ok(redirect) => Ok(redirect),
+        Err(failure) if failure.status().is_server_error() => Err(failure),
+        Err(_) => Err(error),
+    }
+}

@@ -1,0 +1,107 @@
+//! The redirects of a website. Pure.
+//!
+//! A request's key enters a `Location` only percent-encoded, and after the start of its path. So only a website's
+//! configuration or an object's stored redirect can name another host.
+
+use axum::response::{IntoResponse, Response};
+use dulse_s3_store::{
+    error::Error,
+    metadata::rows::Object,
+    protocol::{headers::REDIRECT, query::PATH},
+};
+use http::{HeaderValue, StatusCode, header};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+use super::{
+    configuration::{Replacement, Rule},
+    hosts::{SiteHost, scheme},
+};
+use crate::api::errors::{S3Result, s3_error};
+
+/// As on AWS.
+const MAX_STORED_BYTES: usize = 2 << 10;
+/// What an owner's text cannot have in a URL. It keeps `?`, `#` and `%`: applications route by `#!/`.
+const OUTSIDE_URLS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\');
+
+/// What a visitor has asked for.
+pub(super) struct Visit {
+    pub(super) host: SiteHost,
+    pub(super) is_tls: bool,
+    /// Without an index document.
+    pub(super) key: String,
+    /// As it was sent. Redirects keep it, and nothing else reads it.
+    pub(super) query: String,
+}
+
+/// Checks the header `x-amz-website-redirect-location` of a new object.
+pub(in crate::api) fn check_stored(location: &str) -> S3Result<()> {
+    if is_location(location) && location.len() <= MAX_STORED_BYTES {
+        return Ok(());
+    }
+    Err(s3_error!(
+        InvalidRedirectLocation,
+        "{REDIRECT} must begin with /, http:// or https://, and have at most {MAX_STORED_BYTES} bytes"
+    ))
+}
+
+fn is_location(text: &str) -> bool {
+    ["/", "http://", "https://"].iter().any(|start| text.starts_with(start))
+}
+
+/// None unless the object has a valid redirect. Earlier releases stored any text, and imports still do.
+pub(super) fn of_object(object: &Object) -> Option<S3Result<Response>> {
+    let location = object.metadata.headers.get(REDIRECT).filter(|it| is_location(it))?;
+    Some(respond(StatusCode::MOVED_PERMANENTLY, url_text(location)))
+}
+
+impl Visit {
+    pub(super) fn redirect_by(&self, rule: &Rule) -> S3Result<Response> {
+        let is_tls = rule.is_tls.unwrap_or(self.is_tls);
+        let host = match &rule.host {
+            Some(host) => host.clone(),
+            None if is_tls == self.is_tls => self.host.authority(),
+            // The request's port does not speak the other protocol.
+            None => self.host.name.clone(),
+        };
+        let path = match &rule.replacement {
+            Replacement::None => encoded(&self.key),
+            Replacement::Key(key) => url_text(key),
+            Replacement::Prefix(prefix) => {
+                let rest = self.key.strip_prefix(&rule.key_prefix).unwrap_or_default();
+                url_text(prefix) + &encoded(rest)
+            }
+        };
+        respond(rule.status, self.with_query(format!("{}://{host}/{path}", scheme(is_tls))))
+    }
+
+    /// Adds the final slash, on which the relative links of an index document depend.
+    pub(super) fn redirect_to_directory(&self) -> S3Result<Response> {
+        // A browser takes `//name` for a host.
+        let path = match self.key.strip_prefix('/') {
+            Some(rest) => format!("/%2F{}/", encoded(rest)),
+            None => format!("/{}/", encoded(&self.key)),
+        };
+        respond(StatusCode::FOUND, self.with_query(path))
+    }
+
+    fn with_query(&self, url: String) -> String {
+        if self.query.is_empty() {
+            return url;
+        }
+        let separator = if url.contains('?') { '&' } else { '?' };
+        format!("{url}{separator}{}", url_text(&self.query))
+    }
+}
+
+fn encoded(key: &str) -> String {
+    utf8_percent_encode(key, PATH).to_string()
+}
+
+fn url_text(text: &str) -> String {
+    utf8_percent_encode(text, OUTSIDE_URLS).to_string()
+}
+
+fn respond(status: StatusCode, location: String) -> S3Result<Response> {
+    let location = HeaderValue::try_from(location).map_err(Error::internal)?;
+    Ok((status, [(header::LOCATION, location)]).into_response())
+}

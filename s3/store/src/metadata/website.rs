@@ -1,0 +1,20 @@
+//! Where a bucket's website configuration is stored, and from which feature level.
+
+use dulse_catalog::FeatureLevel;
+
+use super::store::Store;
+use crate::error::{Error, Result};
+
+/// Its name among a bucket's settings.
+pub const SETTING: &str = "WebsiteConfiguration";
+
+/// An older gateway would report that the bucket has no website, and could not delete it.
+pub fn require_level(store: &Store) -> Result<()> {
+    if store.has_level(FeatureLevel::GENERATIONS) {
+        return Ok(());
+    }
+    Err(Error::InvalidRequest(
+        "websites need feature level 6: upgrade every server, then run `dulse cluster \
+         finalize-upgrade`",
+    ))
+}
