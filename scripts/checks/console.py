@@ -35,6 +35,7 @@ from console_flows import (
     uploads,
     users,
     versions,
+    website,
 )
 from console_flows.gateway import MASTER_KEY, Gateway
 from console_flows.page import Page
@@ -67,6 +68,9 @@ FLOWS: dict[str, Flow] = {
     "quota": settings.quota,
     "access": settings.access,
     "acl": settings.acl,
+    "public-buckets": website.public_marks,
+    "website": website.card,
+    "hosted-pages": website.isolation,
     "cors": cors.rules,
     "cors-edits": cors.edits,
     "cors-lockout": cors.no_lockout,
@@ -115,7 +119,7 @@ def main() -> None:
     options = parser.parse_args()
     scratch = Path(os.environ["SCRATCH"])
     results = []
-    settings = new_master_keys(scratch / "master-keys", MASTER_KEY)
+    settings = new_master_keys(scratch / "master-keys", MASTER_KEY) | {"DULSE_S3_WEBSITE": "0"}
     with Dulse(scratch / "server", settings=settings) as server, contextlib.closing(Browser()) as browser:
         gateway = Gateway(server.s3, server.admin)
         page = Page(browser, server.master, gateway.s3.address, scratch, options.pictures)

@@ -8,18 +8,20 @@ import {
 import { call, send, unless } from './s3.js';
 import { node, serialize, textOf } from './xml.js';
 
-export function showAccess(view, bucket) {
-  const access = new AccessCard(view.querySelector('#access'), bucket);
+/// `onChanged` follows each change that may open or close the bucket's objects.
+export function showAccess(view, bucket, onChanged) {
+  const access = new AccessCard(view.querySelector('#access'), bucket, onChanged);
   // The cards are separate permissions, so a change in one must not fail because another cannot be read.
   const reloadAccess = () => loadCard(access.card, () => access.fill());
-  const reloadAcl = showAcl(view.querySelector('#acl'), bucket, reloadAccess);
+  const reloadBoth = () => Promise.all([reloadAccess(), onChanged()]);
+  const reloadAcl = showAcl(view.querySelector('#acl'), bucket, reloadBoth);
   onClick(access.card.querySelector('[name=private]'), () => {
     const question = `Remove the public prefixes of ${bucket} and the public grants of its ACL?`;
     return confirm(question) ? access.makePrivate().finally(reloadAcl) : '';
   });
   reloadAccess();
-  showPublicAccessBlock(view.querySelector('#block'), bucket, reloadAccess);
-  showOwnership(view.querySelector('#ownership'), bucket, reloadAcl);
+  showPublicAccessBlock(view.querySelector('#block'), bucket, reloadBoth);
+  showOwnership(view.querySelector('#ownership'), bucket, () => Promise.all([reloadAcl(), onChanged()]));
 }
 
 async function readPolicy(bucket) {
@@ -33,19 +35,22 @@ async function writePolicy(bucket, policy) {
 }
 
 /// Null if the key may not ask.
-async function isPublic(bucket) {
+export async function isPublic(bucket) {
   const xml = await unless('AccessDenied', unless('NoSuchBucketPolicy', call('GET', bucket, { policyStatus: '' })));
   return xml && textOf(xml, 'IsPublic').toLowerCase() === 'true';
 }
+
+export const accessBadge = isOpen => isOpen ? badge('Public', 'warn') : badge('Not public', 'good');
 
 /// The presets and the editor of the bucket policy.
 class AccessCard {
   /// The stored policy that the editor's text is based on.
   #edited = '';
 
-  constructor(card, bucket) {
+  constructor(card, bucket, onChanged) {
     this.card = card;
     this.bucket = bucket;
+    this.onChanged = onChanged;
     this.editor = card.querySelector('textarea');
     const share = card.querySelector('#share');
     onSubmit(share, () => this.#allowDownload(share));
@@ -56,8 +61,7 @@ class AccessCard {
     const [policy, isOpen] = await Promise.all([readPolicy(this.bucket), isPublic(this.bucket)]);
     const prefixes = statementsOf(policy).map(statement => publicPrefixOf(statement, this.bucket));
     const others = prefixes.filter(prefix => prefix === null).length;
-    const state = isOpen ? badge('Public', 'warn') : badge('Not public', 'good');
-    this.card.querySelector('.state').replaceChildren(isOpen === null ? '' : state);
+    this.card.querySelector('.state').replaceChildren(isOpen === null ? '' : accessBadge(isOpen));
     this.card.querySelector('summary small').textContent = others ? count(others, 'custom statement') : '';
     this.card.querySelector('tbody').replaceChildren();
     prefixes.filter(prefix => prefix !== null).forEach(prefix => this.#addPrefix(prefix));
@@ -89,6 +93,7 @@ class AccessCard {
   /// Edits the stored policy, which may be newer than the one that is shown.
   async #change(edit) {
     await writePolicy(this.bucket, edit(await readPolicy(this.bucket)));
+    await this.onChanged();
   }
 
   async #allowDownload(form) {

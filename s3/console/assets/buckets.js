@@ -1,5 +1,6 @@
-// The list of buckets, with the usage and quota of each.
+// The list of buckets, with the access, usage and quota of each.
 
+import { accessBadge, isPublic } from './access.js';
 import { addRow, dateOf, deleteButton, element, faint, load, onSubmit, openView } from './dom.js';
 import { bucketHref, refresh } from './routes.js';
 import { MESSAGES, call, isDenied, unless } from './s3.js';
@@ -35,7 +36,11 @@ async function listBuckets(view) {
   const queue = [...xml.querySelectorAll('Bucket')].map(entry => addBucket(view, entry));
   if (!queue.length) return 'No buckets yet.';
   const work = async () => {
-    while (queue.length && view.isConnected) await fillUsage(queue.shift());
+    while (queue.length && view.isConnected) {
+      const cells = queue.shift();
+      await fillAccess(cells);
+      await fillUsage(cells);
+    }
   };
   await Promise.all(Array.from({ length: CONCURRENT_READS }, work));
 }
@@ -49,8 +54,20 @@ function addBucket(view, entry) {
     row.remove();
   });
   const created = dateOf(textOf(entry, 'CreationDate'));
-  const row = addRow(view.querySelector('tbody'), [name, '…', '', created], [settings, remove]);
-  return { bucket, sizeCell: row.cells[1], quotaCell: row.cells[2] };
+  const row = addRow(view.querySelector('tbody'), [name, '…', '…', '', created], [settings, remove]);
+  return { bucket, accessCell: row.cells[1], sizeCell: row.cells[2], quotaCell: row.cells[3] };
+}
+
+/// A bucket whose status cannot be read must not look private.
+async function fillAccess({ bucket, accessCell }) {
+  let isOpen = null;
+  try {
+    isOpen = await isPublic(bucket);
+    if (isOpen === null) accessCell.title = 'This key lacks the permission s3:GetBucketPolicyStatus.';
+  } catch (error) {
+    accessCell.title = error.message;
+  }
+  accessCell.replaceChildren(isOpen === null ? faint('Unknown') : accessBadge(isOpen));
 }
 
 async function fillUsage({ bucket, sizeCell, quotaCell }) {

@@ -7,6 +7,7 @@ import { showEvents } from './events.js';
 import { showLifecycle } from './lifecycle.js';
 import { call, unless, versioningOf } from './s3.js';
 import { showQuota } from './usage.js';
+import { showWebsite } from './website.js';
 import { node, serialize, setText, textOf } from './xml.js';
 
 const DEFAULT_ENCRYPTION = 'ApplyServerSideEncryptionByDefault';
@@ -16,7 +17,7 @@ export function showSettings({ bucket }) {
   showQuota(view.querySelector('#quota'), bucket);
   showVersioning(view.querySelector('#versioning'), bucket);
   showEncryption(view.querySelector('#encryption'), bucket);
-  showAccess(view, bucket);
+  showAccess(view, bucket, showWebsite(view.querySelector('#website'), bucket));
   showCors(view.querySelector('#cors'), bucket);
   showLifecycle(view.querySelector('#lifecycle'), bucket);
   showEvents(view.querySelector('#subscriptions'), bucket);

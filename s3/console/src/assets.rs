@@ -45,6 +45,7 @@ pub static ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/uploads.js", SCRIPT, include_str!("../assets/uploads.js")),
     ("/ui/usage.js", SCRIPT, include_str!("../assets/usage.js")),
     ("/ui/versions.js", SCRIPT, include_str!("../assets/versions.js")),
+    ("/ui/website.js", SCRIPT, include_str!("../assets/website.js")),
     ("/ui/xml.js", SCRIPT, include_str!("../assets/xml.js")),
     ("/ui/zip.js", SCRIPT, include_str!("../assets/zip.js")),
 ];

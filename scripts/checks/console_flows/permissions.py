@@ -12,7 +12,7 @@ from .sharing import assume_role, fetch_shared
 from .users import add_policy, create_key, create_user
 
 DENIED = "Access denied"
-SETTINGS = "versions usage versioning encryption policy acl publicAccessBlock ownershipControls lifecycle cors"
+SETTINGS = "versions usage versioning encryption policy acl publicAccessBlock ownershipControls lifecycle cors website"
 
 
 def sign_in(page: Page, gateway: Gateway) -> None:
@@ -93,7 +93,8 @@ def try_settings(page: Page) -> None:
     page.fill("#quota", size="1")
     page.fill("#encryption", algorithm="AES256")
     page.fill("#ownership", ownership="BucketOwnerPreferred")
-    for card in ("#quota", "#encryption", "#block", "#ownership"):
+    page.fill("#website", mode="pages")
+    for card in ("#quota", "#encryption", "#block", "#ownership", "#website"):
         page.press(card, "Save", error=DENIED)
     page.press("#versioning", "Suspend versioning", error=DENIED)
     page.press("#access", "Bucket policy")
