@@ -30,6 +30,7 @@ MISTAKES = {
     "volumeServer.replicas=2": "volumeServer",
     "settings.s3-port=9000": "the chart sets --s3-port",
     "tls.existingSecret=mine": "needs tls.enabled",
+    "ingress.hosts.website[0]=www.example.com": "need website.enabled",
     "users[0].name=App": "give it an existingSecret",
     f"fullnameOverride={'n' * 46}": "45 characters",
     "servers.affinity.nodeAfinity.key=1": "nodeAfinity",
@@ -142,6 +143,23 @@ def check_addresses() -> None:
     passed("a pod with an IPv6 address listens on it")
 
 
+def check_websites() -> None:
+    bucket = {"name": "docs", "website": {"IndexDocument": {"Suffix": "index.html"}}}
+    website = {"enabled": True, "domains": ["https://sites.example", "example.org"]}
+    ingress = {"hosts": {"website": ["*.sites.example"]}}
+    resources = render({**CLUSTER, "buckets": [bucket], "website": website, "ingress": ingress})
+    servers, volume_servers, _ = pods(resources)
+    flags = [[flag for flag in pod["containers"][0]["args"] if "website" in flag] for pod in (servers, volume_servers)]
+    expect("the flags", flags, [["--s3-website=8334", "--s3-website-domain=https://sites.example,example.org"], []])
+    [rule] = resources["Ingress/dulse"]["spec"]["rules"]
+    backend = rule["http"]["paths"][0]["backend"]["service"]
+    [port] = resources[f"Service/{backend['name']}"]["spec"]["ports"]
+    expect("the Ingress's port", (port["name"], port["port"]), (backend["port"]["name"], 8334))
+    expect("the declared website", "IndexDocument" in json.dumps(resources), True)
+    expect("a website by default", "website" in json.dumps(render(CLUSTER)), False)
+    passed("websites have a port, a Service and Ingress rules only if they are enabled")
+
+
 def check_drain() -> None:
     volumes = [volume for pod in pods(render(CLUSTER)) for volume in pod["volumes"]]
     expect("volumes that stop a drain", [volume for volume in volumes if "emptyDir" in volume], [])
@@ -207,6 +225,7 @@ def main() -> None:
     check_zones()
     check_affinity()
     check_addresses()
+    check_websites()
     check_drain()
     check_openshift()
     check_subchart()

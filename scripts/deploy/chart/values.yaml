@@ -100,7 +100,7 @@ tls:
   # With the keys tls.crt, tls.key and ca.crt. Generated if empty.
   existingSecret: ""
 
-# As in the file of `dulse s3 apply`: name, versioning, object-lock, quota, policy.
+# As in the file of `dulse s3 apply`: name, versioning, object-lock, quota, policy, website.
 buckets: []
 # name, permissions, policies, managed-policies, groups, and an existingSecret like that of rootKey.
 users: []
@@ -113,8 +113,14 @@ roles: []
 # url, audiences, console-client-id, console-role, and as text a ca (PEM) or keys (JWKS).
 providers: []
 
+# Serves the buckets that have a website configuration, on port 8334 of the Service NAME-website.
+website:
+  enabled: false
+  # For BUCKET.DOMAIN. Write the first as its public URL, such as https://sites.example.com.
+  domains: []
+
 service:
-  # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
+  # Of the Services of S3 and websites. The unauthenticated ports have a ClusterIP Service of their own.
   type: ClusterIP
   annotations: {}
 
@@ -124,6 +130,8 @@ ingress:
   # The host names of each port. Without any, there is no Ingress.
   hosts:
     s3: []
+    # Such as "*.sites.example.com", and the buckets that are named after their hosts.
+    website: []
     master: []
     volume: []
   # As in an Ingress: a list of hosts and secretName.

@@ -24,7 +24,7 @@ spec:
             pathType: Prefix
             backend:
               service:
-                name: {{ include "dulse.name" $ }}{{ ternary "-s3" "" (eq $port "s3") }}
+                name: {{ include "dulse.name" $ }}{{ ternary (print "-" $port) "" (has $port (list "s3" "website")) }}
                 port: {name: {{ $port }}}
     {{- end }}
     {{- end }}

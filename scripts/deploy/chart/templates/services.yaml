@@ -13,6 +13,24 @@ spec:
     app.kubernetes.io/component: server
   ports:
     - {name: s3, port: 8333, appProtocol: {{ include "dulse.scheme" . }}}
+{{- if (.Values.website).enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "dulse.name" . }}-website
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "dulse.labels" . | nindent 4 }}
+  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "dulse.selector" . | nindent 4 }}
+    app.kubernetes.io/component: server
+  ports:
+    - {name: website, port: 8334, appProtocol: {{ include "dulse.scheme" . }}}
+{{- end }}
 ---
 # The status pages and the fid API.
 apiVersion: v1

@@ -3,6 +3,7 @@
 {{- $isServer := eq $role "server" }}
 {{- $isCluster := gt (int $.Values.servers.replicas) 1 }}
 {{- $hasZones := ($.Values.zones).enabled }}
+{{- $hasWebsites := and $isServer ($.Values.website).enabled }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
 {{- $scheme := include "dulse.scheme" $ | upper }}
 {{- $tokens := dict "admin" (ternary $.Values.adminToken.existingSecret "" $isServer) "changes" $.Values.changesToken.existingSecret }}
@@ -74,6 +75,12 @@ spec:
             - --{{ $kind }}-token-file=/etc/dulse/{{ $kind }}.token
             {{- end }}
             {{- end }}
+            {{- if $hasWebsites }}
+            - --s3-website=8334
+            {{- with $.Values.website.domains }}
+            - {{ print "--s3-website-domain=" (join "," .) | quote }}
+            {{- end }}
+            {{- end }}
             {{- $settings := mergeOverwrite (deepCopy $.Values.settings) $group.settings }}
             {{- if $hasZones }}
             {{- /* Not the data center: volumes that span several are never erasure-coded. */}}
@@ -121,6 +128,9 @@ spec:
             - {name: master, containerPort: 9333}
             - {name: master-cluster, containerPort: 19333}
             - {name: s3, containerPort: 8333}
+            {{- end }}
+            {{- if $hasWebsites }}
+            - {name: website, containerPort: 8334}
             {{- end }}
           # An update must not go on while S3 cannot start. This allows a day for rebuilding indexes.
           startupProbe:

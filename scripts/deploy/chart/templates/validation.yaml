@@ -6,7 +6,7 @@
 {{- fail (printf "the name %s has more than 45 characters: set fullnameOverride" $name) }}
 {{- end }}
 
-{{- $reserved := `^(dir|ip|advertise|peers|master|cluster-secret-file|tls-.*|catalog-url.*|s3-key-file|(.*-)?port)$` }}
+{{- $reserved := `^(dir|ip|advertise|peers|master|cluster-secret-file|tls-.*|catalog-url.*|s3-key-file|s3-website.*|(.*-)?port)$` }}
 {{- range keys .Values.settings .Values.servers.settings .Values.volumeServers.settings }}
 {{- if regexMatch $reserved . }}
 {{- fail (printf "the chart sets --%s itself: remove it from the settings" .) }}
@@ -15,6 +15,10 @@
 
 {{- if and .Values.tls.existingSecret (not .Values.tls.enabled) }}
 {{- fail "tls.existingSecret needs tls.enabled" }}
+{{- end }}
+
+{{- if and (or (.Values.website).domains .Values.ingress.hosts.website) (not (.Values.website).enabled) }}
+{{- fail "website.domains and ingress.hosts.website need website.enabled" }}
 {{- end }}
 
 {{- if and .Values.changesToken.existingSecret (index .Values.settings "s3-only") }}
