@@ -5,7 +5,7 @@
 
 use std::process::{Command, Stdio};
 
-use super::{all_shell_blocks, document, has_aws, root, section};
+use super::{all_shell_blocks, document, first_screen, has_aws, root, section};
 use crate::{prerequisites::skip, process::program};
 
 const NAMESPACES: [&str; 5] = ["--pid", "--fork", "--kill-child", "--mount-proc", "--net"];
@@ -14,6 +14,32 @@ const TIME_LIMIT: &str = "15m";
 /// Reads what the page on clusters has stored.
 const READ_BACK: &str = r#"dulse get "$fid" | cmp - hello.txt
     aws s3 cp s3://photos/hello.txt - | cmp - hello.txt"#;
+const EXPECT_HEALTH: &str = "dulse cluster wait --healthy";
+const START_NGINX: &str = "rm -f /etc/nginx/conf.d/*
+    echo 'pid /run/nginx.pid; events {} http { include conf.d/*.conf; }' > /etc/nginx/nginx.conf
+    nginx";
+/// nginx serves the application's files, and nothing else.
+const CHECK_APPLICATION: &str = r#"status() { curl -s -o /dev/null -w '%{http_code}' "$@"; }
+    site=http://127.0.0.1:8000
+    test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
+    test "$(status $site/files/$fid)" = 404
+    fid=$(curl -fsS -H "Origin: $site" -F file=@README.md $site/upload)
+    test "$(status -X DELETE $site/files/$fid)" = 403
+    test "$(status -T app.py $site/thumbnails/$fid)" = 403
+    test "$(status $site/files/status)" = 501    # from the application, which has no GET
+    test "$(status -F a=@app.py -F b=@app.py $site/upload)" = 400
+    curl -fsS $site/files/$fid | cmp - README.md"#;
+/// The declared user is confined to its bucket.
+const CHECK_USER: &str = "(AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)
+    aws s3 cp README.md s3://invoices/
+    aws s3 cp README.md s3://documents/ 2>&1 | grep AccessDenied)";
+const CHECK_WEBSITE: &str = "site=http://docs.localhost:8334
+    curl -fsSL $site/manual/ | grep Guide
+    curl -sS $site/missing | grep 'No such page'";
+const LOSE_MACHINE: &str = "# On 10.0.0.3
+    systemctl kill --signal KILL dulse
+    rm -r /etc/dulse /var/lib/dulse
+    userdel --force dulse";
 const ADD_MASTER_KEY: &str = r#"dulse s3 master-key add --key-file /etc/dulse/keys
     echo 's3-key-file = "/etc/dulse/keys"' >> /etc/dulse/dulse.toml
     scp -rp /etc/dulse 10.0.0.2:/etc/
@@ -58,10 +84,6 @@ impl Steps {
         self.text(&document(&format!("docs/guide/{name}.md")))
     }
 
-    fn section(self, name: &str, heading: &str) -> Self {
-        self.text(&section(&format!("docs/guide/{name}.md"), heading))
-    }
-
     fn text(mut self, text: &str) -> Self {
         self.0.extend(all_shell_blocks(text));
         self
@@ -77,8 +99,80 @@ impl Steps {
         self.text(&text.replace("each server", machines))
     }
 
-    fn three_servers() -> Self {
-        Self::default().install_on("each server").page("cluster")
+    /// Ctrl-C in the terminal of `dulse ROLE`.
+    fn stop(self, role: &str) -> Self {
+        self.script(&format!(
+            "pid=$(cat {role}.pid); rm {role}.pid; kill $pid; while kill -0 $pid 2>/dev/null; do sleep 0.1; done"
+        ))
+    }
+
+    /// The README's first screen, and then the pages on using dulse, on the store that it has left.
+    fn use_dulse(mut self) -> Self {
+        self = self.text(&first_screen());
+        self.0.retain(|block| block != "cargo test --workspace");
+        let quick_start = document("docs/guide/quick-start.md");
+        let (one_master, trial) = split_at_heading(&quick_start, "Three servers on one machine");
+        let trial = all_shell_blocks(trial).join("\n") + "\nkill $(jobs -p) || true; wait";
+        self.text(one_master)
+            .stop("volume")
+            .stop("server")
+            .script(&trial)
+            .script(START_NGINX)
+            .page("web-application")
+            .script(CHECK_APPLICATION)
+            .script(EXPECT_HEALTH)
+            .page("s3")
+            .page("users")
+            .script(CHECK_USER)
+            .stop("server")
+            .page("website")
+            .script(CHECK_WEBSITE)
+            .script("aws s3 cp s3://photos/README.md - | cmp - README.md")
+            .script(EXPECT_HEALTH)
+            .stop("server")
+    }
+
+    /// A single server becomes one of three, whose data is then damaged and restored.
+    fn install_and_back_up(self) -> Self {
+        let cluster = document("docs/guide/cluster.md");
+        let (configure, start) = split_at_heading(&cluster, "4. Start the servers");
+        let backup = document("docs/guide/backup.md");
+        let (back_up, rest) = split_at_heading(&backup, "Get data back");
+        let (get_back, rest) = split_at_heading(rest, "What a backup keeps");
+        self.page("install")
+            .text(configure)
+            .script(ADD_MASTER_KEY)
+            .text(start)
+            .script(STORE_MORE)
+            .text(back_up)
+            .script(MAKE_MISTAKES)
+            .script(NIGHTLY_RUN)
+            .text(get_back)
+            .script(READ_BACK)
+            .script(READ_MORE_BACK)
+            .script(NIGHTLY_RUN)
+            .text(rest)
+            .script("cmp rehearsal/2026/secret.md README.md")
+            .script(READ_BACK)
+            .page("monitoring")
+    }
+
+    /// A fourth server joins and leaves, and a machine is lost and replaced.
+    fn grow_and_repair(self) -> Self {
+        let maintenance = document("docs/guide/maintenance.md");
+        let (before_failure, after_failure) =
+            split_at_heading(&maintenance, "When a machine fails");
+        self.install_on("10.0.0.4")
+            .page("capacity")
+            .script(READ_BACK)
+            .text(before_failure)
+            .script(LOSE_MACHINE)
+            .script(
+                "until dulse status | grep 'machine 10.0.0.3 is unreachable'; do sleep 0.5; done",
+            )
+            .install_on("10.0.0.3")
+            .text(after_failure)
+            .script(READ_BACK)
     }
 
     fn run(self) {
@@ -98,6 +192,10 @@ impl Steps {
     }
 }
 
+fn split_at_heading<'a>(text: &'a str, heading: &str) -> (&'a str, &'a str) {
+    text.split_once(&format!("\n## {heading}\n")).unwrap()
+}
+
 fn has_prerequisites() -> bool {
     let probe = "PATH=$PATH:/usr/sbin; hash ip jq mkfs.ext4 nginx openssl setpriv; losetup --find
         mount -t overlay overlay -o lowerdir=/etc:/usr /mnt";
@@ -107,36 +205,8 @@ fn has_prerequisites() -> bool {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_the_trial_cluster_survives_a_killed_server() {
-    Steps::default().section("quick-start", "Three servers on one machine").run();
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_nginx_serves_an_applications_files_and_nothing_else() {
-    let start_nginx = "rm -f /etc/nginx/conf.d/*
-        echo 'pid /run/nginx.pid; events {} http { include conf.d/*.conf; }' > /etc/nginx/nginx.conf
-        nginx";
-    let check = r#"status() { curl -s -o /dev/null -w '%{http_code}' "$@"; }
-        site=http://127.0.0.1:8000
-        test "$(wc -c < thumbnail.png)" -lt "$(wc -c < docs/pictures/cluster.png)"
-        test "$(status $site/files/$fid)" = 404
-        fid=$(curl -fsS -H "Origin: $site" -F file=@README.md $site/upload)
-        test "$(status -X DELETE $site/files/$fid)" = 403
-        test "$(status -T app.py $site/thumbnails/$fid)" = 403
-        test "$(status $site/files/status)" = 501    # from the application, which has no GET
-        test "$(status -F a=@app.py -F b=@app.py $site/upload)" = 400
-        curl -fsS $site/files/$fid | cmp - README.md"#;
-    Steps::default().script(start_nginx).page("web-application").script(check).run();
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_the_pages_on_s3_create_a_user_that_is_confined_to_its_bucket() {
-    let check = "AWS_ACCESS_KEY_ID=billing AWS_SECRET_ACCESS_KEY=$(cat billing.secret)
-        aws s3 cp README.md s3://invoices/
-        aws s3 cp README.md s3://documents/ 2>&1 | grep AccessDenied";
-    Steps::default().page("s3").page("users").script(check).run();
+fn scenario_the_readme_and_the_pages_on_using_dulse_run_in_order_on_one_store() {
+    Steps::default().use_dulse().run();
 }
 
 #[test]
@@ -165,61 +235,12 @@ fn scenario_minios_command_serves_minios_data_with_dulse_before_it() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_single_server_runs_as_a_service() {
-    let check = "dulse put README.md; ls /var/lib/dulse/*.dat";
-    Steps::default().page("install").script(check).run();
-}
-
-#[test]
-#[ignore = "scenario"]
-fn scenario_a_cluster_with_tls_undoes_mistakes_is_restored_and_passes_the_checklist() {
-    let cluster = document("docs/guide/cluster.md");
-    let (configure, start) = cluster.split_once("\n## 4. Start the servers\n").unwrap();
-    let backup = document("docs/guide/backup.md");
-    let (back_up, rest) = backup.split_once("\n## Get data back\n").unwrap();
-    let (get_back, rest) = rest.split_once("\n## What a backup keeps\n").unwrap();
-    Steps::default()
-        .install_on("each server")
-        .text(configure)
-        .script(ADD_MASTER_KEY)
-        .text(start)
-        .script(STORE_MORE)
-        .text(back_up)
-        .script(MAKE_MISTAKES)
-        .script(NIGHTLY_RUN)
-        .text(get_back)
-        .script(READ_BACK)
-        .script(READ_MORE_BACK)
-        .script(NIGHTLY_RUN)
-        .text(rest)
-        .script("cmp rehearsal/2026/secret.md README.md")
-        .script(READ_BACK)
-        .page("monitoring")
-        .page("production")
-        .run();
+fn scenario_a_service_becomes_a_cluster_that_is_restored_and_passes_the_checklist() {
+    Steps::default().install_and_back_up().page("production").run();
 }
 
 #[test]
 #[ignore = "exhaustive"]
-fn exhaustive_a_fourth_server_joins_and_leaves() {
-    Steps::three_servers().install_on("10.0.0.4").page("capacity").script(READ_BACK).run();
-}
-
-#[test]
-#[ignore = "exhaustive"]
-fn exhaustive_a_cluster_is_restarted_renewed_and_repaired() {
-    let text = document("docs/guide/maintenance.md");
-    let (before_failure, after_failure) = text.split_once("\n## When a machine fails\n").unwrap();
-    let lose_machine = "# On 10.0.0.3
-        systemctl kill --signal KILL dulse
-        rm -r /etc/dulse /var/lib/dulse
-        userdel --force dulse";
-    Steps::three_servers()
-        .text(before_failure)
-        .script(lose_machine)
-        .script("until dulse status --json | grep SERVER_GONE; do sleep 0.5; done")
-        .install_on("10.0.0.3")
-        .text(after_failure)
-        .script(READ_BACK)
-        .run();
+fn exhaustive_the_readme_and_the_whole_guide_run_in_order() {
+    Steps::default().use_dulse().install_and_back_up().grow_and_repair().page("production").run();
 }

@@ -91,9 +91,15 @@ done
 create_machine outside
 
 for block in "$@"; do
-  # A reader gives this one a terminal of its own.
-  if [ "$block" = "dulse server" ]; then
-    block='dulse server >server.log 2>&1 & until grep -qsx ready server.log; do kill -0 $!; sleep 0.1; done'
+  # A reader gives a server a terminal of its own, unless one still runs there.
+  if [[ $block =~ ^(dulse|cargo\ run\ --)\ (server|volume)(\ --[^$'\n']*)?$ ]]; then
+    role=${BASH_REMATCH[2]}
+    block="[ -e $role.pid ] || {
+      rm -f $role.log
+      $block >$role.log 2>&1 &
+      echo \$! >$role.pid
+      until grep -qsx ready $role.log; do kill -0 \$!; sleep 0.1; done
+    }"
   fi
   for machine in $(machines_of "$block"); do
     run_block "$machine" "$block" 2>&1 || {
