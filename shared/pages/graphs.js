@@ -1,15 +1,15 @@
-// The graphs of the last hour or day. The time axis always covers that whole span, by the server's clock, and a
-// graph or line with nothing to show is left out.
+// The graphs of the last hour or day. The time axis runs from the first sample in that span to the server's
+// present time, and a graph or line with nothing to show is left out.
 
 import { highest, intervalsOf, last, mean, median, pointsOf } from './graph-points.js';
 
 const REFRESH_MS = 5000, LIMIT_MS = 10000;
 
-/// In seconds: the length, the distance of points, and the possible distances of labels.
-const SPANS = {
-  hour: { secs: 3600, step: 30, labels: [600, 900, 1800] },
-  day: { secs: 86400, step: 600, labels: [3 * 3600, 6 * 3600, 12 * 3600] },
-};
+/// In seconds: the length, and the distance of samples.
+const SPANS = { hour: { secs: 3600, sample: 5 }, day: { secs: 86400, sample: 60 } };
+/// In seconds: the possible distances of points and of labels. The shortest axis has two labels.
+const STEPS = [5, 10, 15, 30, 60, 120, 300, 600], LABELS = [60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200];
+const MIN_SECS = 120, MAX_POINTS = 144;
 const POWERS_OF_TWO = Array.from({ length: 70 }, (_, power) => 2 ** (power - 10));
 
 const count = value => value.toLocaleString('en', { maximumSignificantDigits: value < 10 ? 2 : 3 });
@@ -115,7 +115,7 @@ function optionsOf(graph) {
     font: '11px system-ui, sans-serif', stroke: () => color('faint'), ticks: { show: false },
     grid: { stroke: () => color('line'), width: 1 },
   };
-  const timeAxis = { ...axis, size: 22, space: 48, incrs: () => loaded.span.labels, values: (_, all) => all.map(clock) };
+  const timeAxis = { ...axis, size: 22, space: 48, incrs: LABELS, values: (_, all) => all.map(clock) };
   const valueAxis = { ...axis, size: 54, space: 22, values: (_, all) => all.map(graph.format) };
   if (graph.format === bytes) valueAxis.incrs = POWERS_OF_TWO;
   if (graph.isLogarithmic) Object.assign(valueAxis, { splits: decades, filter: (_, all) => all });
@@ -149,9 +149,7 @@ function draw(graph) {
 
 /// Says so if the samples begin within the span, or show no traffic.
 function describe() {
-  const { samples, span, now } = loaded;
-  const since = samples.history.at.find(time => time > now - span.secs) ?? now;
-  const isPartial = since > now - span.secs + span.step;
+  const { since, isPartial } = loaded;
   const isEmpty = graphs.every(({ figure }) => figure.hidden);
   document.getElementById('recorded').textContent = isPartial && !isEmpty ? `since ${clock(since)}` : '';
   const note = document.getElementById('no-traffic');
@@ -168,7 +166,12 @@ async function load(name) {
     samples[source] = await response.json();
     date = response.headers.get('Date');
   }
-  return { samples, span: SPANS[name], now: (Date.parse(date) || Date.now()) / 1000 };
+  const now = (Date.parse(date) || Date.now()) / 1000, whole = SPANS[name];
+  const since = samples.history.at.find(time => time > now - whole.secs) ?? now;
+  const recorded = Math.max(now - since, MIN_SECS);
+  const step = STEPS.find(step => step >= whole.sample && recorded / step <= MAX_POINTS);
+  const secs = Math.min(whole.secs, Math.ceil(recorded / step) * step + step);
+  return { samples, now, since, span: { secs, step }, isPartial: secs < whole.secs };
 }
 
 async function update() {

@@ -3,6 +3,8 @@
 #[cfg(target_os = "linux")]
 mod directories;
 #[cfg(target_os = "linux")]
+mod first_contact;
+#[cfg(target_os = "linux")]
 mod last_copy;
 #[cfg(target_os = "linux")]
 mod machine_rows;
@@ -21,6 +23,8 @@ mod servers;
 #[cfg(target_os = "linux")]
 mod stale_replicas;
 mod unknowns;
+#[cfg(target_os = "linux")]
+mod whole_machines;
 
 use std::time::Duration;
 
@@ -163,6 +167,14 @@ fn scenario_the_last_server_of_three_gives_one_account_and_says_what_it_does_not
     let noun = if volumes == 1 { "volume" } else { "volumes" };
     assert!(page.contains(&format!(">{volumes}</b> {noun} unavailable")), "{page}");
     assert!(page.contains("It is unknown how many failures"), "{page}");
+    let space = health["space"]["summary"].as_str().unwrap();
+    assert!(space.ends_with("Left for new data: unknown. Full: unknown."), "{space}");
+    assert!(!page.contains("left for new data"), "{page}");
+    for tab in ["fids", "s3", "volumes", "collections", "events", "servers"] {
+        let page = get(&format!("{}/ui/{tab}", addresses.url(0))).text();
+        assert!(page.contains(r#"id="outage""#) && page.contains("/ui/outage.js"), "{page}");
+    }
+    assert!(get(&format!("{}/ui/outage.js", addresses.url(0))).text().contains("/cluster/health"));
     let files = get(&format!("{}/ui/fids", addresses.url(0))).text();
     assert!(files.contains(&format!("{}/submit", addresses.url(0))), "{files}");
 }

@@ -65,7 +65,9 @@ fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
         missing.push(format!("{alive} of {} volume servers are connected", wanted.servers));
     }
     if wanted.healthy && !health.is_healthy() {
-        let sentences: Vec<&str> = health.findings.iter().map(|f| f.sentence.as_str()).collect();
+        let mut sentences: Vec<&str> = health.findings.iter().map(|f| &*f.sentence).collect();
+        // The findings of one machine share a sentence.
+        sentences.dedup();
         missing.push(format!("{}: {}", health.verdict.replace('_', " "), sentences.join("; ")));
     }
     missing.join("; ")

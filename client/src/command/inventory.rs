@@ -37,7 +37,7 @@ fn usage_row(server: &ServerUsage) -> [String; 5] {
 fn gateway_row(gateway: &Gateway) -> [String; 5] {
     [
         gateway.address.clone(),
-        if gateway.is_alive { "alive" } else { "gone" }.to_owned(),
+        if gateway.is_alive { "alive" } else { "unreachable" }.to_owned(),
         gateway.requests.to_string(),
         gateway.client_errors.to_string(),
         gateway.server_errors.to_string(),

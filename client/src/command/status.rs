@@ -1,7 +1,5 @@
 //! `dulse status`: whether the data is safe, the health findings, and tables of the servers.
 
-use std::fmt::Write;
-
 use dulse_client_core::{
     admin::cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
     deprecated::status_json,
@@ -71,18 +69,14 @@ fn render(status: &HealthReport) -> String {
     text.extend(s3.as_ref().filter(|_| !is_stale).map(s3_line));
     let meaning = meaning.iter().filter(|_| health.is_healthy() && safety.is_none());
     text.extend(meaning.map(|meaning| format!("{meaning}\n")));
-    text.extend(health.findings.iter().map(finding_line));
-    for notice in notices {
-        // Writing into a String cannot fail.
-        let _ = writeln!(text, "{}: {}", notice.code, notice.sentence);
-    }
+    text += &finding_lines(status);
     add_masters(&mut text, &health.masters, unreachable_masters);
     let servers = health.servers.iter().map(|server| {
         let [url, data_center, rack, state, mut volumes] = server_row(server);
         if server.volumes == 0 && server.state == "gone" && unreported_servers.contains(&url) {
             "unknown".clone_into(&mut volumes);
         }
-        [url, data_center, rack, state, volumes]
+        [url, data_center, rack, state.replacen("gone", "unreachable", 1), volumes]
     });
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
     add_table(&mut text, head, servers.collect());
@@ -93,6 +87,32 @@ fn render(status: &HealthReport) -> String {
         add_table(&mut text, [head, "STATE", "AGE"], rows.collect());
     }
     text
+}
+
+/// The findings and notices, and after them the work in progress. The findings of one machine share a sentence,
+/// which is printed once.
+fn finding_lines(status: &HealthReport) -> String {
+    let findings = status.health.findings.iter().map(|it| (&*it.code, &*it.sentence));
+    let all = findings.chain(status.notices.iter().map(|it| (&*it.code, &*it.sentence)));
+    let mut distinct: Vec<(Vec<&str>, &str)> = Vec::new();
+    for (code, sentence) in all {
+        match distinct.iter_mut().find(|(_, known)| *known == sentence) {
+            Some((codes, _)) if codes.contains(&code) => {}
+            Some((codes, _)) => codes.push(code),
+            None => distinct.push((vec![code], sentence)),
+        }
+    }
+    let mut for_operator = String::new();
+    let mut in_progress = String::new();
+    for (codes, sentence) in distinct {
+        let line = format!("{}: {sentence}\n", codes.join(", "));
+        if status.is_in_progress(sentence) {
+            in_progress += &format!("in progress, {line}");
+        } else {
+            for_operator += &line;
+        }
+    }
+    for_operator + &in_progress
 }
 
 fn destination_row(destination: &DestinationStatus) -> [String; 3] {
@@ -186,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_are_printed_before_the_tables() {
+    fn a_lost_machine_is_printed_once_and_before_work_in_progress_and_the_tables() {
         let master = |address: &str, role, heard_ms| MasterReport {
             address: address.to_owned(),
             node: "7".to_owned(),
@@ -195,14 +215,22 @@ mod tests {
             entries_behind: Some(0),
             heard_ms: Some(heard_ms),
         };
-        let finding = Finding {
+        let finding = |code: &str, sentence: &str| Finding {
             verdict: "at_risk".to_owned(),
-            code: "SERVER_GONE".to_owned(),
-            sentence: "volume server b:8080 is not heard: start it again".to_owned(),
+            code: code.to_owned(),
+            sentence: sentence.to_owned(),
         };
+        let lost = "machine b is unreachable: start it again";
+        let findings = vec![
+            finding("VOLUME_MOVING", "volume 1 is moved"),
+            finding("MASTER_GONE", lost),
+            finding("SERVER_GONE", lost),
+            finding("SERVER_GONE", lost),
+        ];
+        let sent = serde_json::json!([{"sentence": "volume 1 is moved", "in_progress": true}]);
         let health = ClusterHealth {
             verdict: "at_risk".to_owned(),
-            findings: vec![finding],
+            findings,
             cluster: None,
             leader: "a:9333".to_owned(),
             is_leader: true,
@@ -216,7 +244,7 @@ mod tests {
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
         let text = render(&HealthReport {
-            verbatim: Default::default(),
+            verbatim: [("findings".to_owned(), sent)].into_iter().collect(),
             event_targets: Vec::new(),
             health,
             feature_level: FeatureLevel(2),
@@ -240,7 +268,8 @@ mod tests {
                 "leader    a:9333, in term 3",
                 "volumes   2 server gone, 5 writable",
                 "features  level 2",
-                "SERVER_GONE: volume server b:8080 is not heard: start it again",
+                "MASTER_GONE, SERVER_GONE: machine b is unreachable: start it again",
+                "in progress, VOLUME_MOVING: volume 1 is moved",
                 "",
                 "MASTER  ROLE         ENTRIES BEHIND  LAST SEEN  NODE",
                 "a:9333  leader       0               -          7",

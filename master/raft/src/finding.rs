@@ -12,6 +12,16 @@ use serde::{Deserialize, Serialize};
 /// Volume ids in one message, and commands in one finding. The status page lists all.
 const MAX_NAMED: usize = 10;
 
+/// The codes whose only advice is to wait.
+const ALWAYS_IN_PROGRESS: [FindingCode; 6] = [
+    FindingCode::Draining,
+    FindingCode::MasterBehind,
+    FindingCode::MasterJoining,
+    FindingCode::MasterLagging,
+    FindingCode::VolumeBehind,
+    FindingCode::VolumeMoving,
+];
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -66,7 +76,7 @@ pub struct Finding {
     pub verdict: Verdict,
     /// That of a [`FindingCode`], or one that a server of a later version has reported.
     pub code: Cow<'static, str>,
-    /// The cause, and the remedy for this case.
+    /// What has happened and what is at stake, then a colon and the next step.
     pub sentence: String,
     /// The remedy in general.
     #[serde(default)]
@@ -77,6 +87,9 @@ pub struct Finding {
     /// The machine on which they must run, while its server is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// It ends by itself, so operators are shown work in progress.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_progress: bool,
 }
 
 impl Finding {
@@ -90,6 +103,7 @@ impl Finding {
             remedy: code.remedy().into(),
             commands: commands.map(str::to_owned).collect(),
             host: None,
+            in_progress: ALWAYS_IN_PROGRESS.contains(&code),
         }
     }
 
@@ -104,6 +118,7 @@ impl Finding {
                 remedy: "Do what the message says".into(),
                 commands: Vec::new(),
                 host: None,
+                in_progress: false,
             },
         }
     }
@@ -116,6 +131,11 @@ impl Finding {
     /// Replaces the commands. Their arguments must have passed [`shell_word`].
     pub fn with_commands(self, commands: impl IntoIterator<Item = String>) -> Self {
         Self { commands: commands.into_iter().take(MAX_NAMED).collect(), ..self }
+    }
+
+    /// Marks a case that needs no operator.
+    pub fn in_progress(self) -> Self {
+        Self { in_progress: true, ..self }
     }
 
     pub fn on_host(self, host: &str) -> Self {

@@ -1,4 +1,5 @@
 """Runs three servers under light traffic, then opens every page in Chromium: light, dark and at a phone's width.
+At the end it stops one server and then another, and opens the pages again.
 
     scripts/check page-tour [--minutes 60] [--pictures DIR] [--dir DIR] [--look light|dark|phone]...
 
@@ -6,8 +7,8 @@ It prints the cluster's addresses and S3 key, so that you can look around meanwh
 to 127.0.0.13, get 2 to 9 requests per second, and are backed up at the start. With --dir their data and graphs are
 kept, and a later run continues them, for example with another build.
 
-Exit 1 if a request fails, a page is too wide or logs an error, the cluster page is too long, or a graph is empty,
-repeats a label or covers less than its span.
+Exit 1 if a request fails, a page is too wide, clips a table, logs an error or hides an outage, the cluster page is too
+long, or a graph is empty, repeats a label or does not fit its samples.
 
 Needs chromium and chromedriver.
 """
@@ -80,6 +81,12 @@ def check(minutes: float, looks: list[str], pictures: Path | None) -> None:
                 tour.cluster(master)
                 tour.others(master, *traffic.files[-1])
                 tour.console(master)
+            servers[2].stop()
+            for look in looks:
+                Tour(browser, look, pictures).machine_down(master)
+            servers[1].stop()
+            for look in looks:
+                Tour(browser, look, pictures).outage(master)
         require(not traffic.failures, f"every request succeeds: {traffic.failures[:5]}")
 
 

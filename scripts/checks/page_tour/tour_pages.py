@@ -1,11 +1,12 @@
 """Opens every page of a cluster in each look, and checks its layout and graphs."""
 
+import time
 from pathlib import Path
 
 from browser import Browser
 from process import ScriptError
 from s3_server import ACCESS_KEY, SECRET_KEY
-from servers import say
+from servers import get_json, say
 
 LOOKS = {"light": (1280, 900, False), "dark": (1280, 900, True), "phone": (375, 740, False)}
 MAX_PHONE_SCREENS = 3.5
@@ -31,17 +32,19 @@ def check_without_traffic(browser: Browser, master: str) -> None:
     require(browser.run(f"return {GRAPHS}.length") == 0, "no graph is empty")
 
 
-def check_axes(browser: Browser) -> None:
+def check_axes(browser: Browser, master: str) -> None:
     browser.run(RECORD_LABELS)
-    for span, minutes in (("day", DAY_MINUTES), ("hour", 60)):
+    for span in ("day", "hour"):
         button = f"document.querySelector('[data-span={span}]')"
         browser.run(f"{button}.click()")
         browser.wait(f"the graphs of the last {span}", f"return {button}.ariaPressed === 'true'")
+        samples = get_json(master, f"/ui/history.json?span={span}")["at"]
+        minutes = (time.time() - samples[0]) / 60 if samples else 0
         for labels in browser.run(LABELS):
             require(len(set(labels)) == len(labels), f"no label is repeated: {labels}")
             times = [int(label[:2]) * 60 + int(label[3:]) for label in labels if ":" in label]
             covered = (times[-1] - times[0]) % DAY_MINUTES
-            require(minutes / 2 <= covered <= minutes, f"the axis covers the last {span}: {labels}")
+            require(minutes / 4 <= covered <= minutes + 3, f"the axis fits {minutes:.0f} minutes: {labels}")
 
 
 class Tour:
@@ -54,6 +57,8 @@ class Tour:
             self.browser.screenshot(self.pictures / f"{name}-{self.look}.png", is_whole)
         fits = self.browser.run("return document.documentElement.scrollWidth <= innerWidth")
         require(fits, f"{name} fits the window in {self.look}")
+        is_clipped = "return [...document.querySelectorAll('.scroll')].some(it => it.scrollWidth > it.clientWidth)"
+        require(not self.browser.run(is_clipped), f"{name} shows its whole tables in {self.look}")
         # The console asks when its key expires, and IAM does not know the root key.
         errors = [error for error in self.browser.hear()[0] if "Action=ListAccessKeys" not in error]
         require(not errors, f"{name} has no script errors: {errors}")
@@ -67,9 +72,25 @@ class Tour:
         height = self.browser.run("return document.documentElement.scrollHeight")
         say(f"{self.look}: the cluster page is {height} pixels long")
         require(height <= MAX_PHONE_SCREENS * LOOKS["phone"][1], "the cluster page is short")
-        check_axes(self.browser)
+        check_axes(self.browser, master)
         self.browser.run("document.querySelector('[data-action=drain]').click()")
         self.examine("drain", is_whole=False)
+
+    def machine_down(self, master: str) -> None:
+        self.browser.open(f"http://{master}/ui")
+        is_named = "return document.querySelector('#findings').innerText.includes('machine ')"
+        self.browser.wait("the lost machine", is_named)
+        self.examine("machine-down")
+        self.browser.open(f"http://{master}/ui/servers")
+        self.examine("machine-down-servers")
+
+    def outage(self, master: str) -> None:
+        for path in ("fids", "s3", "volumes", "collections", "events", "servers"):
+            self.browser.open(f"http://{master}/ui/{path}")
+            self.browser.wait(f"the outage on {path}", "return !document.querySelector('#outage').hidden")
+        self.examine("outage-servers")
+        self.browser.open(f"http://{master}/ui")
+        self.examine("outage")
 
     def others(self, master: str, volume_server: str, fid: str) -> None:
         paths = {name: name for name in ("servers", "volumes", "collections", "events")}

@@ -88,7 +88,7 @@ finding_codes! {
     MasterRemoved = "MASTER_REMOVED", Unavailable,
         "Stop it. To add it again, move its master directory aside, start it, and see the status";
     MasterGone = "MASTER_GONE", AtRisk,
-        "Start it, or replace it";
+        "Start it. If its machine is lost, replace that";
     MastersMissing = "MASTERS_MISSING", AtRisk,
         "Meet the condition that the message names";
     MasterDiskFull = "MASTER_DISK_FULL", AtRisk,
@@ -145,9 +145,9 @@ finding_codes! {
     DiskFailed = "DISK_FAILED", AtRisk,
         "Mount the disk again, or replace it";
     DiskStalled = "DISK_STALLED", AtRisk,
-        "See the kernel log";
+        "Wait. If it persists, reduce the load on the disk, or see the kernel log";
     SlowSyncs = "SLOW_SYNCS", AtRisk,
-        "Reduce the load, or replace the disk";
+        "Reduce the load on the disk";
     FewInodes = "FEW_INODES", AtRisk,
         "Delete other programs' files on that file system";
     ClocksApart = "CLOCKS_APART", AtRisk,

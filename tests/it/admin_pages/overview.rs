@@ -45,7 +45,7 @@ fn tolerance_is_one_sentence_that_follows_a_failure() {
         &master,
         &["One more failure can lose data.", ">1 of 2 volume servers<", "under-replicated"],
     );
-    let list = fetch(&master, "/ui/servers?q=gone").text();
+    let list = fetch(&master, "/ui/servers?q=unreachable").text();
     assert!(list.contains(&format!(">{dead}<")) && list.contains("1 volume server<"), "{list}");
 }
 
@@ -77,4 +77,16 @@ fn a_full_cluster_says_that_its_data_is_readable() {
 fn the_space_left_respects_the_limit_on_volumes() {
     let server = Server::builder().flag("--max-volumes=3").flag("--volume-size-limit=2MB").start();
     await_page(&server, &["<b>6 MB</b> left for new data", "<code>--max-volumes"]);
+}
+
+#[test]
+fn the_bar_of_all_disks_agrees_with_that_of_the_only_disk() {
+    let server = Server::builder().start();
+    let page = await_page(&server, &[r#"<rect class="part-free""#]);
+    let number_after = |text: &str| -> u64 {
+        page.split_once(text).unwrap().1.split('"').next().unwrap().parse().unwrap()
+    };
+    let used_percent = number_after(r#"aria-label="Disk usage" max="100" value=""#);
+    let used_permille = number_after(r#"<rect class="part-free" x=""#);
+    assert!(used_permille.abs_diff(used_percent * 10) <= 20, "{page}");
 }

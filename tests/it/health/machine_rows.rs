@@ -14,7 +14,7 @@ fn rows(master: &Server) -> Vec<String> {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_three_machines_have_three_rows_and_a_dead_one_comes_first() {
+fn scenario_three_machines_have_three_rows_and_a_dead_one_comes_first_with_one_state() {
     let machines = Machines::new();
     let mut servers = machines.cluster();
     let all = eventually("a gateway and a volume server in each row", LIMIT, || {
@@ -28,11 +28,14 @@ fn scenario_three_machines_have_three_rows_and_a_dead_one_comes_first() {
         }
     }
 
+    machines.upload(0, 10);
     servers[2].kill9();
     let dead = format!(r#""dot-bad">{}<"#, host(2));
     eventually("the dead machine in the first row", LIMIT, || {
         let first = rows(&servers[0]).remove(0);
-        let is_shown = [&dead, "unreachable", "gone", "Forget"].iter().all(|it| first.contains(it));
+        let is_shown = [&dead, ">0 volumes<", "Forget"].iter().all(|it| first.contains(it))
+            && first.matches("unreachable").count() == 1
+            && !first.contains("gone");
         (is_shown && page(&servers[0]).contains(">2 of 3 are up<")).then_some(())
     });
 }

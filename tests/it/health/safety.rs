@@ -112,7 +112,7 @@ fn scenario_after_one_loss_of_three_the_data_would_survive_another_but_the_servi
         assert_eq!(safety["service"]["level"], "warning");
         let page = page(server);
         assert_both_show(&safety, &page, &machines.succeed(&["status"]));
-        assert_eq!(page.matches(r#""role"><b class="bad">unreachable"#).count(), 1, "{page}");
+        assert_eq!(page.matches(r#"<b class="bad">unreachable"#).count(), 1, "{page}");
     }
     // One of the two is a follower.
     for master in [0, 1].map(|n| format!("--master={}", machines.master(n))) {

@@ -29,7 +29,7 @@ fn a_server_that_a_restarted_master_never_saw_keeps_its_volume_count() {
     assert_eq!(health(&master)["servers"][0]["volumes"], 3);
     let status = administer(&master, "status");
     let cells = row(&status, server.volume_url().trim_start_matches("http://")).unwrap();
-    assert_eq!(cells[3..], ["gone", "3"]);
+    assert_eq!(cells[3..], ["unreachable", "3"]);
     let page = page(&master);
     for part in ["last contact unknown", ">3 volumes</a><", "disk usage unknown"] {
         assert!(page.contains(part) && !page.contains("last seen"), "{part}: {page}");

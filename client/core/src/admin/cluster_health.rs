@@ -85,6 +85,14 @@ pub struct HealthReport {
     pub verbatim: Map<String, Value>,
 }
 
+impl HealthReport {
+    /// Whether the finding or notice with this sentence ends without an operator.
+    pub fn is_in_progress(&self, sentence: &str) -> bool {
+        let mut all = self.verbatim.values().filter_map(Value::as_array).flatten();
+        all.any(|finding| finding["sentence"] == sentence && finding["in_progress"] == true)
+    }
+}
+
 /// The further losses that the cluster survives, and how many there are of each.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tolerance {

@@ -32,17 +32,23 @@ impl Machine<'_> {
         let masters = self.masters.iter().map(|master| master.is_up);
         let servers = self.servers.iter().map(|server| server.is_up());
         let gateways = self.gateways.iter().map(|gateway| gateway.is_alive);
-        let are_up: Vec<bool> = masters.chain(servers).chain(gateways).collect();
+        let mut are_up: Vec<bool> = masters.chain(servers).collect();
+        // A gateway's silence is noticed last, so it decides only for a machine without other roles.
+        if are_up.is_empty() {
+            are_up.extend(gateways.clone());
+        }
         if !are_up.contains(&true) {
             Condition::Down
-        } else if are_up.contains(&false) || self.servers.iter().any(|it| it.trouble().is_some()) {
+        } else if are_up.into_iter().chain(gateways).any(|is_up| !is_up)
+            || self.servers.iter().any(|it| it.trouble().is_some())
+        {
             Condition::Impaired
         } else {
             Condition::Working
         }
     }
 
-    /// Whether anything on it responds.
+    /// Whether a master or a volume server on it responds.
     pub(super) fn is_up(&self) -> bool {
         self.condition() != Condition::Down
     }

@@ -52,7 +52,7 @@ impl ServerRow {
     pub(super) fn trouble(&self) -> Option<&'static str> {
         let ServerView { state, dirs, plan, .. } = &self.server;
         if *state != "alive" {
-            Some(*state)
+            Some(self.server.state_words())
         } else if dirs.iter().any(|dir| dir.trouble.is_some()) {
             Some("disk failed")
         } else if dirs.iter().any(|dir| dir.is_low) {

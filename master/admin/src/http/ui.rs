@@ -1,7 +1,7 @@
 //! The pages of the cluster, its volumes and its events, and the S3 console. All but the last are
 //! rendered on the server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::{
@@ -52,6 +52,29 @@ struct ClusterPage<'a> {
     is_s3_only: bool,
 }
 
+struct FindingLine<'a> {
+    label: &'static str,
+    css_class: &'static str,
+    sentence: &'a str,
+    codes: BTreeSet<&'a str>,
+}
+
+impl<'a> FindingLine<'a> {
+    /// `findings` have the same sentence.
+    fn of(findings: &[&'a Finding]) -> Self {
+        let first = findings[0];
+        let (label, css_class) = if first.in_progress {
+            ("in progress", "working")
+        } else if first.verdict.is_healthy() {
+            ("notice", "faint")
+        } else {
+            (first.verdict.words(), first.verdict.shade())
+        };
+        let codes = findings.iter().map(|finding| &*finding.code).collect();
+        Self { label, css_class, sentence: &first.sentence, codes }
+    }
+}
+
 #[derive(Template)]
 #[template(path = "volumes.html")]
 struct VolumesPage {
@@ -82,6 +105,10 @@ pub(super) const FILES_POLICY: HeaderValue = HeaderValue::from_static(
      object-src 'none'; base-uri 'none'; frame-ancestors 'none'",
 );
 
+/// The assets that only a master's pages load.
+const OWN_ASSETS: &[(&str, &str, &str)] =
+    &[("/ui/outage.js", "text/javascript; charset=utf-8", include_str!("../../assets/outage.js"))];
+
 const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
     Column::text("Id", |a, b| a.id.cmp(&b.id)),
     Column::text("Collection", |a, b| a.collection.cmp(&b.collection)),
@@ -110,9 +137,12 @@ impl ClusterPage<'_> {
         }
     }
 
-    /// The most severe first, and notices last.
-    fn findings(&self) -> Vec<&Finding> {
-        self.view.health.findings.iter().chain(&self.view.information.notices).collect()
+    /// The most severe first, then notices, then work in progress. The findings of one machine share a line.
+    fn findings(&self) -> Vec<FindingLine<'_>> {
+        let mut all: Vec<&Finding> =
+            self.view.health.findings.iter().chain(&self.view.information.notices).collect();
+        all.sort_by_key(|finding| finding.in_progress);
+        all.chunk_by(|one, next| one.sentence == next.sentence).map(FindingLine::of).collect()
     }
 
     fn spans(&self, message: &str) -> Vec<Span> {
@@ -200,6 +230,7 @@ pub(super) async fn files(State(state): State<HttpState>) -> Reply {
 pub(super) async fn assets(uri: Uri) -> Reply {
     let path = uri.path();
     asset(path)
+        .or_else(|| asset_among(OWN_ASSETS, path))
         .or_else(|| asset_among(dulse_s3_console::ASSETS, path))
         .ok_or_else(|| no_route(path))
 }

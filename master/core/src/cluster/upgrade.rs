@@ -78,8 +78,8 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let (level, highest) = (state.feature_level, FeatureLevel::HIGHEST);
     (state.cluster.is_some() && level < highest).then(|| {
         let sentence = format!(
-            "the cluster is at feature level {level} of {highest}: once all servers and gateways run \
-             this version, run `dulse cluster finalize-upgrade`"
+            "the cluster is at feature level {level} of {highest}, so this version's new features \
+             are off: once all servers and gateways run this version, run `dulse cluster finalize-upgrade`"
         );
         Finding::new(FindingCode::UpgradeNotFinalized, sentence)
     })

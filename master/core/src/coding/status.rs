@@ -181,7 +181,7 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
              of its start; see `dulse volume shards`",
             names(&unreported)
         );
-        findings.push(Finding::new(FindingCode::VolumeDegraded, sentence));
+        findings.push(Finding::new(FindingCode::VolumeDegraded, sentence).in_progress());
     }
     findings
 }
@@ -215,8 +215,11 @@ pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Finding> 
         let quote =
             |failure: &CodingFailure| format!("volume {}: {}", failure.volume, failure.error);
         let quoted: Vec<String> = status.failures.iter().take(MAX_QUOTED).map(quote).collect();
-        let sentence =
-            format!("erasure coding work has failed or cannot begin ({})", quoted.join("; "));
+        let sentence = format!(
+            "erasure coding work has failed or cannot begin ({}), so the volumes keep their present form: \
+             remove that cause, and the work is retried",
+            quoted.join("; ")
+        );
         notices.push(Finding::new(FindingCode::ErasureCodingFailed, sentence));
     }
     notices

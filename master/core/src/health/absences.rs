@@ -11,7 +11,7 @@ use dulse_shared::{
 use crate::{
     control::replication::is_being_created,
     placement::{has_left, is_forgotten},
-    topology::Topology,
+    topology::{Topology, VolumeServer},
 };
 
 /// The servers whose replica or shard of a volume cannot be read.
@@ -43,19 +43,24 @@ pub fn absent_servers(
     absent
 }
 
-/// For each server that has not reported to this master, the number of volumes with a replica or shard on it.
-pub(crate) fn volumes_of_unreported(
+/// For each server that is down, the number of volumes whose replica or shard on it has not been replaced.
+pub(crate) fn volumes_of_absent(
     state: &ClusterState,
     topology: &Topology,
 ) -> HashMap<ServerId, usize> {
-    let unreported = topology.servers().filter(|server| !topology.has_reported(server.id));
-    let mut counts: HashMap<ServerId, usize> = unreported.map(|server| (server.id, 0)).collect();
+    let absent: Vec<&VolumeServer> = topology.servers().filter(|it| !it.is_alive).collect();
+    let mut counts: HashMap<ServerId, usize> = absent.iter().map(|it| (it.id, 0)).collect();
     if counts.is_empty() {
         return counts;
     }
     for config in state.configs() {
-        let holders = config.holders().map(|holder| holder.server).chain(shard_holders(config));
-        for server in holders.collect::<BTreeSet<_>>() {
+        let holders = config.holders().map(|holder| holder.server);
+        let mut holders: BTreeSet<ServerId> = holders.chain(shard_holders(config)).collect();
+        if config.members.len() < config.log_copies() {
+            let former = absent.iter().filter(|server| server.volumes.contains_key(&config.id));
+            holders.extend(former.map(|server| server.id));
+        }
+        for server in holders {
             counts.entry(server).and_modify(|count| *count += 1);
         }
     }

@@ -10,8 +10,8 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, copies, disks, event_targets, machines, masters, mirrors, processes, progress,
-    racks, replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
+    Health, Report, copies, disks, event_targets, machines, masters, mirrors, outages, processes,
+    progress, racks, replicas, report::Redundancy, restart, s3_status, safety::Protection, servers,
     tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
@@ -82,9 +82,17 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let mut report = Report::default();
     let with_full_disks = cluster.log.masters_with_full_disks();
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
+    let mut gone_masters = masters::unreachable(&masters, vantage);
+    // A full disk has its own finding, and a restart would not help.
+    gone_masters.retain(|address| !with_full_disks.contains(address));
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
+        outages::examine(&mut report, cluster_view, &masters, &gone_masters, has_leader);
         servers::examine(&mut report, cluster_view, &layouts);
+        // A master that does not lead may have missed the changes that the servers report, as after a pause.
+        if masters.len() > 1 && !matches!(vantage, Vantage::Leader { .. }) {
+            report.findings.retain(|finding| !finding.is(FindingCode::Contradiction));
+        }
         let coding = &erasure_coding;
         for copy in topology.copies.iter() {
             report.add(copies::finding(cluster_view, marks, coding, copy, &masters));

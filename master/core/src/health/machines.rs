@@ -34,7 +34,7 @@ pub(super) fn examine(
         }
     }
     let automatic = "one is moved automatically, a volume at a time, while all servers are up";
-    report.extend(finding(moving, automatic));
+    report.extend(finding(moving, automatic).map(Finding::in_progress));
     let no_space =
         "no other machine has capacity, so start its servers, delete files, or add a volume server";
     report.extend(finding(blocked, no_space));
@@ -57,7 +57,10 @@ pub(super) fn examine(
 
 fn finding(ids: Vec<VolumeId>, remedy: &str) -> Option<Finding> {
     (!ids.is_empty()).then(|| {
-        let sentence = format!("replicas of {} share a machine: {remedy}", named(ids));
+        let sentence = format!(
+            "replicas of {} share a machine, and would be lost with it: {remedy}",
+            named(ids)
+        );
         Finding::new(FindingCode::ReplicasShareMachine, sentence)
     })
 }

@@ -1,5 +1,6 @@
-//! Findings about the masters, and how many more of them can fail.
+//! Findings about the masters that run, and how many more of them can fail.
 
+use dulse_master_raft::finding::{Finding, Verdict};
 use dulse_protocol::status::is_silent;
 use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
@@ -21,12 +22,17 @@ pub(super) fn examine(
                         changes to volumes, whether uploads would fit, or how many more failures the data survives";
         report.find(FindingCode::StatusIncomplete, sentence);
     }
-    // A full disk has its own finding, and a restart would not help.
-    let is_full = |master: &MasterReport| with_full_disks.contains(&master.address);
-    for master in masters.iter().filter(|master| !master.is_this_one && !is_full(master)) {
-        examine_one(report, master, is_reachable(master, vantage), vantage);
-    }
+    let is_running = |master: &&MasterReport| {
+        !with_full_disks.contains(&master.address) && is_reachable(master, vantage) != Some(false)
+    };
+    let others = masters.iter().filter(|master| !master.is_this_one);
+    report.extend(others.filter(is_running).filter_map(catching_up));
     let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);
+    if masters.len() == 2 && voters().count() == 2 {
+        let sentence = "the cluster has two masters, so losing either stops uploads: start a third one \
+                        empty, and run `dulse cluster masters add HOST:PORT`";
+        report.add(Finding::new(FindingCode::MastersMissing, sentence).at_most(Verdict::Healthy));
+    }
     let reachable = voters().filter(|master| is_reachable(master, vantage) == Some(true)).count();
     match vantage {
         Vantage::Leaderless { .. } => 0,
@@ -52,32 +58,17 @@ fn is_reachable(master: &MasterReport, vantage: &Vantage<'_>) -> Option<bool> {
     }
 }
 
-fn examine_one(
-    report: &mut Report,
-    master: &MasterReport,
-    is_reachable: Option<bool>,
-    vantage: &Vantage<'_>,
-) {
+fn catching_up(master: &MasterReport) -> Option<Finding> {
     let MasterReport { address, entries_behind, .. } = master;
-    if is_reachable == Some(false) {
-        let remedy = match vantage {
-            // The masters cannot be changed without a quorum.
-            Vantage::Leaderless { .. } => "restart it".to_owned(),
-            _ => format!(
-                "restart it, or replace it with `dulse cluster masters add` followed by `remove {address}`; do \
-                 not stop another master until then"
-            ),
-        };
-        report.find(FindingCode::MasterGone, format!("master {address} is unreachable: {remedy}"));
-    } else if master.role == MasterRole::Learner {
+    if master.role == MasterRole::Learner {
         let sentence =
             format!("master {address} is joining and cannot vote yet: do not stop another master");
-        report.find(FindingCode::MasterJoining, sentence);
-    } else if let Some(behind) = entries_behind.filter(|behind| *behind > MAX_BEHIND) {
-        let sentence = format!(
-            "master {address} is {behind} log entries behind the leader: do not stop another master until it \
-             catches up"
-        );
-        report.find(FindingCode::MasterBehind, sentence);
+        return Some(Finding::new(FindingCode::MasterJoining, sentence));
     }
+    let behind = entries_behind.filter(|behind| *behind > MAX_BEHIND)?;
+    let sentence = format!(
+        "master {address} is {behind} log entries behind the leader: do not stop another master until it \
+         catches up"
+    );
+    Some(Finding::new(FindingCode::MasterBehind, sentence))
 }

@@ -158,7 +158,7 @@ pub(super) fn notices(destination: &DestinationStatus) -> impl Iterator<Item = F
         Finding::new(FindingCode::MirrorLate, sentence)
     });
     let failing = error.as_ref().map(|error| {
-        let sentence = format!("the last {round} of the {noun} {name} failed: {error}");
+        let sentence = format!("the last {round} of the {noun} {name} failed: {error}; it falls behind until you remove that cause");
         Finding::new(FindingCode::MirrorFailing, sentence)
     });
     late.into_iter().chain(failing)

@@ -4,8 +4,8 @@
 //! for. Each check calls the function that serves the request or plans the work, and each finding
 //! names a cause and a remedy.
 //!
-//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`, `tolerance`,
-//!   `processes`, `replicas`, `racks`, `backups`: the checks.
+//! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`,
+//!   `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
 //! - `safety`: the result in a few sentences.
@@ -25,6 +25,7 @@ pub(crate) mod forecast;
 mod machines;
 mod masters;
 pub mod mirrors;
+mod outages;
 pub(crate) mod processes;
 mod progress;
 mod racks;

@@ -60,7 +60,10 @@ pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64)
     for (secs, servers) in by_expiry.range(..now_secs + WARNING_SECS) {
         let subject = format!("the TLS certificate of {}", listed(servers, MAX_NAMED, ", "));
         if let Some(left_secs) = secs.checked_sub(now_secs) {
-            let sentence = format!("{subject} expires in {}: {remedy}", in_words(left_secs));
+            let sentence = format!(
+                "{subject} expires in {}, after which clients cannot connect: {remedy}",
+                in_words(left_secs)
+            );
             report.find(FindingCode::CertificateExpiring, sentence);
         } else {
             let sentence = format!("{subject} has expired, so clients cannot connect: {remedy}");

@@ -41,8 +41,9 @@ pub(super) fn examine(
         narrowed.map(|(id, code)| (*id, code.to_string())).unzip();
     if !ids.is_empty() {
         let sentence = format!(
-            "too few failure domains have space for the erasure code of {} ({}); it is restored automatically \
-             when they do, unless `dulse volume encode` or `decode` accepts the present form",
+            "too few failure domains have space for the erasure code of {} ({}), so a narrower one or \
+             replicas are used: add servers or free space, and the code is restored automatically. `dulse \
+             volume encode` or `decode` accepts the present form",
             named(ids),
             Vec::from_iter(codes).join(", "),
         );
@@ -69,19 +70,21 @@ fn examine_replication(
     });
     let pending = pending_raises(cluster_view, desired, default);
     if !pending.is_empty() {
-        let next = dissent.clone().or_else(|| next_raise(cluster_view, &pending, placement).err()).unwrap_or_else(|| {
-            match is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot()) {
-                true => "they are copied automatically, one at a time, while all masters are up",
-                false => "they are copied once every stopped or unreachable server is restarted or forgotten",
-            }
-            .to_owned()
-        });
-        let ids = pending.iter().map(|config| config.id).collect();
+        let is_all_up = is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot());
+        let awaited =
+            "they are copied once every stopped or unreachable server is restarted or forgotten";
+        let obstacle = dissent
+            .clone()
+            .or_else(|| next_raise(cluster_view, &pending, placement).err())
+            .or_else(|| (!is_all_up).then(|| awaited.to_owned()));
+        let automatic = "they are copied automatically, one at a time, while all masters are up";
         let sentence = format!(
-            "the default replication rose to {placement}, and is pending for {}; {next}",
-            named(ids)
+            "the default replication rose to {placement}, and is pending for {}; {}",
+            named(pending.iter().map(|config| config.id).collect()),
+            obstacle.as_deref().unwrap_or(automatic)
         );
-        report.find(FindingCode::ReplicationPending, sentence);
+        let finding = Finding::new(FindingCode::ReplicationPending, sentence);
+        report.add(Finding { in_progress: obstacle.is_none(), ..finding });
     }
     if let Some(sentence) = dissent {
         report.find(FindingCode::DefaultsDiffer, sentence);
@@ -146,7 +149,7 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterV
             report.find(
                 FindingCode::Draining,
                 format!(
-                    "{url} is being drained, and still holds data of {}",
+                    "{url} is being drained, and still holds data of {}: keep it running",
                     counted(held.len(), "volume")
                 ),
             );

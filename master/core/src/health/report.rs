@@ -42,7 +42,7 @@ impl Health {
     }
 
     pub(super) fn of(mut findings: Vec<Finding>, redundancy: Redundancy) -> Self {
-        findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
+        findings.sort_by_key(|finding| (std::cmp::Reverse(finding.verdict), finding.in_progress));
         let verdict = findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);
         let summary = match verdict {
             Verdict::Healthy if redundancy == Redundancy::None => {
@@ -53,6 +53,9 @@ impl Health {
             }
             Verdict::Healthy => {
                 "Uploads, reads and deletes work, and every volume has all its replicas."
+            }
+            Verdict::AtRisk if findings.iter().all(|finding| finding.in_progress) => {
+                "All data is readable, and the work in progress needs no operator."
             }
             Verdict::AtRisk => "All data is readable, but the findings below need attention.",
             Verdict::Unavailable => "Some data cannot currently be read or written.",

@@ -51,7 +51,10 @@ pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
 pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     let row = cluster.log.catalog_row(S3Status::KEY)?;
     let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
-        let message = format!("the status that an S3 gateway published is invalid: {error}");
+        let message = format!(
+            "the status that an S3 gateway published is invalid ({error}), so the state of S3 is unknown: \
+             run the same version on all servers"
+        );
         S3Status {
             findings: vec![(FindingCode::S3StatusInvalid.as_str().to_owned(), message)],
             ..S3Status::default()

@@ -73,6 +73,9 @@ impl Assessment {
                 _ => (Level::Warning, "one copy, backup unknown"),
             },
             Verdict::Healthy => (Level::Good, verdict.words()),
+            Verdict::AtRisk if self.health.findings.iter().all(|it| it.in_progress) => {
+                (Level::Info, "work in progress")
+            }
             Verdict::AtRisk => (Level::Warning, verdict.words()),
             Verdict::Unavailable => (Level::Critical, verdict.words()),
         };
@@ -160,7 +163,7 @@ fn present_outage(health: &Health) -> Option<Statement> {
     } else if health.verdict == Verdict::Unavailable {
         (Level::Critical, &*health.summary)
     } else if health.count(FindingCode::DiskStalled) > 0 {
-        (Level::Warning, "A disk hangs, so requests that need it fail or wait.")
+        (Level::Warning, "A disk is slow or hangs, so requests that need it wait.")
     } else {
         return None;
     };

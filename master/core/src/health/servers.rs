@@ -30,14 +30,10 @@ const MAX_CONTRADICTIONS: usize = 3;
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
     let ClusterView { state, topology } = cluster_view;
     if topology.alive().next().is_none() {
-        let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
-                        --master HOST:PORT`, using this master's address";
+        let sentence = "no volume server is connected, so no file can be read or stored: start one with \
+                        `dulse volume --dir DIR --master HOST:PORT`, using this master's address";
         report.find(FindingCode::NoVolumeServer, sentence);
     }
-    let gone = topology.servers().filter(|server| {
-        !server.is_alive && !server.url.is_empty() && !has_left(state, topology, server)
-    });
-    report.extend(gone.map(|server| gone_finding(topology, server)));
     report.extend(topology.alive().filter_map(unreachable_finding));
     // With marks, the files on other servers have a finding of their own.
     let is_unassigned = |found: &Contradiction| {
@@ -74,34 +70,11 @@ fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -
     Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)
 }
 
-fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
-    let url = &server.url;
-    let forget = format!("dulse cluster forget {}", shell_word(url));
-    let state = if server.stopping { "stopped" } else { "unreachable" };
-    let sentence = if topology.copies.iter().any(|copy| copy.server == server.id) {
-        // Forgetting it would also give up what the copy has.
-        let sentence = format!(
-            "volume server {url} is {state}, and only a copy of its directory runs: restart it on \
-             its own files"
-        );
-        return Finding::new(FindingCode::ServerGone, sentence);
-    } else if topology.alive().any(|other| other.url == *url) {
-        format!(
-            "a new volume server has replaced the one at {url}: remove the old one with `{forget}`"
-        )
-    } else {
-        format!(
-            "volume server {url} is {state}: restart it, or run `{forget}` if it is permanently lost"
-        )
-    };
-    Finding::new(FindingCode::ServerGone, sentence).with_commands([forget])
-}
-
 fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
     let Unreachable { reason, is_cluster_port } = server.unreachable.as_ref()?;
     let sentence = format!(
-        "volume server {} sends heartbeats, but cannot be reached ({}): correct its --ip or \
-         --advertise, or open its ports to the masters{}",
+        "volume server {} sends heartbeats, but cannot be reached ({}), so requests to it may \
+         fail: correct its --ip or --advertise, or open its ports to the masters{}",
         server.url,
         bounded_sentence(reason),
         if *is_cluster_port { "" } else { "; if only S3 is used, give all servers --s3-only" }

@@ -136,6 +136,18 @@ fn a_volume_with_a_running_replica_is_under_replicated_and_not_unavailable() {
 }
 
 #[test]
+fn a_repair_is_work_in_progress_only_if_a_server_can_take_the_replica() {
+    let headline = |dirs: &[DirReport]| {
+        let assessment = assessed(&cluster("001", 1, dirs, full()));
+        let repair =
+            assessment.health.findings.iter().find(|it| it.code == "VOLUME_UNDER_REPLICATED");
+        (repair.unwrap().in_progress, assessment.safety().headline.text)
+    };
+    assert_eq!(headline(&[dir(8, 1), dir(8, 0)]), (true, "work in progress".to_owned()));
+    assert_eq!(headline(&[dir(8, 1)]), (false, "unavailable".to_owned()));
+}
+
+#[test]
 fn many_volumes_are_named_up_to_a_limit() {
     let ids = |n: u32| (1..=n).filter_map(VolumeId::new).collect();
     assert_eq!(named(ids(1)), "volume 1");

@@ -66,7 +66,7 @@ pub(super) fn examine(
     }
     if let Some((key, error)) = limited.filter(|_| blocked.is_empty()) {
         let sentence = format!(
-            "no further volume can be created for {}: {}",
+            "no further volume can be created for {}, so uploads stop once the present ones are full: {}",
             described(&[key]),
             cause(&error)
         );

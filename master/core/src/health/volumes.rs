@@ -210,7 +210,8 @@ fn describe(
                 .to_owned(),
         ),
         Trouble::OldFormat => {
-            let sentence = format!("{subject} in an older file format, which is readable but takes no deletes");
+            let sentence = format!("{subject} in an older file format, which is readable but takes no deletes: upload a \
+                 file again if it must be deletable");
             return report.find(FindingCode::VolumeOldFormat, sentence);
         }
     };
@@ -219,7 +220,9 @@ fn describe(
         let ids = if command.ends_with(" ID") { &ids[..] } else { &ids[..1] };
         ids.iter().map(move |id| command.replace("ID", &id.to_string()))
     });
-    report.add(Finding::new(code, format!("{subject} {predicate}")).with_commands(commands));
+    let finding = Finding::new(code, format!("{subject} {predicate}")).with_commands(commands);
+    let is_repaired = trouble == Trouble::UnderReplicated { has_target: true };
+    report.add(if is_repaired { finding.in_progress() } else { finding });
 }
 
 /// By address, or by id if the server has sent this master no heartbeat since its start.

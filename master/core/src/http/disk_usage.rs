@@ -30,6 +30,9 @@ pub struct ServerUsage {
 pub struct DiskUsage {
     pub total: Usage,
     pub servers: Vec<ServerUsage>,
+    /// The size of their file systems.
+    #[serde(skip)]
+    size_bytes: u64,
 }
 
 /// A segment of the bar, which is 1,000 units wide.
@@ -46,6 +49,8 @@ impl DiskUsage {
         cluster.read(|_, topology| {
             let alive = topology.by_place(|server| server.is_alive);
             let mut total = Usage { free_bytes: free_bytes(&alive), ..Usage::default() };
+            let size_bytes =
+                sum_file_systems(&alive, |server, index| server.dirs[index].total_bytes);
             let mut servers = Vec::new();
             for server in alive {
                 let usage =
@@ -55,7 +60,28 @@ impl DiskUsage {
                 total.trash_bytes = total.trash_bytes.saturating_add(usage.trash_bytes);
                 servers.push(ServerUsage { address: server.url.clone(), usage });
             }
-            Self { total, servers }
+            Self { total, servers, size_bytes }
+        })
+    }
+
+    /// The whole file systems, as in each server's bar.
+    pub fn segments(&self) -> [Segment; 5] {
+        let Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes } = self.total;
+        let known = [live_bytes, garbage_bytes, trash_bytes, free_bytes];
+        let parts = [
+            ("Live", live_bytes),
+            ("Garbage", garbage_bytes),
+            ("Other", known.into_iter().fold(self.size_bytes, u64::saturating_sub)),
+            ("Trash", trash_bytes),
+            ("Free", free_bytes),
+        ];
+        let total: u128 = parts.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
+        let mut end = 0;
+        parts.map(|(name, bytes)| {
+            let start = end;
+            let width = (u128::from(bytes) * 1_000).div_ceil(total.max(1));
+            end += width;
+            Segment { name, bytes, start, width }
         })
     }
 }
@@ -75,36 +101,24 @@ impl Usage {
         let trash_bytes = server.details.trash_bytes;
         Self { live_bytes, garbage_bytes, trash_bytes, free_bytes: free_bytes(&[server]) }
     }
-
-    pub fn segments(&self) -> [Segment; 4] {
-        let parts = [
-            ("Live", self.live_bytes),
-            ("Garbage", self.garbage_bytes),
-            ("Trash", self.trash_bytes),
-            ("Free", self.free_bytes),
-        ];
-        let total: u128 = parts.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
-        let mut end = 0;
-        parts.map(|(name, bytes)| {
-            let (start, width) = (end, (u128::from(bytes) * 1_000).div_ceil(total.max(1)));
-            end += width;
-            Segment { name, bytes, start, width }
-        })
-    }
 }
 
-/// Directories on one file system count once.
 fn free_bytes(servers: &[&VolumeServer]) -> u64 {
+    sum_file_systems(servers, |server, index| {
+        server.details.free_bytes.get(index).copied().unwrap_or(server.dirs[index].free_bytes)
+    })
+}
+
+/// Adds up a figure of each working directory, given by its index. Directories on one file system count once.
+fn sum_file_systems(servers: &[&VolumeServer], figure: fn(&VolumeServer, usize) -> u64) -> u64 {
     let mut by_file_system = BTreeMap::new();
     for server in servers {
-        for (index, dir) in server.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none())
-        {
+        for (index, _) in server.dirs.iter().enumerate().filter(|(_, dir)| dir.trouble.is_none()) {
             let file_system = match server.file_systems.get(index) {
                 Some(device) => (host_of(&server.url), *device),
                 None => (&*server.url, index as u64),
             };
-            let free = server.details.free_bytes.get(index).copied().unwrap_or(dir.free_bytes);
-            by_file_system.insert(file_system, free);
+            by_file_system.insert(file_system, figure(server, index));
         }
     }
     by_file_system.into_values().fold(0, u64::saturating_add)

@@ -31,7 +31,9 @@ pub struct Overview {
     pub is_s3_stale: bool,
     /// New data that fits at the default replication.
     pub left_bytes: u64,
-    /// The same without the limit of `--max-volumes`.
+    /// Otherwise too few servers take uploads, and the figure says nothing about their disks.
+    pub is_left_known: bool,
+    /// `left_bytes` without the limit of `--max-volumes`.
     pub usable_bytes: u64,
     pub full: Answer,
     pub masters_up: usize,
@@ -70,6 +72,17 @@ impl Overview {
         let gateways = cluster.gateways.views(cluster.clock.boot());
         let gateways_up = gateways.iter().filter(|gateway| gateway.is_alive).count();
         let is_s3_stale = assessment.notices.iter().any(|it| it.is(FindingCode::S3StatusStale));
+        let is_full = assessment.health.count(FindingCode::Full) > 0;
+        let is_left_known = left_bytes > 0 || is_full;
+        let full = if is_full {
+            let which = if left_bytes == 0 { "Uploads" } else { "Some uploads" };
+            Answer::new("now", "bad", format!("{which} are refused. Delete files or add space."))
+        } else if is_left_known {
+            when_full(state.forecaster.forecast(left_bytes))
+        } else {
+            let detail = format!("Too few servers take uploads for replication {placement}.");
+            Answer::new("unknown", "", detail)
+        };
         let masters_gone = assessment.health.count(FindingCode::MasterGone);
         Self {
             contents,
@@ -80,8 +93,8 @@ impl Overview {
             is_s3_stale,
             left_bytes,
             usable_bytes: usable.bytes,
-            full: without_space(state, assessment, left_bytes)
-                .unwrap_or_else(|| when_full(state.forecaster.forecast(left_bytes))),
+            is_left_known,
+            full,
             masters_up: assessment.masters.len().saturating_sub(masters_gone),
             gateways_up,
         }
@@ -97,38 +110,20 @@ impl Overview {
     }
 
     pub(super) fn space(&self) -> Space {
-        let (stored, left) = (self.stored(), Frame::default().bytes(&self.left_bytes));
-        let full = &self.full.headline;
-        let summary = format!("Stored: {stored}. Left for new data: {left}. Full: {full}.");
+        let left = self.is_left_known.then(|| Frame::default().bytes(&self.left_bytes));
+        let summary = format!(
+            "Stored: {}. Left for new data: {}. Full: {}.",
+            self.stored(),
+            left.as_deref().unwrap_or("unknown"),
+            self.full.headline
+        );
         Space { left_bytes: self.left_bytes, summary }
-    }
-
-    /// The stored data's share of all that fits.
-    pub fn used_percent(&self) -> u128 {
-        let stored = u128::from(self.contents.map_or(0, |contents| contents.live_bytes));
-        (stored * 100).checked_div(stored + u128::from(self.left_bytes)).unwrap_or(100)
     }
 }
 
 impl Answer {
     fn new(headline: impl Into<String>, shade: &'static str, detail: impl Into<String>) -> Self {
         Self { headline: headline.into(), shade, detail: detail.into() }
-    }
-}
-
-/// The answer if there is nothing to forecast.
-fn without_space(state: &HttpState, assessment: &Assessment, left_bytes: u64) -> Option<Answer> {
-    if state.cluster.read(|_, topology| topology.alive().next().is_none()) {
-        Some(Answer::new("unknown", "", "No volume server is up."))
-    } else if assessment.health.count(FindingCode::Full) > 0 {
-        let which = if left_bytes == 0 { "Uploads" } else { "Some uploads" };
-        Some(Answer::new("now", "bad", format!("{which} are refused. Delete files or add space.")))
-    } else if left_bytes == 0 {
-        let detail =
-            format!("Too few servers have space for replication {}.", state.default_replication());
-        Some(Answer::new("now", "bad", detail))
-    } else {
-        None
     }
 }
 

@@ -146,6 +146,7 @@ pub struct ServerView {
     #[serde(skip)]
     pub has_reported: bool,
     pub heard_secs_ago: f64,
+    /// Once it is down, only those whose replica or shard on it has not been replaced.
     pub volumes: usize,
     pub max_volumes: u64,
     pub free_slots: u64,
@@ -329,7 +330,7 @@ fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> Strin
 
 fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
     let (now, now_secs) = (clock.boot(), clock.wall_secs());
-    let unreported = absences::volumes_of_unreported(replicated, topology);
+    let absent = absences::volumes_of_absent(replicated, topology);
     let view = |server: &VolumeServer| ServerView {
         id: server.id.to_string(),
         url: server.url.clone(),
@@ -354,7 +355,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         plan: plan_for(replicated, server.id, now_secs),
         has_reported: topology.has_reported(server.id),
         heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
-        volumes: unreported.get(&server.id).copied().unwrap_or(server.volumes.len()),
+        volumes: absent.get(&server.id).copied().unwrap_or(server.volumes.len()),
         max_volumes: server.max_volumes(),
         free_slots: server.empty_slots(None),
         volumes_behind: volumes_behind(server, replicated),
@@ -462,9 +463,17 @@ impl EventView {
 }
 
 impl ServerView {
+    /// Its state, in the word that is also used for masters and gateways.
+    pub fn state_words(&self) -> &'static str {
+        if self.state == "gone" { "unreachable" } else { self.state }
+    }
+
     /// The age of its last heartbeat, in words.
-    pub fn heard(&self) -> String {
-        format!("{} ago", in_words(self.heard_secs_ago as u64))
+    pub fn last_contact(&self) -> String {
+        if !self.has_reported {
+            return "last contact unknown".to_owned();
+        }
+        format!("last seen {} ago", in_words(self.heard_secs_ago as u64))
     }
 }
 

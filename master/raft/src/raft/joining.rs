@@ -76,7 +76,9 @@ pub(super) fn finding(raft: &Raft) -> Option<Finding> {
         return None;
     }
     let message = missing_from_list(raft).or_else(|| unlisted_applicant(raft))?;
-    Some(Finding::new(FindingCode::MastersMissing, message))
+    let in_progress =
+        matches!(*raft.joining.plan.lock(), Some(Plan::AddLearners(_) | Plan::Promote));
+    Some(Finding { in_progress, ..Finding::new(FindingCode::MastersMissing, message) })
 }
 
 fn missing_from_list(raft: &Raft) -> Option<String> {

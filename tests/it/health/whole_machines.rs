@@ -1,0 +1,104 @@
+//! The status names a lost machine once, and commands take a machine with all its disks.
+
+use std::fs;
+
+use super::{
+    LIMIT,
+    machines::{Machines, host, sentence},
+    page,
+};
+use crate::{
+    harness::{Server, dulse, eventually, run},
+    masters::try_submit,
+    several_disks::{Disks, health},
+};
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_lost_machine_has_one_procedure_which_leaves_three_masters() {
+    let machines = Machines::new();
+    let mut servers = machines.cluster();
+    let files = machines.upload(0, 5);
+    servers[2].kill9();
+    fs::remove_dir_all(machines.dir(2)).unwrap();
+    let lost = format!("machine {} is unreachable", host(2));
+    let of_master = machines.await_finding(0, "MASTER_GONE", &lost);
+    let of_server = machines.await_finding(0, "SERVER_GONE", &lost);
+    assert_eq!(sentence(&of_master), sentence(&of_server));
+    for text in [machines.succeed(&["status"]), page(&servers[0])] {
+        assert_eq!(text.matches(&lost).count(), 1, "{text}");
+        assert!(!text.contains("masters remove"), "{text}");
+    }
+
+    servers[2].restart();
+    machines.succeed(&["cluster", "wait", "--servers=3"]);
+    machines.apply_remedy(&of_master);
+    machines.await_healthy(3);
+    machines.await_readable(&files);
+    assert_eq!(machines.health(0).unwrap()["tolerance"]["masters"], 1);
+
+    // The master's address names the machine too.
+    let summary = machines.succeed(&["cluster", "maintenance", &machines.master(1), "--for=0s"]);
+    assert!(summary.starts_with(&format!("{} is", host(1))), "{summary}");
+
+    eventually("a removal", LIMIT, || {
+        machines.command(&["cluster", "masters", "remove", &machines.master(2)]).0.then_some(())
+    });
+    eventually("the notice", LIMIT, || {
+        machines.health(0)?["notices"].to_string().contains("has two masters").then_some(())
+    });
+}
+
+/// Whether `dulse WORDS` succeeded, and all that it printed.
+fn administer(master: &Server, words: &str) -> (bool, String) {
+    let output = run(dulse().args(words.split(' ')).env("DULSE_MASTER", master.master_address()));
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_the_address_of_a_process_names_all_its_disks() {
+    let disks = Disks::choose();
+    let server = disks.server(&[1, 2, 3]).start();
+    let fid = eventually("an upload", LIMIT, || try_submit(&server.master_url(), "kept").ok());
+    let process = disks.address(0);
+    let succeed = |words: &str| {
+        let (has_succeeded, text) = administer(&server, words);
+        assert!(has_succeeded, "{words}: {text}");
+        text
+    };
+    let count_plans = |plan: &str| health(&server)["servers"].to_string().matches(plan).count();
+    succeed(&format!("cluster maintenance {process} --for=10m"));
+    eventually("three disks in maintenance", LIMIT, || {
+        (count_plans("maintenance") == 3).then_some(())
+    });
+    succeed("cluster maintenance 127.0.0.1 --for=0s");
+    for (command, reason) in [("drain", "no volume server would remain"), ("forget", "is running")]
+    {
+        let (has_succeeded, text) = administer(&server, &format!("cluster {command} {process}"));
+        assert!(!has_succeeded && text.contains(reason), "{text}");
+    }
+
+    let _others = [(); 2].map(|()| server.volume_server().start());
+    let text = succeed(&format!("cluster drain {process}"));
+    assert!(text.contains("has no volumes left"), "{text}");
+    eventually("three drained disks", LIMIT, || (count_plans("draining") == 3).then_some(()));
+    assert_eq!(succeed(&format!("get {fid}")), "kept");
+    succeed(&format!("cluster drain {process} --cancel"));
+    eventually("no drained disk", LIMIT, || (count_plans("draining") == 0).then_some(()));
+}
+
+#[test]
+fn forgetting_a_machine_counts_the_loss_of_all_its_servers_together() {
+    let machines = Machines::new();
+    let _master = machines.only_master().flag("--default-replication=001").start();
+    let mut servers = [1, 2].map(|n| machines.volume_server(n, 1).start());
+    machines.upload(0, 1);
+    let forget = format!("dulse cluster forget {}", host(1));
+    servers.iter_mut().for_each(|server| server.kill9());
+    let finding = machines.await_finding(0, "SERVER_GONE", &format!("machine {}", host(1)));
+    assert_eq!(finding["commands"][0], forget);
+    machines.confirm(&forget, "--yes");
+    let health = machines.health(0).unwrap();
+    assert!(!health["findings"].to_string().contains("SERVER_GONE"), "{health}");
+}
