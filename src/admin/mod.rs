@@ -4,6 +4,6 @@ mod minio_survey;
 mod progress;
 mod s3_data;
 
-pub(crate) use minio_survey::{Surveyed, survey};
+pub(crate) use minio_survey::survey;
 pub(crate) use progress::{every_interval, with_progress};
 pub(crate) use s3_data::{S3Data, Scanned, quarantine_orphans};

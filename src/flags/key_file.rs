@@ -6,6 +6,8 @@ use clap::Args;
 use dulse_process::Exit;
 use dulse_s3::KeyFile;
 
+use super::minio::minio_kms_key;
+
 #[derive(Debug, Args)]
 pub(crate) struct KeyFileArgs {
     /// File with the master keys of server-side encryption; see `dulse s3 master-key add`.
@@ -23,8 +25,12 @@ impl KeyFileArgs {
         self.s3_key_file.as_deref().filter(|path| !path.as_os_str().is_empty())
     }
 
+    /// Without a file, the key of MinIO's KMS is the master key.
     pub(crate) fn read(&self) -> Result<Option<KeyFile>, Exit> {
-        let Some(path) = self.path() else { return Ok(None) };
+        let Some(path) = self.path() else {
+            let keys = minio_kms_key().map(|key| KeyFile::of_variable(&key.name, key.secret));
+            return keys.transpose().map_err(|error| Exit::Failed(error.to_string()));
+        };
         let unusable =
             |error| Exit::Usage(format!("cannot read the key file {}: {error}", path.display()));
         KeyFile::read(path).map(Some).map_err(unusable)

@@ -31,7 +31,8 @@ pub(crate) use gateway::{S3Settings, parse_console_url};
 pub(crate) use key_file::KeyFileArgs;
 pub(crate) use listen::ListenArgs;
 pub(crate) use minio::{
-    AS_MINIO_VARIABLE, IMPORT_MINIO_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE, minio_tls,
+    AS_MINIO_VARIABLE, IMPORT_MINIO_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE,
+    MINIO_KMS_VARIABLES, MINIO_UPLOAD_EXPIRY_VARIABLE, minio_kms_key, minio_tls,
 };
 pub(crate) use paths::{data_dir, expand_in, read_text, server_dirs};
 pub(crate) use roles::{

@@ -5,6 +5,7 @@ mod declarations;
 mod defaults;
 pub mod minio;
 pub mod minio_data;
+pub mod minio_quirks;
 mod rolling_restart;
 mod settings;
 mod uploads;

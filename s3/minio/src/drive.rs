@@ -13,6 +13,7 @@ use crate::{
     bucket::BucketSettings,
     content::{META_FILE, read_file},
     error::{Error, Result},
+    kms::KmsKey,
     server_config::{self, ServerSetting},
     version::Version,
     walk::{Entry, Walk, directory_of},
@@ -21,6 +22,7 @@ use crate::{
 
 /// In every directory that MinIO has used.
 pub const SYSTEM_DIR: &str = ".minio.sys";
+const CONFIG_KEY: &str = "config/config.json";
 const MAX_DOCUMENT_BYTES: u64 = 16 << 20;
 /// All identities are in memory together.
 const MAX_IDENTITY_BYTES: usize = 256 << 20;
@@ -31,14 +33,16 @@ const IDENTITY_DIRS: [&str; 6] =
 #[derive(Clone, Debug)]
 pub struct Drive {
     root: PathBuf,
+    kms_key: Option<KmsKey>,
 }
 
 impl Drive {
-    pub fn open(root: &Path) -> Result<Self> {
-        let path = root.join(SYSTEM_DIR).join("format.json");
+    /// With the key, identities and settings that it has encrypted can be read.
+    pub fn open(root: &Path, kms_key: Option<KmsKey>) -> Result<Self> {
+        let path = format_path(root);
         let checked = read_file(&path, MAX_DOCUMENT_BYTES).and_then(|json| check_format(&json));
         checked.map_err(|error| error.at(&path))?;
-        Ok(Self { root: root.to_owned() })
+        Ok(Self { root: root.to_owned(), kms_key })
     }
 
     /// In order. MinIO accepts more names than S3 does.
@@ -61,8 +65,30 @@ impl Drive {
     }
 
     pub fn server_settings(&self) -> Result<Vec<ServerSetting>> {
-        let parse = |json: &[u8]| server_config::parse(plaintext(json)?.as_bytes());
-        Ok(self.document("config/config.json", parse)?.unwrap_or_default())
+        let parse =
+            |json: &[u8]| server_config::parse(self.plaintext(json, CONFIG_KEY)?.as_bytes());
+        Ok(self.document(CONFIG_KEY, parse)?.unwrap_or_default())
+    }
+
+    /// The stored time after which MinIO removes an unfinished upload, such as `24h`.
+    pub fn upload_expiry(&self) -> Result<Option<String>> {
+        let parse = |json: &[u8]| {
+            server_config::upload_expiry(self.plaintext(json, CONFIG_KEY)?.as_bytes())
+        };
+        Ok(self.document(CONFIG_KEY, parse)?.flatten())
+    }
+
+    /// The directory of each unfinished multipart upload, in order. MinIO stores only a hash of its key.
+    pub fn uploads(&self) -> Result<Vec<PathBuf>> {
+        let dir = self.root.join(SYSTEM_DIR).join("multipart");
+        let mut uploads = Vec::new();
+        if exists(&dir)? {
+            for key_dir in subdirectories(&dir)? {
+                uploads.extend(subdirectories(&key_dir)?);
+            }
+        }
+        uploads.sort();
+        Ok(uploads)
     }
 
     pub fn walk(&self, bucket: &str) -> Walk {
@@ -91,7 +117,8 @@ impl Drive {
             }
             for entry in Walk::new(dir.clone()) {
                 let Entry::Key(key, versions) = entry else { continue };
-                let json = parse_newest(&versions?, |json| plaintext(json).map(str::to_owned))?;
+                let path = format!("config/iam/{kind}/{key}");
+                let json = parse_newest(&versions?, |json| self.plaintext(json, &path))?;
                 bytes += key.len() + json.as_ref().map_or(0, String::len);
                 if bytes > MAX_IDENTITY_BYTES {
                     return Err(Error::unsupported("the identities exceed 256 MiB").at(&dir));
@@ -112,9 +139,41 @@ impl Drive {
         Some([changed("tmp")?, changed("tmp/.trash")?].join(" "))
     }
 
-    fn document<T>(&self, key: &str, parse: fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
+    fn document<T>(&self, key: &str, parse: impl Fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
         parse_newest(&self.versions(SYSTEM_DIR, key)?, parse)
     }
+
+    /// A MinIO that has a KMS encrypts its own documents.
+    fn plaintext(&self, document: &[u8], key: &str) -> Result<String> {
+        if let Ok(text) = str::from_utf8(document) {
+            return Ok(text.to_owned());
+        }
+        let Some(kms_key) = &self.kms_key else {
+            return Err(Error::unsupported("it is encrypted, and MINIO_KMS_SECRET_KEY is not set"));
+        };
+        let bytes = kms_key.decrypt(document, &format!("{SYSTEM_DIR}/{key}"));
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        text.ok_or_else(|| Error::unsupported("it is encrypted, but not by MINIO_KMS_SECRET_KEY"))
+    }
+}
+
+/// Whether the drive has the format from before June 2022, in which objects are plain files without versions.
+pub fn has_plain_files(root: &Path) -> bool {
+    let json = read_file(&format_path(root), MAX_DOCUMENT_BYTES).unwrap_or_default();
+    serde_json::from_slice::<Value>(&json).is_ok_and(|format| format["format"] == "fs")
+}
+
+fn format_path(root: &Path) -> PathBuf {
+    root.join(SYSTEM_DIR).join("format.json")
+}
+
+fn subdirectories(dir: &Path) -> Result<Vec<PathBuf>> {
+    let unreadable = |error| Error::from(error).at(dir);
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(dir).map_err(unreadable)? {
+        paths.extend(Some(entry.map_err(unreadable)?.path()).filter(|path| path.is_dir()));
+    }
+    Ok(paths)
 }
 
 fn bucket_directories(dir: &Path) -> Result<Vec<String>> {
@@ -135,7 +194,7 @@ fn exists(path: &Path) -> Result<bool> {
     path.try_exists().map_err(|error| Error::from(error).at(path))
 }
 
-fn parse_newest<T>(versions: &[Version], parse: fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
+fn parse_newest<T>(versions: &[Version], parse: impl Fn(&[u8]) -> Result<T>) -> Result<Option<T>> {
     let Some(content) = versions.last().and_then(|it| it.content.as_ref()) else { return Ok(None) };
     if content.size() > MAX_DOCUMENT_BYTES {
         return Err(Error::unsupported("it exceeds 16 MiB").at(&content.dir));
@@ -145,11 +204,6 @@ fn parse_newest<T>(versions: &[Version], parse: fn(&[u8]) -> Result<T>) -> Resul
         bytes.extend(block?);
     }
     parse(&bytes).map(Some).map_err(|error| error.at(&content.dir))
-}
-
-/// A MinIO that has a KMS encrypts its own documents.
-fn plaintext(document: &[u8]) -> Result<&str> {
-    str::from_utf8(document).map_err(|_| Error::unsupported("it is encrypted"))
 }
 
 pub(crate) fn check_format(json: &[u8]) -> Result<()> {

@@ -7,8 +7,12 @@ mod checksums;
 mod content;
 mod drive;
 mod error;
+mod inventory;
+mod kms;
+mod meaning;
 mod msgpack;
 mod server_config;
+mod stream;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -18,9 +22,12 @@ mod xl_meta;
 
 pub use bucket::BucketSettings;
 pub use content::{Blocks, Content};
-pub use drive::{Drive, SYSTEM_DIR};
+pub use drive::{Drive, SYSTEM_DIR, has_plain_files};
 pub use error::{Error, Result};
+pub use inventory::{Changes, Inventory};
+pub use kms::KmsKey;
 pub use server_config::ServerSetting;
+pub use stream::{Cipher, NONCE_BYTES, Stream};
 pub use survey::Survey;
 pub use version::Version;
 pub use walk::{Entry, Walk};

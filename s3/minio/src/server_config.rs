@@ -56,3 +56,10 @@ pub(crate) fn parse(json: &[u8]) -> Result<Vec<ServerSetting>> {
     }
     Ok(settings)
 }
+
+pub(crate) fn upload_expiry(json: &[u8]) -> Result<Option<String>> {
+    let config: Value = serde_json::from_slice(json).map_err(Error::damaged)?;
+    let mut pairs = config["api"]["_"].as_array().into_iter().flatten();
+    let pair = pairs.find(|pair| pair["key"] == "stale_uploads_expiry");
+    Ok(pair.and_then(|pair| pair["value"].as_str()).filter(|it| !it.is_empty()).map(str::to_owned))
+}

@@ -8,8 +8,11 @@ use std::{
 use twox_hash::XxHash64;
 
 use crate::{
+    bucket::BucketSettings,
     drive::Drive,
     error::{Error, Result},
+    inventory::{Inventory, write_fields},
+    meaning,
     version::Version,
     walk::Entry,
 };
@@ -19,6 +22,7 @@ const MAX_NAMED: usize = 20;
 
 #[derive(Default)]
 pub struct Survey {
+    pub buckets: Vec<String>,
     /// With delete markers.
     pub versions: u64,
     pub bytes: u64,
@@ -27,21 +31,48 @@ pub struct Survey {
     /// The first things that only MinIO can read.
     pub unsupported: Vec<String>,
     pub unsupported_count: u64,
+    pub inventory: Inventory,
     hasher: XxHash64,
 }
 
 impl Survey {
-    /// Changes with every version, tag, lock, setting and identity, but not with a copy of the drive or an empty
-    /// directory. It is stored, so its definition must not change.
+    /// Of the named buckets, or of all if none is named. `progress` follows the number of versions.
+    pub fn of(
+        drive: &Drive,
+        named: &[String],
+        includes_users: bool,
+        progress: &AtomicU64,
+    ) -> Result<Self> {
+        let mut buckets = drive.buckets()?;
+        buckets.retain(|name| named.is_empty() || named.contains(name));
+        let mut survey = Self::default();
+        buckets.iter().for_each(|name| survey.add_bucket(drive, name, progress));
+        if named.is_empty() {
+            // The loss of a bucket's directory changes none of its settings.
+            for name in drive.missing_buckets()? {
+                survey.add_to_inventory(&name, &drive.settings(&name)?);
+            }
+        }
+        if includes_users {
+            survey.add_identities(drive);
+        }
+        survey.add_server_settings(drive);
+        survey.inventory.finish();
+        Ok(Self { buckets, ..survey })
+    }
+
+    /// Changes with every write to a version, tag, lock, setting and identity, but not with a copy of the drive or an
+    /// empty directory. It is stored, so its definition must not change.
     pub fn fingerprint(&self) -> u64 {
         self.hasher.finish()
     }
 
-    /// `progress` follows the number of versions.
-    pub fn add_bucket(&mut self, drive: &Drive, bucket: &str, progress: &AtomicU64) {
+    fn add_bucket(&mut self, drive: &Drive, bucket: &str, progress: &AtomicU64) {
         let settings = self.readable(drive.settings(bucket));
+        self.add_to_inventory(bucket, &settings);
         if settings.created_ms > 0 {
             self.hash(&[bucket.as_bytes()]);
+            self.inventory.add_name(&[bucket.as_bytes()]);
         }
         for (name, document) in settings.documents {
             self.hash(&[bucket.as_bytes(), name.as_bytes(), &document]);
@@ -49,23 +80,37 @@ impl Survey {
         for entry in drive.walk(bucket) {
             let Entry::Key(key, versions) = entry else { continue };
             self.hash(&[bucket.as_bytes(), key.as_bytes()]);
+            match &versions {
+                Ok(versions) => self.inventory.add_key(bucket, &key, versions),
+                Err(_) => self.inventory.add_name(&[bucket.as_bytes(), key.as_bytes()]),
+            }
             self.readable(versions).iter().for_each(|version| self.add_version(version));
             progress.store(self.versions, Ordering::Relaxed);
         }
     }
 
-    pub fn add_identities(&mut self, drive: &Drive) {
+    fn add_to_inventory(&mut self, bucket: &str, settings: &BucketSettings) {
+        for (name, document) in &settings.documents {
+            let meaning = meaning::of_setting(name, document);
+            self.inventory.add_setting(&[bucket, name, &meaning].map(str::as_bytes));
+        }
+    }
+
+    fn add_identities(&mut self, drive: &Drive) {
         for (key, json) in self.readable(drive.identities()) {
             self.users += usize::from(key.ends_with("/identity.json"));
             self.hash(&[key.as_bytes(), json.as_bytes()]);
+            self.inventory.add_setting(&[key.as_bytes(), meaning::of_identity(&json).as_bytes()]);
         }
     }
 
     /// Settings that cannot be read prevent nothing else, and the import names them.
-    pub fn add_server_settings(&mut self, drive: &Drive) {
+    fn add_server_settings(&mut self, drive: &Drive) {
         for setting in drive.server_settings().unwrap_or_default() {
             for (key, value) in &setting.values {
-                self.hash(&[setting.name.as_bytes(), key.as_bytes(), value.as_bytes()]);
+                let fields = [setting.name.as_bytes(), key.as_bytes(), value.as_bytes()];
+                self.hash(&fields);
+                self.inventory.add_setting(&fields);
             }
         }
     }
@@ -95,9 +140,6 @@ impl Survey {
     }
 
     fn hash(&mut self, fields: &[&[u8]]) {
-        for field in fields {
-            self.hasher.write(&(field.len() as u64).to_le_bytes());
-            self.hasher.write(field);
-        }
+        write_fields(&mut self.hasher, fields);
     }
 }

@@ -7,8 +7,8 @@ use rmpv::Value;
 use twox_hash::XxHash64;
 
 use crate::{
-    BucketSettings, Entry, Error, Result, Version, Walk, checksums, content, drive, msgpack,
-    server_config, xl_meta,
+    BucketSettings, Entry, Error, KmsKey, Result, Version, Walk, checksums, content, drive,
+    msgpack, server_config, xl_meta,
 };
 
 const DATA: &[u8] = b"three blocks of data";
@@ -225,5 +225,7 @@ proptest! {
         prop_assert!(checksums::parse(&bytes).len() <= bytes.len() / 5);
         prop_assert!(server_config::parse(&bytes).unwrap_or_default().len() <= 3);
         prop_assert!(drive::check_format(&bytes).is_err());
+        let key = KmsKey { name: String::new(), secret: [0; 32] };
+        prop_assert_eq!(key.decrypt(&bytes, ".minio.sys/config"), None);
     }
 }

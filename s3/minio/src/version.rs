@@ -9,7 +9,7 @@ use crate::{
     msgpack::{self, Record, invalid},
 };
 
-const NULL_VERSION: &str = "null";
+pub(crate) const NULL_VERSION: &str = "null";
 const OBJECT: u64 = 1;
 const DELETE_MARKER: u64 = 2;
 const HIGHWAY_HASH: u64 = 1;

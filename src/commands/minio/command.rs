@@ -16,7 +16,10 @@ use super::{
     browser, declaration, directories, ports,
     variables::Variables,
 };
-use crate::flags::{AS_MINIO_VARIABLE, DEFAULTS_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE};
+use crate::flags::{
+    AS_MINIO_VARIABLE, DEFAULTS_VARIABLE, MINIO_CERT_FILE, MINIO_CERTS_VARIABLE,
+    MINIO_KMS_VARIABLES, MINIO_UPLOAD_EXPIRY_VARIABLE,
+};
 
 /// MinIO listens on every address, and stores nothing without a key.
 const DEFAULTS: &str = "bind=0.0.0.0 advertise=127.0.0.1 s3-port=9000 s3-only=true";
@@ -84,7 +87,12 @@ fn translate(
     if !is_set("s3-console-url", &arguments.others) {
         dulse.envs(browser::console_url(&mut variables).map(|url| ("DULSE_S3_CONSOLE_URL", url)));
     }
-    dulse.envs(variables.take("MINIO_DOMAIN").map(|domains| ("MINIO_DOMAIN", domains)));
+    // The server reads these itself. They may have come from the file of variables.
+    for name in
+        ["MINIO_DOMAIN", MINIO_UPLOAD_EXPIRY_VARIABLE].into_iter().chain(MINIO_KMS_VARIABLES)
+    {
+        dulse.envs(variables.take(name).map(|value| (name, value)));
+    }
     if !is_set("s3-access-key", &arguments.others) {
         let [access, secret] = variables.take_root_key()?;
         dulse.env("MINIO_ROOT_USER", access).env_remove("MINIO_ROOT_USER_FILE");

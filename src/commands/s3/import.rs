@@ -9,14 +9,14 @@ use dulse_s3::{
     AccessAdmin, Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys,
     check_bucket_name,
 };
-use dulse_s3_gateway::import::{Source, open_drive, refuse_unsupported};
+use dulse_s3_gateway::import::{Source, describe_uploads, open_drive, refuse_unsupported};
 use dulse_shared::{net::tasks::Tasks, size::ByteSize};
 use serde_json::json;
 
 use super::output::print_line;
 use crate::{
     admin::{S3Data, survey, with_progress},
-    flags::{DataArgs, KeyFileArgs, OutputArgs, read_secret, read_text},
+    flags::{DataArgs, KeyFileArgs, OutputArgs, minio_kms_key, read_secret, read_text},
 };
 
 /// Copy buckets from a running S3 store or from MinIO's directory, with versions, tags, locks and settings.
@@ -110,7 +110,8 @@ impl ImportArgs {
         let data = S3Data::connect_with(&self.data, self.key_file.read()?, Some(&tasks)).await?;
         if let Source::Directory(drive, _) = &source.0 {
             let found = survey(drive, &self.buckets, self.users, |line| eprintln!("{line}")).await;
-            found.and_then(|found| refuse_unsupported(&found.survey)).map_err(Exit::Failed)?;
+            found.and_then(|found| refuse_unsupported(&found)).map_err(Exit::Failed)?;
+            describe_uploads(drive).iter().for_each(|line| eprintln!("warning: {line}"));
         }
         let is_json = self.output.json;
         let failed_identities = if self.users { self.import_users(&source).await? } else { 0 };
@@ -136,7 +137,7 @@ impl ImportArgs {
             ),
             (true, 0) => eprintln!("note: quotas are not copied"),
             (true, count) => eprintln!(
-                "error: {count} of the source's identities were not copied, or are disabled"
+                "error: {count} of the source's identities were not copied whole, or are disabled"
             ),
         }
         if counts.failures + failed_identities == 0 { Ok(()) } else { Err(Exit::Reported) }
@@ -167,7 +168,7 @@ impl ImportArgs {
     fn source(&self) -> Result<ImportSource, Exit> {
         let usage = |text: &str| Exit::Usage(text.to_owned());
         if !self.is_online() {
-            let drive = open_drive(Path::new(&self.url)).map_err(Exit::Usage)?;
+            let drive = open_drive(Path::new(&self.url), minio_kms_key()).map_err(Exit::Usage)?;
             if self.source_region.is_some() || self.source_ca_file.is_some() {
                 return Err(usage("--source-region and --source-ca-file apply only to a URL"));
             }

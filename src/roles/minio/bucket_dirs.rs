@@ -8,6 +8,7 @@ use std::{
 };
 
 use dulse_s3::{Gateway, check_bucket_name};
+use dulse_s3_gateway::audit;
 use dulse_s3_minio::{Entry, SYSTEM_DIR, Walk};
 use dulse_shared::{net::tasks::Tasks, platform::is_bind_mount};
 
@@ -45,7 +46,7 @@ impl BucketDirs {
             return;
         }
         let inner = tasks.clone();
-        tasks.spawn("bucket directories", async move {
+        let watch = async move {
             while inner.pause(POLL_INTERVAL).await {
                 let names;
                 (names, self) = match tokio::task::spawn_blocking(move || (self.poll(), self)).await
@@ -57,7 +58,8 @@ impl BucketDirs {
                     create(&gateway, &name, &inner).await;
                 }
             }
-        });
+        };
+        tasks.spawn("bucket directories", audit::inherited(watch));
     }
 
     fn poll(&mut self) -> Vec<String> {

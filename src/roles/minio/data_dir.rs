@@ -13,7 +13,7 @@ use dulse_s3_minio::SYSTEM_DIR;
 
 use super::{
     bucket_dirs::BucketDirs,
-    marker,
+    inventory, marker,
     record::Record,
     takeover::{Takeover, consent},
 };
@@ -61,7 +61,11 @@ impl MinioDirs {
         let Some(dir) = &self.shared_dir else { return Ok(()) };
         restrict_file_permissions();
         marker::restore(dir, &dir.join(OWN_DIR));
-        self.takeover.as_ref().map_or(Ok(()), Takeover::claim_directory).map_err(Exit::Failed)
+        match &self.takeover {
+            Some(takeover) => takeover.claim_directory().map_err(Exit::Failed)?,
+            None => inventory::add_if_missing(dir, &dir.join(OWN_DIR)),
+        }
+        Ok(())
     }
 }
 

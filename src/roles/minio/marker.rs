@@ -1,6 +1,8 @@
-//! A file beside the server's own directory, which shows that one without a finished import lacks its volume.
+//! The two files beside the server's own directory, which show that it has the current data.
 //!
-//! A new container has no record of earlier mounts, and would import MinIO's outdated data again.
+//! The hidden one shows that a directory without a finished import lacks its volume: a new container has no record of
+//! earlier mounts, and would import MinIO's outdated data again. The visible one is for whoever lists the directory,
+//! and it is all that a copy of `DIR/*` has of dulse. It never exists here without the hidden one.
 
 use std::{fs, io, path::Path};
 
@@ -10,37 +12,52 @@ use dulse_shared::disk::replace_file;
 use super::record::Record;
 use crate::roles::mounts::is_initialized;
 
-/// Only its existence counts.
+/// Only their existence counts.
 const FILE: &str = ".dulse-imported";
+const VISIBLE_FILE: &str = "DATA-IS-IN-.dulse.txt";
 const TEXT: &str = "dulse has imported this directory. Its data is in .dulse: keep that.\n";
+const VISIBLE_TEXT: &str = "\
+dulse has imported MinIO's data, and keeps it in the hidden directory .dulse.
 
-/// MinIO's volume may be full or read-only.
+The visible directories are MinIO's. They lack all that was written to dulse,
+so a copy of them is NO BACKUP. Run `dulse cluster backup` instead.
+";
+
+/// Writes the files that are missing. MinIO's volume may be full or read-only.
 pub(super) fn leave(minio_dir: &Path) {
-    let path = minio_dir.join(FILE);
-    if let Err(error) = replace_file(&path, TEXT.as_bytes()) {
-        tracing::warn!(
-            "cannot write {}: {error}. Create it yourself, so that a missing volume is noticed",
-            path.display()
-        );
+    for (name, text) in [(FILE, TEXT), (VISIBLE_FILE, VISIBLE_TEXT)] {
+        let path = minio_dir.join(name);
+        if !path.exists()
+            && let Err(error) = replace_file(&path, text.as_bytes())
+        {
+            tracing::warn!(
+                "cannot write {}: {error}. Create it yourself, so that a missing volume or an \
+                 incomplete copy is noticed",
+                path.display()
+            );
+            return;
+        }
     }
 }
 
-/// A new import may have removed it, and then have been given up for the earlier store.
+/// A new import may have removed them, and then have been given up for the earlier store.
 pub(super) fn restore(minio_dir: &Path, own_dir: &Path) {
-    let is_imported = matches!(Record::load(own_dir), Ok(Some(record)) if record.is_complete);
-    if is_imported && !minio_dir.join(FILE).exists() {
+    if matches!(Record::load(own_dir), Ok(Some(record)) if record.is_complete) {
         leave(minio_dir);
     }
 }
 
 pub(super) fn remove(minio_dir: &Path) -> Result<(), String> {
-    let path = minio_dir.join(FILE);
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound && path.exists() => {
-            Err(format!("cannot delete {}: {error}", path.display()))
+    for name in [VISIBLE_FILE, FILE] {
+        let path = minio_dir.join(name);
+        if let Err(error) = fs::remove_file(&path)
+            && error.kind() != io::ErrorKind::NotFound
+            && path.exists()
+        {
+            return Err(format!("cannot delete {}: {error}", path.display()));
         }
-        _ => Ok(()),
     }
+    Ok(())
 }
 
 pub(super) fn require_volume(minio_dir: &Path, own_dir: &Path) -> Result<(), String> {
@@ -50,13 +67,24 @@ pub(super) fn require_volume(minio_dir: &Path, own_dir: &Path) -> Result<(), Str
     // A volume may have been mounted over a first attempt that lacked space.
     let is_unfinished = matches!(Record::load(own_dir), Ok(Some(record)) if !record.is_complete);
     let has_data = (is_initialized(own_dir) && !is_unfinished) || is_initialized(minio_dir);
-    match path.exists() && !has_data && !is_new_import {
-        true => Err(format!(
+    let visible = minio_dir.join(VISIBLE_FILE);
+    if path.exists() && !has_data && !is_new_import {
+        return Err(format!(
             "{} had dulse's data, but has none now: mount its volume. To start without that data, \
-             delete {}",
+             delete {} and {}",
             own_dir.display(),
-            path.display()
-        )),
-        false => Ok(()),
+            path.display(),
+            visible.display()
+        ));
     }
+    if visible.exists() && !path.exists() && !has_data && !is_unfinished {
+        return Err(format!(
+            "{} is a copy of only the visible files of a volume that dulse has imported. It lacks \
+             .dulse, which has all that was written since the import: copy the original with its \
+             hidden entries, or restore a backup. To use MinIO's outdated files anyway, delete {}",
+            minio_dir.display(),
+            visible.display()
+        ));
+    }
+    Ok(())
 }

@@ -2,6 +2,8 @@
 
 mod bucket_dirs;
 mod data_dir;
+pub(super) mod dialect;
+mod inventory;
 mod marker;
 mod record;
 mod takeover;

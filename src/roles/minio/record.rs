@@ -2,6 +2,7 @@
 
 use std::{fs, io, path::Path};
 
+use dulse_s3_minio::Drive;
 use dulse_shared::disk::replace_file;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,7 @@ pub(super) struct Record {
     /// Of MinIO's data. Empty until the copy begins.
     pub(super) fingerprint: String,
     /// While the drive's is the same, so is the fingerprint, which takes long to compute.
-    pub(super) activity: Option<String>,
+    activity: Option<String>,
     /// Until then, S3 has served nothing.
     pub(super) is_complete: bool,
 }
@@ -32,6 +33,11 @@ impl Record {
 
     pub(super) fn has_begun(&self) -> bool {
         !self.fingerprint.is_empty()
+    }
+
+    /// Whether MinIO is known not to have run since this record.
+    pub(super) fn is_current(&self, drive: &Drive) -> bool {
+        self.activity.is_some() && self.activity == drive.activity()
     }
 
     pub(super) fn completed(self) -> Self {

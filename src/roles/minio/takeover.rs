@@ -1,7 +1,7 @@
 //! Imports MinIO's data before S3 serves, and notices if MinIO changes it afterwards.
 //!
-//! One rule covers every difference between the two stores: the server does not start until an operator accepts
-//! exactly that difference.
+//! One rule covers lost objects, lost protection and MinIO's later writes: the server does not start until an operator
+//! accepts exactly that difference. Every other difference is a warning.
 
 use std::{
     env,
@@ -12,18 +12,18 @@ use dulse_process::background_runtime;
 use dulse_s3::{AccessAdmin, Gateway, Keys};
 use dulse_s3_admin::provisioning::Provisioning;
 use dulse_s3_gateway::import::{open_drive, refuse_unsupported};
-use dulse_s3_minio::{Drive, SYSTEM_DIR, Survey};
+use dulse_s3_minio::{Changes, Drive, SYSTEM_DIR, Survey};
 use dulse_shared::{disk::create_dir, platform::space_at, plural::counted, size::ByteSize};
 use dulse_volume::config::MinFreeSpace;
 
 use super::{
-    marker,
+    dialect, inventory, marker,
     record::Record,
-    transfer::{self, Failures},
+    transfer::{self, Failures, Losses},
 };
 use crate::{
-    admin::{Surveyed, survey},
-    flags::{IMPORT_MINIO_VARIABLE as VARIABLE, ServerArgs},
+    admin::survey,
+    flags::{IMPORT_MINIO_VARIABLE as VARIABLE, ServerArgs, minio_kms_key},
     roles::mounts::is_initialized,
 };
 
@@ -60,14 +60,14 @@ impl Takeover {
                     own_dir.display()
                 ));
             }
-            (true, Some(true)) => Drive::open(minio_dir).map_err(|cause| {
+            (true, Some(true)) => Drive::open(minio_dir, minio_kms_key()).map_err(|cause| {
                 format!(
                     "cannot tell whether MinIO took writes after the import: {cause}. If it did \
                      not, move {} away",
                     system_dir.display()
                 )
             })?,
-            (true, _) => open_drive(minio_dir)?,
+            (true, _) => open_drive(minio_dir, minio_kms_key())?,
         };
         let takeover = Self {
             minio_dir: minio_dir.to_owned(),
@@ -78,7 +78,7 @@ impl Takeover {
             reserve: args.store.min_free_space.first().copied().unwrap_or_default(),
         };
         match &takeover.record {
-            Some(record) if record.is_complete => Ok(takeover.may_have_changed(record).then_some(takeover)),
+            Some(record) if record.is_complete => Ok((!record.is_current(&takeover.drive)).then_some(takeover)),
             _ if !args.cluster.peers.is_empty() => Err(
                 "other servers would serve a partial import of MinIO's data: import without --peers first".to_owned(),
             ),
@@ -98,15 +98,11 @@ impl Takeover {
         Record::pending().store(&self.own_dir)
     }
 
-    fn may_have_changed(&self, record: &Record) -> bool {
-        record.activity.is_none() || record.activity != self.drive.activity()
-    }
-
     fn offer(&self) -> Result<String, String> {
         let runtime = background_runtime().map_err(|_| "cannot start a thread")?;
         let (found, _) = runtime.block_on(self.examine())?;
-        refuse_unsupported(&found.survey)?;
-        let (needed, free) = self.space(&found.survey)?;
+        refuse_unsupported(&found)?;
+        let (needed, free) = self.space(&found)?;
         Ok(format!(
             "{}. Importing it needs about {needed} of free space with the disk's reserve, and there is \
              {free}. To import it into {}, set {VARIABLE}=true. MinIO's files are not changed, so \
@@ -116,11 +112,11 @@ impl Takeover {
         ))
     }
 
-    fn describe(&self, Surveyed { buckets, survey }: &Surveyed) -> String {
+    fn describe(&self, survey: &Survey) -> String {
         format!(
             "{} contains MinIO's data: {} with {} ({}), and {}",
             self.minio_dir.display(),
-            counted(buckets.len(), "bucket"),
+            counted(survey.buckets.len(), "bucket"),
             counted(survey.versions, "object version"),
             ByteSize(survey.bytes),
             counted(survey.users, "access key"),
@@ -136,10 +132,10 @@ impl Takeover {
     }
 
     /// Also returns the record of this state.
-    async fn examine(&self) -> Result<(Surveyed, Record), String> {
+    async fn examine(&self) -> Result<(Survey, Record), String> {
         let activity = self.drive.activity();
         let found = survey(&self.drive, &[], true, |line| tracing::info!("{line}")).await?;
-        let record = Record::new(found.survey.fingerprint(), activity);
+        let record = Record::new(found.fingerprint(), activity);
         Ok((found, record))
     }
 
@@ -160,69 +156,123 @@ impl Takeover {
         if has_served {
             self.compare(state, &found)?;
             marker::restore(&self.minio_dir, &self.own_dir);
+            dialect::settle(gateway).await?;
             return provisioning.apply(gateway).await;
         }
         self.begin(&found, &state)?;
+        // The import names settings that cannot be read.
+        dialect::adopt(gateway, self.drive.upload_expiry().unwrap_or_default()).await?;
         // Notification rules need their targets. The rest follows the copy, which needs an empty store.
         provisioning.apply_targets(gateway).await?;
         let is_resumed = self.record.is_some();
-        let copied = transfer::run(gateway, admin, &self.drive, root, &found.survey, is_resumed);
-        let (import, failures) = copied.await.map_err(|cause| {
-            format!(
-                "{cause}. If the disk is full, enlarge it. An interrupted copy of a large object also \
-                 takes space: to free that, delete {}, which has only the unfinished import",
-                self.own_dir.display()
-            )
-        })?;
-        if self.may_have_changed(&state) {
+        let may_copy = |failures| self.check_settings(&state, failures);
+        let (import, losses) =
+            transfer::run(gateway, admin, &self.drive, root, &found, is_resumed, may_copy).await?;
+        if !state.is_current(&self.drive) {
             self.require_unchanged(&state, &self.examine().await?.1)?;
         }
-        if failures.count > 0 {
-            self.require_acceptance(&state, failures, &format!(
-                "the import is incomplete: the log above names {}. If you can repair MinIO's files, \
-                 start again. Otherwise, where a key's newest version failed, the one before becomes current",
-                counted(failures.count, "failure")
-            ))?;
-        }
+        self.check_objects(&state, losses)?;
         provisioning.apply(gateway).await?;
         import.cut_over(&found.buckets).await?;
+        inventory::store(&self.own_dir, &found.inventory)?;
         state.completed().store(&self.own_dir)?;
         marker::leave(&self.minio_dir);
         tracing::info!(
             "the import of MinIO's data has finished, with {} and {}",
-            counted(failures.count, "failure"),
+            counted(losses.before_copy.count + losses.during_copy.count, "failure"),
             counted(import.counts().warnings, "warning")
+        );
+        tracing::warn!(
+            "from now on the data is in {}: a job that copies the buckets' directories saves only \
+             the state before the import. Use `dulse cluster backup`",
+            self.own_dir.display()
         );
         Ok(())
     }
 
+    /// The value that accepts lost objects begins with the one for these failures, and so accepts both.
+    fn check_settings(&self, state: &Record, failures: Failures) -> Result<(), String> {
+        let value = acceptance(state, failures);
+        let is_extended = |consent: &String| consent.starts_with(&format!("{value}-"));
+        if failures.count == 0 || self.consent.as_ref().is_some_and(is_extended) {
+            return Ok(());
+        }
+        self.require_acceptance(&value, &format!(
+            "the import would be incomplete, and has stopped before copying objects: the log above names \
+             {}. If you can remove the cause, start again",
+            counted(failures.count, "failure")
+        ))
+    }
+
+    fn check_objects(&self, state: &Record, losses: Losses) -> Result<(), String> {
+        let Losses { before_copy, during_copy } = losses;
+        if during_copy.count == 0 {
+            return Ok(());
+        }
+        let value = format!("{}-{:x}", acceptance(state, before_copy), during_copy.checksum);
+        self.require_acceptance(&value, &format!(
+            "the import is incomplete: the log above names {}. If you can repair MinIO's files, \
+             start again. Otherwise, where a key's newest version failed, the one before becomes current",
+            counted(before_copy.count + during_copy.count, "failure")
+        ))
+    }
+
     /// For a store that clients have used, into which another import would bring back what they deleted.
-    fn compare(&self, state: Record, found: &Surveyed) -> Result<(), String> {
-        let (minio_dir, own_dir) = (self.minio_dir.display(), self.own_dir.display());
-        let finding = match &self.record {
-            Some(record) if record.fingerprint == state.fingerprint => None,
-            // `rm -r DIR/*` leaves the system directory, and dulse has the only copy.
-            Some(_) if found.buckets.is_empty() && self.has_lost_buckets() => {
-                tracing::warn!("{minio_dir}/{SYSTEM_DIR} has no buckets beside it, and is ignored");
-                None
-            }
-            Some(_) => Some(format!(
-                "MinIO's data in {minio_dir} has changed since dulse imported it, and now has {}",
-                counted(found.survey.versions, "object version")
-            )),
-            None => Some(format!("{own_dir} has buckets, but no record of importing {minio_dir}")),
-        };
-        if let Some(finding) = finding {
-            self.require_acceptance(&state, Failures::default(), &format!(
+    fn compare(&self, state: Record, found: &Survey) -> Result<(), String> {
+        let own_dir = self.own_dir.display();
+        let changes = inventory::load(&self.own_dir).map(|it| found.inventory.changes_since(&it));
+        let finding = self.finding(&state, found, changes.as_ref());
+        if let Some(finding) = &finding {
+            self.require_acceptance(&acceptance(&state, Failures::default()), &format!(
                 "{finding} (see docs/guide/minio-image.md). To import MinIO's data anew, without what \
                  was written to dulse, rename {own_dir} to {own_dir}-old"
             ))?;
         }
+        // An inventory keeps the files that are missing, so that their return is no change.
+        let inventoried = if finding.is_some() || changes.is_none() {
+            inventory::store(&self.own_dir, &found.inventory)
+        } else {
+            Ok(())
+        };
         // A full disk must not keep the server from starting.
-        if let Err(cause) = state.completed().store(&self.own_dir) {
+        if let Err(cause) = inventoried.and_then(|()| state.completed().store(&self.own_dir)) {
             tracing::warn!("the next start will examine MinIO's data again: {cause}");
         }
         Ok(())
+    }
+
+    /// The difference that an operator has to accept. It warns of any other.
+    fn finding(&self, state: &Record, found: &Survey, changes: Option<&Changes>) -> Option<String> {
+        let minio_dir = self.minio_dir.display();
+        let Some(record) = &self.record else {
+            let own_dir = self.own_dir.display();
+            return Some(format!("{own_dir} has buckets, but no record of importing {minio_dir}"));
+        };
+        let what = match changes {
+            _ if record.fingerprint == state.fingerprint => return None,
+            Some(Changes { unseen: unseen @ 1.., .. }) => {
+                format!("{unseen} of its object versions and buckets are new or modified")
+            }
+            Some(Changes { has_other_settings: true, .. }) => {
+                "its users, policies or settings differ".to_owned()
+            }
+            Some(Changes { missing: 0, .. }) => return None,
+            Some(Changes { missing, .. }) => {
+                tracing::warn!(
+                    "{missing} of the imported object versions and buckets are missing from MinIO's \
+                     files in {minio_dir}, and dulse keeps its copies. If clients deleted them, \
+                     `dulse s3 import {minio_dir} --delete` repeats that"
+                );
+                return None;
+            }
+            // `rm -r DIR/*` leaves the system directory, and dulse has the only copy.
+            None if found.buckets.is_empty() && self.has_lost_buckets() => {
+                tracing::warn!("{minio_dir}/{SYSTEM_DIR} has no buckets beside it, and is ignored");
+                return None;
+            }
+            None => format!("it now has {}", counted(found.versions, "object version")),
+        };
+        Some(format!("MinIO's data in {minio_dir} has changed since dulse imported it: {what}"))
     }
 
     /// MinIO's own deletion of a bucket also removes its settings.
@@ -230,17 +280,17 @@ impl Takeover {
         self.drive.missing_buckets().is_ok_and(|names| !names.is_empty())
     }
 
-    fn begin(&self, found: &Surveyed, state: &Record) -> Result<(), String> {
-        refuse_unsupported(&found.survey)?;
+    fn begin(&self, found: &Survey, state: &Record) -> Result<(), String> {
+        refuse_unsupported(found)?;
         if let Some(record) = &self.record {
             // Otherwise MinIO has not run, and a difference is the repair of a file.
-            if self.may_have_changed(record) {
+            if !record.is_current(&self.drive) {
                 self.require_unchanged(record, state)?;
             }
             tracing::info!("{}. Resuming its import", self.describe(found));
             return state.store(&self.own_dir);
         }
-        let (needed, free) = self.space(&found.survey)?;
+        let (needed, free) = self.space(found)?;
         if needed.0 > free.0 {
             return Err(format!(
                 "{}. Importing it needs about {needed} of free space with the disk's reserve, but there is \
@@ -264,20 +314,18 @@ impl Takeover {
         }
     }
 
-    /// The value names this state and these failures, so one that stays in a compose file accepts no later difference.
-    fn require_acceptance(
-        &self,
-        state: &Record,
-        failures: Failures,
-        finding: &str,
-    ) -> Result<(), String> {
-        let value = format!("accept-{}{:x}", &state.fingerprint[..7], failures.checksum);
-        if self.consent.as_ref() != Some(&value) {
-            return Err(format!("{finding}. To serve what dulse has, set {VARIABLE}={value}"));
+    fn require_acceptance(&self, value: &str, finding: &str) -> Result<(), String> {
+        if self.consent.as_deref() != Some(value) {
+            return Err(format!("{finding}. To accept the difference, set {VARIABLE}={value}"));
         }
-        tracing::warn!("serving a store that differs from MinIO's, as {VARIABLE} allows");
+        tracing::warn!("accepting a store that differs from MinIO's, as {VARIABLE} allows");
         Ok(())
     }
+}
+
+/// The value names this state and these failures, so one that stays in a compose file accepts no later difference.
+fn acceptance(state: &Record, failures: Failures) -> String {
+    format!("accept-{}{:x}", &state.fingerprint[..7], failures.checksum)
 }
 
 pub(super) fn consent() -> Result<Option<String>, String> {

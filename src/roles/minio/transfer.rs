@@ -1,10 +1,12 @@
 //! Copies MinIO's settings, users and objects, and logs what does not arrive.
+//!
+//! A failure is a lost object, lost protection, or a file of MinIO's that cannot be read. All else is a warning.
 
-use std::{env, sync::Arc};
+use std::{env, mem::take, sync::Arc};
 
 use dulse_s3::{AccessAdmin, Gateway, Import, ImportFinding, ImportOptions, ImportSource, Keys};
 use dulse_s3_admin::{declaration::minio_webhook::parse_switch, provisioning::import_webhook};
-use dulse_s3_gateway::import::Source;
+use dulse_s3_gateway::import::{Source, describe_uploads};
 use dulse_s3_minio::{Drive, Survey};
 use dulse_shared::size::ByteSize;
 use parking_lot::Mutex;
@@ -12,11 +14,21 @@ use ring::digest::{SHA256, digest};
 
 use crate::admin::every_interval;
 
+const FULL_DISK: &str = "If the disk is full, enlarge it. An interrupted copy of a large object also \
+    takes space: to free that, delete .dulse, which has only the unfinished import";
+
 #[derive(Clone, Copy, Default)]
 pub(super) struct Failures {
     pub(super) count: u64,
     /// Of their subjects, in any order.
     pub(super) checksum: u32,
+}
+
+/// The failures of an import, by when they were found.
+#[derive(Clone, Copy)]
+pub(super) struct Losses {
+    pub(super) before_copy: Failures,
+    pub(super) during_copy: Failures,
 }
 
 impl Failures {
@@ -28,7 +40,8 @@ impl Failures {
     }
 }
 
-/// The import that it returns has yet to cut over.
+/// `may_copy` gets the failures among the settings, before any object is copied. The import that this returns has yet to
+/// cut over.
 pub(super) async fn run(
     gateway: &Gateway,
     admin: &AccessAdmin,
@@ -36,11 +49,13 @@ pub(super) async fn run(
     root: Option<Keys>,
     survey: &Survey,
     is_resumed: bool,
-) -> Result<(Import, Failures), String> {
+    may_copy: impl FnOnce(Failures) -> Result<(), String>,
+) -> Result<(Import, Losses), String> {
     let source = ImportSource(Source::Directory(drive.clone(), root));
     let mut failures = Failures::default();
     copy_settings(gateway, drive, &mut failures).await;
     copy_users(admin, &source, &mut failures).await;
+    name_uploads(drive).await?;
 
     let mut options = ImportOptions::default();
     options.accepts_empty_source = true;
@@ -51,8 +66,27 @@ pub(super) async fn run(
     let found = failures.clone();
     let import =
         Import::new(gateway.clone(), source, options, move |it| log(it, &mut found.lock()));
-    copy_objects(&import, survey).await?;
-    Ok((import, *failures.lock()))
+    let mut before_copy = Failures::default();
+    let mut permission = Ok(());
+    let copied = copy_objects(&import, survey, || {
+        before_copy = take(&mut *failures.lock());
+        permission = may_copy(before_copy);
+        permission.clone()?;
+        tracing::info!("import: the settings and users are in place; copying the objects");
+        Ok(())
+    })
+    .await;
+    permission?;
+    copied.map_err(|cause| format!("{cause}. {FULL_DISK}"))?;
+    let during_copy = *failures.lock();
+    Ok((import, Losses { before_copy, during_copy }))
+}
+
+async fn name_uploads(drive: &Drive) -> Result<(), String> {
+    let drive = drive.clone();
+    let lines = tokio::task::spawn_blocking(move || describe_uploads(&drive)).await;
+    lines.map_err(|it| it.to_string())?.iter().for_each(|line| tracing::warn!("import: {line}"));
+    Ok(())
 }
 
 fn log(finding: &ImportFinding, failures: &mut Failures) {
@@ -85,7 +119,7 @@ async fn copy_settings(gateway: &Gateway, drive: &Drive, failures: &mut Failures
                 failures.add(&setting.name);
             }
             Ok(false) => tracing::warn!("{text}: set it again"),
-            // The rules that need it will fail.
+            // The rules that need it are named too.
             Err(cause) => tracing::warn!("{text}: {cause}"),
         }
     }
@@ -101,10 +135,10 @@ fn is_overridden(setting: &str) -> bool {
 async fn copy_users(admin: &AccessAdmin, source: &ImportSource, failures: &mut Failures) {
     match admin.import_users(source, |line| tracing::info!("import: {line}")).await {
         Ok(0) => {}
-        Ok(count) => {
-            tracing::error!("{count} of the identities above are \"not copied\" or \"disabled\"");
-            (0..count).for_each(|_| failures.add("identity"));
-        }
+        Ok(count) => tracing::warn!(
+            "import: {count} of the identities above are \"not copied\", \"copied without\" \
+             something, or \"disabled\""
+        ),
         Err(cause) => {
             tracing::error!("{cause}");
             failures.add("all identities");
@@ -112,7 +146,11 @@ async fn copy_users(admin: &AccessAdmin, source: &ImportSource, failures: &mut F
     }
 }
 
-async fn copy_objects(import: &Import, survey: &Survey) -> Result<(), String> {
+async fn copy_objects(
+    import: &Import,
+    survey: &Survey,
+    may_copy: impl FnOnce() -> Result<(), String>,
+) -> Result<(), String> {
     let report = || {
         let counts = import.counts();
         tracing::info!(
@@ -123,5 +161,5 @@ async fn copy_objects(import: &Import, survey: &Survey) -> Result<(), String> {
             ByteSize(survey.bytes)
         );
     };
-    every_interval(import.run(&[]), report).await
+    every_interval(import.run_if(&[], may_copy), report).await
 }

@@ -25,15 +25,15 @@ use crate::{
     s3_events::hook::Hook,
 };
 
-const VARIABLE: &str = "DULSE_IMPORT_MINIO";
+pub(super) const VARIABLE: &str = "DULSE_IMPORT_MINIO";
 pub const ALLOWED: (&str, &str) = (VARIABLE, "true");
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-fn fixture(name: &str) -> PathBuf {
+pub(super) fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/minio-drives").join(name)
 }
 
-fn unpacked(name: &str) -> TempDir {
+pub(super) fn unpacked(name: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     assert!(
         run(Command::new("tar").arg("-xzf").arg(fixture(name)).current_dir(&dir)).status.success()
@@ -45,7 +45,7 @@ fn drive() -> TempDir {
     unpacked("minio-1.tar.gz")
 }
 
-fn md5(bytes: &[u8]) -> String {
+pub(super) fn md5(bytes: &[u8]) -> String {
     format!("{:x}", Md5::digest(bytes))
 }
 
@@ -53,7 +53,7 @@ fn md5(bytes: &[u8]) -> String {
 fn files(dir: &Path) -> BTreeMap<PathBuf, String> {
     let mut found = BTreeMap::new();
     for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.file_name().unwrap().to_string_lossy().starts_with(".dulse") {
+        if path.file_name().unwrap().to_string_lossy().contains(".dulse") {
             continue;
         }
         if path.is_file() {
@@ -98,14 +98,14 @@ pub fn root(server: &Process) -> Caller {
 }
 
 /// The log of a start that fails.
-fn failure(drive: &TempDir, variables: &[(&str, &str)]) -> String {
+pub(super) fn failure(drive: &TempDir, variables: &[(&str, &str)]) -> String {
     let mut server = minio(&["server", text(drive.path())], variables);
     assert_eq!(server.wait_for_exit().code(), Some(1), "{}", server.stderr());
     server.stderr()
 }
 
 /// The error need not be the last line: Raft's thread may log "failed to report metrics" as the process ends.
-fn acceptance(log: &str) -> &str {
+pub(super) fn acceptance(log: &str) -> &str {
     log.rsplit_once(&format!("{VARIABLE}=")).unwrap().1.lines().next().unwrap()
 }
 
@@ -197,10 +197,15 @@ fn what_only_minio_can_read_is_named_before_anything_is_imported() {
             assert!(output.contains(expected), "{expected}: {output}");
         }
     }
-    for (format, cause) in [("xl", "several drives"), ("fs", "before"), ("xl-next", "newer")] {
+    for (format, cause, advice) in [
+        ("xl", "several drives", "online import"),
+        ("fs", "before June 2022", "mc mirror"),
+        ("xl-next", "newer", "online import"),
+    ] {
         let json = json!({"version": "1", "format": format}).to_string();
         fs::write(drive.path().join(".minio.sys/format.json"), json).unwrap();
-        assert!(refusal(&["server", text(drive.path())], &[ALLOWED]).contains(cause), "{format}");
+        let log = refusal(&["server", text(drive.path())], &[ALLOWED]);
+        assert!(log.contains(cause) && log.contains(advice), "{log}");
     }
 }
 
@@ -342,22 +347,27 @@ fn an_existing_bucket_does_not_become_public_even_if_it_is_empty() {
 
 #[test]
 #[ignore = "scenario"]
-fn scenario_a_lost_rule_or_bucket_stops_the_server_until_it_is_repaired() {
+fn scenario_a_bucket_whose_settings_are_damaged_keeps_its_versions_and_locks() {
     let drive = drive();
-    let [place, aside] = ["locked", ".aside"].map(|name| drive.path().join(name));
-    fs::rename(&place, &aside).unwrap();
+    flip_last_bit(&file_of(&drive, ".minio.sys/buckets/locked/.metadata.bin", "xl.meta"));
+    fs::remove_dir_all(drive.path().join(".minio.sys/buckets/versioned")).unwrap();
     let log = failure(&drive, &[ALLOWED, ("MINIO_NOTIFY_WEBHOOK_ENABLE_HOOK", "off")]);
-    for expected in ["failed: public: the notification", "failed: locked: MinIO has its settings"] {
+    for expected in [
+        "warning: public: s3:ObjectCreated:* of the notification rule",
+        "warning: versioned: versioning is enabled",
+        "failed: locked: none of its settings",
+    ] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
-    fs::rename(aside, place).unwrap();
     let (hook, file) = (Hook::start(), drive.path().join("s3.toml"));
     fs::write(&file, format!("[[targets]]\nname = 'HOOK'\nwebhook = '{}'", hook.url)).unwrap();
-    let variables = [ALLOWED, ("DULSE_S3_APPLY", text(&file))];
+    let variables = [(VARIABLE, acceptance(&log)), ("DULSE_S3_APPLY", text(&file))];
     let server = minio::started(&["server", text(drive.path())], &variables);
     assert!(root(&server).get("/plain?usage=").text().contains("1073741824"));
     assert_serves_what_minio_did(&root(&server));
     assert!(root(&server).get("/public?notification").text().contains("HOOK"));
+    root(&server).put("/public/new.jpg", Vec::new());
+    hook.await_keys(&["new.jpg"]);
 }
 
 #[test]
@@ -393,7 +403,7 @@ fn scenario_a_system_directory_without_objects_does_not_stop_the_server() {
     }
     assert_serves_what_minio_did(&root(&started(&words, &[])));
 
-    // As if MinIO had deleted them, with a user.
+    // As if MinIO had deleted them, with their policies and a user.
     for name in [".minio.sys/buckets", ".minio.sys/config/iam/users/bob"] {
         fs::remove_dir_all(drive.path().join(name)).unwrap();
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,6 +14,7 @@ use crate::{
     deployment::{
         minio::url,
         minio_data::{ALLOWED, assert_serves_what_minio_did, root, started},
+        minio_quirks::KMS,
     },
     release_stores::{Exchange, Unpacked},
 };
@@ -30,7 +32,7 @@ fn an_imported_drive_is_served_without_a_second_import() {
     let unpacked = Unpacked::new(RELEASE, "imported");
     let expected: Expected = unpacked.expected();
     let drive = unpacked.path().join("drive");
-    let server = started(&["server", drive.to_str().unwrap()], &[ALLOWED]);
+    let server = started(&["server", drive.to_str().unwrap()], &[ALLOWED, KMS]);
 
     let s3_url = url(&server, "S3");
     expected.exchanges.iter().for_each(|exchange| exchange.verify(&s3_url, &expected.keys));
@@ -39,4 +41,12 @@ fn an_imported_drive_is_served_without_a_second_import() {
     root.put("/plain/upgraded", b"after the upgrade".to_vec());
     assert_eq!(root.get("/plain/upgraded").text(), "after the upgrade");
     assert!(!server.stderr().contains("contains MinIO's data"), "{}", server.stderr());
+    for name in ["DATA-IS-IN-.dulse.txt", ".dulse/minio-inventory"] {
+        assert!(drive.join(name).exists(), "{name}");
+    }
+
+    // The release could not read what MinIO's key encrypts, so the key waits until the upgrade is finalized.
+    let encrypted = [("x-amz-server-side-encryption", "AES256")];
+    let answer = root.send(Method::PUT, "/plain/encrypted", &encrypted, Vec::new());
+    assert!(answer.text().contains("is not active"), "{}", answer.text());
 }

@@ -1,5 +1,6 @@
 //! What a gateway applies at its start, before it serves S3.
 
+pub mod minio_dialect;
 mod retry;
 mod start;
 mod stored;

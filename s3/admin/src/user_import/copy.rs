@@ -1,11 +1,16 @@
 //! Creates what an archive has and the catalog lacks, and reports each identity.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use dulse_s3_gateway::import::{ImportSource, Source};
 use dulse_s3_store::{
     auth::{
-        built_in_policies, entities, managed_policies,
+        built_in_policies,
+        entities::{self, MAX_ATTACHMENTS, MAX_GROUPS},
+        managed_policies,
         policy::{
             document::Policy,
             minio_differences::{ALWAYS_STRICTER, stricter_operations},
@@ -28,6 +33,7 @@ use serde_json::Value;
 use super::{
     archive::{Archive, Group, Mapping, ServiceAccount, User},
     directory,
+    reduction::{Reduced, may_deny, reduce, truncate},
 };
 
 /// Takes the name of a policy that cannot be copied. A token that names it would otherwise escape its restrictions.
@@ -73,24 +79,25 @@ async fn copy(
         policies: BTreeMap::new(),
         groups: BTreeSet::new(),
         users: BTreeSet::new(),
+        omissions: Vec::new(),
     };
     let mut tally = Tally { report, failures: 0 };
     for (name, document) in &archive.policies {
-        let outcome = copier.policy(name, &document.to_string()).await;
-        tally.add("policy", name, outcome)?;
+        let outcome = copier.policy(name, document).await;
+        tally.add("policy", name, outcome, take(&mut copier.omissions))?;
         tally.add_differences("policy", name, document);
     }
     for (name, group) in &archive.groups {
         let outcome = copier.group(name, group).await;
-        tally.add("group", name, outcome)?;
+        tally.add("group", name, outcome, take(&mut copier.omissions))?;
     }
     for (name, user) in &archive.users {
         let outcome = copier.user(name, user).await;
-        tally.add("user", name, outcome)?;
+        tally.add("user", name, outcome, take(&mut copier.omissions))?;
     }
     for (access_key, account) in &archive.service_accounts {
         let outcome = copier.service_account(access_key, account, root).await;
-        tally.add("service account", access_key, outcome)?;
+        tally.add("service account", access_key, outcome, take(&mut copier.omissions))?;
         tally.add_differences("service account", access_key, &account.session_policy);
     }
     for (name, key) in access_keys::all(store.catalog()).await? {
@@ -142,8 +149,16 @@ impl Tally<'_> {
     }
 
     /// Only a failure of the catalog ends the import. It must not disable anyone.
-    fn add(&mut self, kind: &str, name: &str, outcome: Result<Outcome>) -> Result<()> {
-        self.failures += u64::from(matches!(outcome, Ok(Outcome::Disabled(_)) | Err(_)));
+    fn add(
+        &mut self,
+        kind: &str,
+        name: &str,
+        outcome: Result<Outcome>,
+        omissions: Vec<String>,
+    ) -> Result<()> {
+        let is_lost = matches!(outcome, Ok(Outcome::Disabled(_)) | Err(_));
+        self.failures += u64::from(is_lost || !omissions.is_empty());
+        let omissions = if outcome.is_ok() { omissions } else { Vec::new() };
         let text = match outcome {
             Ok(Outcome::Created) => "created".to_owned(),
             Ok(Outcome::Renamed(name)) => {
@@ -162,6 +177,9 @@ impl Tally<'_> {
             Err(error) => return Err(error),
         };
         (self.report)(format!("{kind} {}: {text}", name.escape_debug()));
+        for omission in omissions {
+            (self.report)(format!("{kind} {}: copied without {omission}", name.escape_debug()));
+        }
         Ok(())
     }
 }
@@ -174,6 +192,8 @@ struct Copier<'a> {
     groups: BTreeSet<&'a str>,
     /// Those that are no more powerful here, whose service accounts can be copied.
     users: BTreeSet<&'a str>,
+    /// What the identity that was copied last lacks here.
+    omissions: Vec<String>,
 }
 
 fn conflict() -> Error {
@@ -190,7 +210,9 @@ fn is_same(stored: &ManagedPolicy, document: &str) -> Result<bool> {
 }
 
 impl<'a> Copier<'a> {
-    async fn policy(&mut self, name: &'a str, document: &str) -> Result<Outcome> {
+    async fn policy(&mut self, name: &'a str, document: &Value) -> Result<Outcome> {
+        let document = self.reduced(document).await?;
+        let document = document.as_str();
         let own_name = match built_in_policies::find(name) {
             Some(built_in) if is_same(&built_in, document) != Ok(true) => {
                 built_in_policies::name_of_edited(name)
@@ -201,12 +223,11 @@ impl<'a> Copier<'a> {
             Some(stored) if is_same(&stored, document)? => Outcome::Unchanged,
             Some(stored) if stored.document != PLACEHOLDER => return Err(conflict()),
             _ => {
-                let put = |text, dialect| {
-                    managed_policies::put(self.store, &own_name, text, Some(dialect))
-                };
-                let copied = put(document, Dialect::Minio).await;
+                let put =
+                    |text| managed_policies::put(self.store, &own_name, text, Some(Dialect::Minio));
+                let copied = put(document).await;
                 if let Err(Error::MalformedPolicy(_)) = copied {
-                    put(PLACEHOLDER, Dialect::Aws).await?;
+                    put(PLACEHOLDER).await?;
                 }
                 copied?;
                 if own_name == name { Outcome::Created } else { Outcome::Renamed(own_name.clone()) }
@@ -216,17 +237,72 @@ impl<'a> Copier<'a> {
         Ok(outcome)
     }
 
-    /// The names that a mapping's policies have here, and one that was not copied. MinIO ignores those that it lacks.
-    fn attachments(&self, mapping: Option<&Mapping>) -> (BTreeSet<String>, Option<String>) {
+    /// The text of a policy, without the Allow statements that cannot be copied. If none is left, it is the original,
+    /// which is then refused as a whole.
+    async fn reduced(&mut self, original: &Value) -> Result<String> {
+        let Reduced { document, omissions } = reduce(self.store, original).await?;
+        self.omissions.extend(omissions);
+        Ok(document.as_ref().unwrap_or(original).to_string())
+    }
+
+    /// The names of a mapping's policies in the source. MinIO ignores those that it lacks.
+    fn policies_of(&self, mapping: Option<&Mapping>) -> BTreeSet<String> {
         let names = mapping.iter().flat_map(|it| it.policy.split(',')).map(str::trim);
-        let mut names = names.filter(|name| self.archive.policies.contains_key(*name));
-        let attached = names.clone().filter_map(|name| self.policies.get(name).cloned()).collect();
+        names.filter(|name| self.archive.policies.contains_key(*name)).map(str::to_owned).collect()
+    }
+
+    fn policy_may_deny(&self, name: &str) -> bool {
+        self.archive.policies.get(name).is_some_and(may_deny)
+    }
+
+    fn group_may_deny(&self, name: &str) -> bool {
+        let policies = self.policies_of(self.archive.group_policies.get(name));
+        policies.iter().any(|policy| self.policy_may_deny(policy))
+    }
+
+    /// The names that a mapping's policies have here, and one that may deny and was not copied.
+    fn attachments(&mut self, mapping: Option<&Mapping>) -> (BTreeSet<String>, Option<String>) {
+        let names = self.policies_of(mapping).into_iter();
+        let (mut copied, lacking): (BTreeSet<_>, _) =
+            names.partition(|name| self.policies.contains_key(name.as_str()));
+        let missing = lacking.iter().find(|name| self.policy_may_deny(name));
+        let missing = missing.map(|name| format!("the policy {name:?}"));
+        let surplus = truncate(&mut copied, MAX_ATTACHMENTS, |name| self.policy_may_deny(name));
+        if missing.is_none() {
+            self.note_omitted("policy", lacking, surplus, MAX_ATTACHMENTS);
+        }
         (
-            attached,
-            names
-                .find(|name| !self.policies.contains_key(name))
-                .map(|name| format!("the policy {name:?}")),
+            copied.iter().filter_map(|name| self.policies.get(name.as_str()).cloned()).collect(),
+            missing,
         )
+    }
+
+    /// The groups that a user joins here, and one that may deny and was not copied.
+    fn memberships(&mut self, names: BTreeSet<String>) -> (BTreeSet<String>, Option<String>) {
+        let (mut copied, lacking): (BTreeSet<_>, _) =
+            names.into_iter().partition(|name| self.groups.contains(name.as_str()));
+        let missing = lacking.iter().find(|name| self.group_may_deny(name));
+        let missing = missing.map(|name| format!("the group {name:?}"));
+        let surplus = truncate(&mut copied, MAX_GROUPS, |name| self.group_may_deny(name));
+        if missing.is_none() {
+            self.note_omitted("group", lacking, surplus, MAX_GROUPS);
+        }
+        (copied, missing)
+    }
+
+    fn note_omitted(
+        &mut self,
+        kind: &str,
+        lacking: BTreeSet<String>,
+        surplus: Vec<String>,
+        limit: usize,
+    ) {
+        for name in lacking {
+            self.omissions.push(format!("the {kind} {name:?}, which was not copied"));
+        }
+        for name in surplus {
+            self.omissions.push(format!("the {kind} {name:?}: it can have only {limit}"));
+        }
     }
 
     async fn group(&mut self, name: &'a str, source: &Group) -> Result<Outcome> {
@@ -259,11 +335,9 @@ impl<'a> Copier<'a> {
         // Here a disabled group would leave its members their other policies.
         let disabled_group =
             groups.iter().find(|(_, it)| !is_enabled(&it.status)).map(|&(name, _)| name.clone());
-        let (groups, lacking): (BTreeSet<_>, _) = groups
-            .into_iter()
-            .map(|(name, _)| name.clone())
-            .partition(|it| self.groups.contains(&**it));
-        let missing = missing.or(lacking.first().map(|name| format!("the group {name:?}")));
+        let (groups, missing_group) =
+            self.memberships(groups.into_iter().map(|(name, _)| name.clone()).collect());
+        let missing = missing.or(missing_group);
         let is_disabled =
             !is_enabled(&source.status) || missing.is_some() || disabled_group.is_some();
         let user = Entity { attached, groups, is_disabled, ..entities::blank(self.store) };
@@ -294,7 +368,7 @@ impl<'a> Copier<'a> {
     }
 
     async fn service_account(
-        &self,
+        &mut self,
         access_key: &str,
         source: &ServiceAccount,
         root: &str,
@@ -310,8 +384,13 @@ impl<'a> Copier<'a> {
                 "its user {parent:?} was not copied, or is an LDAP or OpenID user, or is a root key other than this import's"
             )));
         }
+        let policy = if is_empty_policy(session_policy) {
+            None
+        } else {
+            Some(self.reduced(session_policy).await?)
+        };
         let key = AccessKey {
-            policy: (!is_empty_policy(session_policy)).then(|| session_policy.to_string()),
+            policy,
             name: source.name.clone(),
             description: source.description.clone(),
             expires_ms: source.expiration.as_deref().map(parse_expiration).transpose()?.flatten(),

@@ -28,6 +28,7 @@ pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
         Ok(removals)
     };
     let ((), removals) = tokio::try_join!(join(job, queue), copy)?;
+    job.report_changed_etags();
     removals.apply(job).await
 }
 

@@ -1,4 +1,6 @@
 //! Copies one version or delete marker. It is committed only if its size and digests are the source's.
+//!
+//! In MinIO's directory, the checksums of the blocks decide instead: MinIO itself serves whatever passes them.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_s3_store::{
@@ -7,7 +9,7 @@ use dulse_s3_store::{
         ingest::Payload,
         write::put_version,
     },
-    error::Result,
+    error::{Error, Result},
     metadata::{
         encryption::envelope::Sse,
         events::{
@@ -27,6 +29,7 @@ use super::{
     job::Job,
     parts::{self, MAX_PART_BYTES},
     plan::{Local, Plan},
+    report::Subject,
     source::{Opened, SourceVersion},
 };
 
@@ -42,8 +45,10 @@ pub(super) async fn copy(
         let text = "it does not fit between the key's imported versions: delete them here, and repeat the import";
         return Err(Failure::Refused(text.to_owned()));
     }
-    let imported = Imported {
-        stamp: slot.start + job.store().random() % (slot.end - slot.start),
+    let stamp = slot.start + job.store().random() % (slot.end - slot.start);
+    let newest = plan.newest;
+    let imported = || Imported {
+        stamp,
         origin: Origin {
             bucket_created_ms: job.created_ms,
             version: version.version_id.clone(),
@@ -51,11 +56,21 @@ pub(super) async fn copy(
             etag: version.etag.clone(),
         },
         metadata: ObjectMetadata::default(),
-        newest: plan.newest,
+        newest,
     };
-    let copy = Local::from(match version.is_marker {
-        true => add_marker(job, &version.key, &imported).await?,
-        false => Box::pin(copy_object(job, source, Some(imported))).await?,
+    let copy = Local::from(if version.is_marker {
+        add_marker(job, &version.key, &imported()).await?
+    } else {
+        match Box::pin(copy_object(job, source, Some(imported()))).await {
+            Err(Failure::Local(cause @ Error::BadDigest { .. })) if job.reads_directory() => {
+                let copy = Box::pin(write(job, source, Some(imported()), Checksums::Drop)).await?;
+                let text =
+                    format!("its blocks are intact, but its checksum is not copied: {cause}");
+                job.warn(Subject::Version(&version.key, &version.version_id), text);
+                copy
+            }
+            copied => copied?,
+        }
     });
     job.report.counts.lock().copied += 1;
     plan.record(index, copy.clone());
@@ -66,7 +81,24 @@ pub(super) async fn copy(
 pub(super) async fn copy_object(
     job: &Job<'_>,
     source: &SourceVersion<'_>,
+    imported: Option<Imported>,
+) -> Outcome<Object> {
+    let checksums = if job.options.ignores_checksums { Checksums::Drop } else { Checksums::Verify };
+    write(job, source, imported, checksums).await
+}
+
+/// What happens to the checksums that a client has sent with a version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Checksums {
+    Verify,
+    Drop,
+}
+
+async fn write(
+    job: &Job<'_>,
+    source: &SourceVersion<'_>,
     mut imported: Option<Imported>,
+    checksums: Checksums,
 ) -> Outcome<Object> {
     if job.options.reads_before_writing {
         source.verify_blocks().await?;
@@ -86,9 +118,11 @@ pub(super) async fn copy_object(
         let now_ms = job.store().now().await?.latest_ms();
         found.metadata.retention.take_if(|retention| retention.until_ms <= now_ms);
     }
-    let has_md5 = !job.options.ignores_checksums && !matches!(sse, Some(Sse::Kms(_)));
+    let has_md5 = checksums == Checksums::Verify
+        && !job.reads_directory()
+        && !matches!(sse, Some(Sse::Kms(_)));
     let sse = sse.filter(|sse| keeps_encryption(job, sse));
-    if job.options.ignores_checksums {
+    if checksums == Checksums::Drop {
         found.checksums.clear();
     }
     if has_parts(&found.etag) {
@@ -101,11 +135,15 @@ pub(super) async fn copy_object(
     let preconditions = Preconditions::default();
     let upload = Arrival::Upload { metadata: &found.metadata, preconditions: &preconditions };
     let arrival = imported.as_ref().map_or(upload, Arrival::Import);
-    let write = async |payload| {
+    let put = async |payload| {
         let payload = Payload { md5, checksums, sse, ..payload };
         put_version(&job.storage, job.path(&version.key), payload, arrival).await
     };
-    job.receive(body, found.size, write).await
+    let object = job.receive(body, found.size, put).await?;
+    if job.reads_directory() && object.etag != found.etag {
+        job.note_changed_etag(Subject::Version(&version.key, &version.version_id));
+    }
+    Ok(object)
 }
 
 /// Whether a version is encrypted as in the source, and not by the bucket's default.

@@ -21,7 +21,6 @@ use super::{
     report::Subject,
     settings::{SourceSettings, has_enabled_lifecycle_rules},
 };
-use crate::api::check_bucket_name;
 
 /// Afterwards the job reaches only this bucket, and no later one with its name.
 pub(super) async fn prepare(
@@ -29,7 +28,6 @@ pub(super) async fn prepare(
     identities: &Identities,
     is_unused: bool,
 ) -> Outcome<()> {
-    check_bucket_name(job.bucket).map_err(Failure::Refused)?;
     let settings = job.retry(async |_| SourceSettings::fetch(job).await).await?;
     let mut bucket = job.retry(async |_| find_or_create(job, identities, &settings).await).await?;
     job.is_same_source |= bucket.accepted_source_ms == Some(job.created_ms);
@@ -44,7 +42,7 @@ pub(super) async fn prepare(
     }
     // Whoever restores objects into their own bucket has not asked for its settings.
     if !restores || is_unused || job.options.destination.is_some() {
-        settings.omissions().for_each(|omission| job.omit(omission));
+        settings.report_omissions(job);
         for warning in settings.differences(&bucket) {
             job.warn(Subject::Bucket, warning);
         }
@@ -78,7 +76,7 @@ async fn find_or_create(
             owner_generation,
             ..Bucket::default()
         };
-        settings.check_essentials(&bucket)?;
+        settings.check_essentials(job, &bucket)?;
         settings.apply(&mut bucket);
         buckets::create(store, job.bucket, &bucket).await?;
     }
@@ -87,7 +85,7 @@ async fn find_or_create(
     if !job.options.restores() && bucket.accepted_source_ms != Some(job.created_ms) {
         check_earlier_source(job).await?;
     }
-    settings.check_essentials(&bucket)?;
+    settings.check_essentials(job, &bucket)?;
     Ok(bucket)
 }
 

@@ -2,7 +2,10 @@
 
 use std::{
     io,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use axum::body::Body;
@@ -10,6 +13,7 @@ use dulse_s3_store::{
     data::{ingest::Payload, storage::Storage},
     error::{Error, Result},
     metadata::{
+        identity::Dialect,
         keys::{ObjectPath, Table},
         rows::Origin,
         store::Store,
@@ -24,6 +28,9 @@ use super::{
     report::{Report, Subject},
     source::{ByteStream, Source},
 };
+
+/// In each bucket. A MinIO with `--no-compat` gives every object a random ETag.
+const MAX_NAMED_ETAGS: u64 = 20;
 
 pub(super) struct Job<'a> {
     pub(super) source: &'a Source,
@@ -40,6 +47,10 @@ pub(super) struct Job<'a> {
     pub(super) has_default_encryption: bool,
     /// MinIO has none, which saves a request for each version.
     pub(super) source_has_acls: bool,
+    /// Of the store here.
+    pub(super) dialect: Dialect,
+    /// The versions in MinIO's directory whose ETag does not follow from their bytes.
+    pub(super) changed_etags: AtomicU64,
 }
 
 impl Job<'_> {
@@ -109,9 +120,29 @@ impl Job<'_> {
         self.report.add(true, self.bucket, subject, message);
     }
 
-    /// For what the source has, and dulse will lack. It is a failure if clients switch over without an operator's look.
-    pub(super) fn omit(&self, message: impl ToString) {
+    /// For a setting without which the bucket's data is less protected. It is a failure if clients switch over
+    /// without an operator's look.
+    pub(super) fn lose_protection(&self, message: impl ToString) {
         self.report.add(self.options.precedes_cut_over, self.bucket, Subject::Bucket, message);
+    }
+
+    /// For a version in MinIO's directory whose blocks were verified, and which has got the ETag of its bytes.
+    pub(super) fn note_changed_etag(&self, subject: Subject<'_>) {
+        if self.changed_etags.fetch_add(1, Ordering::Relaxed) < MAX_NAMED_ETAGS {
+            let text = "its ETag has changed, because MinIO's does not follow from its bytes, as \
+                        with --no-compat. Its blocks match their checksums";
+            self.warn(subject, text);
+        }
+    }
+
+    pub(super) fn report_changed_etags(&self) {
+        let count = self.changed_etags.load(Ordering::Relaxed);
+        if count > MAX_NAMED_ETAGS {
+            self.warn(
+                Subject::Bucket,
+                format!("the ETags of {count} versions in all have changed"),
+            );
+        }
     }
 
     /// For a difference that is normal while the source takes writes, and a failure only under `--verify`.

@@ -1,6 +1,9 @@
 //! Brings one key up to date, oldest version first.
 
-use dulse_s3_store::{metadata::rows::NULL_VERSION, remote::listing::Listed};
+use dulse_s3_store::{
+    metadata::{dialect, rows::NULL_VERSION},
+    remote::listing::Listed,
+};
 
 use super::{
     copy,
@@ -17,6 +20,8 @@ use super::{
 use crate::api::foreign::check_key;
 
 const WRITTEN_HERE: &str = "it was also written here, and is left as it is";
+const LEADING_SLASH: &str = "the key begins with a slash, which this store drops as MinIO does: copy it \
+                             with an S3 client, or run `dulse s3 dialect aws` first";
 
 /// What both ends have under one key.
 pub(super) struct Pair {
@@ -43,6 +48,9 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes>
     }
     let planned = match (check_key(&key), local) {
         (Err(cause), _) => Err(Failure::Refused(cause)),
+        (Ok(()), _) if !dialect::is_reachable(job.dialect, &key) => {
+            Err(Failure::Refused(LEADING_SLASH.to_owned()))
+        }
         (Ok(()), _) if job.options.overwrites => {
             Box::pin(overwrite::import(job, &history)).await?;
             return Ok(PendingDeletes::default());

@@ -2,11 +2,11 @@
 //! rules that act on objects.
 
 use dulse_s3_store::{
-    auth::admission,
+    auth::{admission, policy::minio_bucket},
     error::Error,
     metadata::{
         bucket_policies, buckets,
-        events::subscriptions,
+        identity::Dialect,
         lifecycle,
         rows::{Bucket, Quota},
         usage,
@@ -17,10 +17,11 @@ use serde_json::{Value, json};
 use super::{
     failure::{Failure, Outcome},
     job::Job,
+    lifecycle_rules, notification_rules,
     report::Subject,
     settings::adapted,
 };
-use crate::api::foreign::{admit_notifications, admit_setting};
+use crate::api::foreign::admit_setting;
 
 /// The condition keys that do not depend on who signs a request, in lower case. `aws:SourceIp` is not among them:
 /// behind a proxy, MinIO has the client's address and dulse may have the proxy's.
@@ -35,11 +36,16 @@ const ANONYMOUS_KEYS: [&str; 8] = [
     "s3:prefix",
 ];
 
-/// Runs a step that copies one setting. Only an outage fails the bucket: without these, nothing is less protected.
+/// Runs a step that copies one setting. Only an outage fails the bucket.
 async fn copy(job: &Job<'_>, name: &str, step: impl AsyncFn() -> Outcome<()>) -> Outcome<()> {
     match job.retry(async |_| step().await).await {
         Err(failure @ Failure::Lasting(_)) => return Err(failure),
-        Err(cause) => job.omit(format!("the {name} setting is not copied: {cause}")),
+        Err(cause) if name == "policy" => {
+            job.lose_protection(format!("the policy setting is not copied: {cause}"));
+        }
+        Err(cause) => {
+            job.warn(Subject::Bucket, format!("the {name} setting is not copied: {cause}"))
+        }
         Ok(()) => {}
     }
     Ok(())
@@ -50,8 +56,15 @@ pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
     let store = job.store();
     copy(job, "policy", async || {
         let theirs = job.source.subresource(job.bucket, "policy").await?;
-        let theirs = theirs.map(|json| String::from_utf8_lossy(&json).into_owned());
+        let mut theirs = theirs.map(|json| String::from_utf8_lossy(&json).into_owned());
         let ours = bucket_policies::find(store, job.bucket).await?.1.map(|row| row.text);
+        if job.dialect == Dialect::Minio
+            && let Some(text) = &theirs
+        {
+            let adopted = minio_bucket::adopt(text, job.bucket).map_err(Failure::Refused)?;
+            adopted.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
+            theirs = adopted.text;
+        }
         let text = match (theirs, ours) {
             (theirs, ours) if theirs == ours => return Ok(()),
             (Some(text), None) => text,
@@ -60,7 +73,7 @@ pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
                 return Ok(());
             }
         };
-        if !is_plainly_public(&text) {
+        if job.dialect == Dialect::Aws && !is_plainly_public(&text) {
             return Err(refused(
                 "here it could allow more, because MinIO applies it only to anonymous requests, and \
                  takes aws:SourceIp from any proxy. The bucket is private until you set a policy",
@@ -117,27 +130,35 @@ pub(super) async fn copy_quota(job: &Job<'_>) -> Outcome<()> {
     .await
 }
 
-/// Reports every rule that cannot be copied. It leaves out the lifecycle, which would delete what a next run copies.
-pub(super) async fn prepare_cut_over(job: &Job<'_>) -> Outcome<()> {
-    let (store, source) = (job.store(), job.source);
-    copy(job, "lifecycle", async || lifecycle_rules(job).await.map(drop)).await?;
+/// Names every rule that cannot be copied, and leaves the bucket without any. Lifecycle rules would delete what a
+/// next run copies, and notification rules would announce every copied object.
+pub(super) async fn check_rules(job: &Job<'_>) -> Outcome<()> {
+    let warn = |omission: String| job.warn(Subject::Bucket, omission);
+    copy(job, "lifecycle", async || lifecycle_xml(job, warn).await.map(drop)).await?;
     copy(job, "notification", async || {
-        let rules = source.setting(job.bucket, "notification", "NotificationConfiguration").await?;
-        let Some(rules) = rules.filter(|it| !it.children.is_empty()) else { return Ok(()) };
-        let rules = admit_notifications(store, &rules).map_err(Failure::Refused)?;
-        Ok(subscriptions::configure(store, job.bucket, &rules, true).await?)
+        notification_rules::copy(job).await?.into_iter().for_each(warn);
+        Ok(())
     })
-    .await
+    .await?;
+    job.retry(async |_| notification_rules::remove(job).await).await
 }
 
-/// Lets the quota and the lifecycle rules take effect. The bucket's import has named what it skips.
+/// Follows the objects. [`check_rules`] has named what it skips.
+pub(super) async fn copy_notifications(job: &Job<'_>) -> Outcome<()> {
+    match job.retry(async |_| notification_rules::copy(job).await).await {
+        Err(failure @ Failure::Lasting(_)) => Err(failure),
+        _ => Ok(()),
+    }
+}
+
+/// Lets the quota and the lifecycle rules take effect. [`check_rules`] has named what it skips.
 pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
     let bucket = match buckets::find(job.store(), job.bucket).await {
         Err(Error::NoSuchBucket) => return Ok(()),
         found => found?,
     };
     copy_quota(job).await?;
-    let Ok(Some(xml)) = lifecycle_rules(job).await else { return Ok(()) };
+    let Ok(Some(xml)) = lifecycle_xml(job, drop).await else { return Ok(()) };
     match bucket.settings.contains_key(lifecycle::SETTING) {
         true => keep(job, "lifecycle"),
         false => {
@@ -147,9 +168,10 @@ pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
     Ok(())
 }
 
-async fn lifecycle_rules(job: &Job<'_>) -> Outcome<Option<String>> {
+async fn lifecycle_xml(job: &Job<'_>, omit: impl FnMut(String)) -> Outcome<Option<String>> {
     let rules = job.source.setting(job.bucket, "lifecycle", lifecycle::SETTING).await?;
-    let rules = rules.map(adapted).filter(|it| !it.children.is_empty());
+    let rules = rules.map(|rules| lifecycle_rules::supported(job, adapted(rules), omit));
+    let rules = rules.filter(|it| !it.children.is_empty());
     rules.map(|rules| admit_setting(job.store(), rules).map_err(Failure::Refused)).transpose()
 }
 

@@ -32,7 +32,7 @@ use super::{
 pub(super) const MAX_PART_BYTES: u64 = 5 << 30;
 /// For a version whose own boundaries are unknown or invalid here.
 const USUAL_PART_BYTES: u64 = 64 << 20;
-/// No user's name has a space.
+/// Marks the uploads that an import has begun.
 const INITIATOR: &str = "dulse s3 import";
 
 /// One version on its way into an upload.
@@ -71,7 +71,12 @@ pub(super) async fn copy(
     let completed = async {
         let parts = transfer.copy_parts(&upload_id, sizes).await?;
         if is_original && !found.is_encrypted && !job.options.ignores_checksums {
-            verify_one("ETag", &found.etag, &completion::describe(&upload_id, &parts).etag)?;
+            let etag = completion::describe(&upload_id, &parts).etag;
+            if !job.reads_directory() {
+                verify_one("ETag", &found.etag, &etag)?;
+            } else if etag != found.etag {
+                job.note_changed_etag(Subject::Version(&version.key, &version.version_id));
+            }
         }
         let listed = |(number, part): (u32, Part)| ListedPart {
             number,

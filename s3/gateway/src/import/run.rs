@@ -1,12 +1,24 @@
-//! One run of an import: its buckets in turn, beside the upkeep that a gateway's workers would do.
+//! One run of an import, beside the upkeep that a gateway's workers would do.
+//!
+//! The settings of all buckets come first, so that whatever will be missing is named before the long copy.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
     auth::registry::missing,
     error::{Error, Result},
-    metadata::{buckets, encryption::activation, identity::IdentityKind, outdated, restore},
+    metadata::{
+        buckets, dialect,
+        encryption::{activation, key_file::DEFAULT_MASTER_KEY},
+        identity::{Dialect, IdentityKind},
+        outdated, restore,
+    },
 };
 
 use super::{
@@ -17,9 +29,18 @@ use super::{
     options::{ImportOptions, ImportSource},
     report::{ImportCounts, ImportFinding, Report, Subject},
 };
-use crate::gateway::Gateway;
+use crate::{api::check_bucket_name, gateway::Gateway};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+const ACTIVATION_POLL: Duration = Duration::from_millis(100);
+/// Longer than a gateway waits for others after an upgrade.
+const ACTIVATION_LIMIT: Duration = Duration::from_secs(30);
+
+enum Preparation {
+    Ready,
+    /// The source's directory only looked like a bucket.
+    NoBucket,
+}
 
 /// Copies buckets from another store. It is safe while gateways run, and can be stopped at any moment.
 pub struct Import {
@@ -48,10 +69,20 @@ impl Import {
 
     /// Imports these buckets, or all if none is named. An error means that it stopped early.
     pub async fn run(&self, buckets: &[String]) -> Result<(), String> {
+        self.run_if(buckets, || Ok(())).await
+    }
+
+    /// Like [`Self::run`]. `may_copy` is asked once all buckets have their settings, before any object is copied.
+    #[doc(hidden)]
+    pub async fn run_if(
+        &self,
+        buckets: &[String],
+        may_copy: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
         self.options.validate(&self.source, buckets)?;
         self.check_cluster().await.map_err(|error| error.to_string())?;
         let outcome = tokio::select! {
-            outcome = self.import(buckets) => outcome,
+            outcome = self.import(buckets, may_copy) => outcome,
             never = self.keep_up() => match never {},
         };
         if let Err(error) = self.gateway.storage.fids.close(self.gateway.store()).await {
@@ -89,10 +120,31 @@ impl Import {
         {
             return Err(missing(IdentityKind::User, owner));
         }
-        self.follow_master_keys().await
+        self.follow_master_keys().await?;
+        if self.options.precedes_cut_over {
+            self.await_master_key().await;
+        }
+        Ok(())
     }
 
-    async fn import(&self, named: &[String]) -> Outcome<()> {
+    /// The workers of a new server may not have activated its key yet, and a default encryption needs it.
+    async fn await_master_key(&self) {
+        let keyring = &self.gateway.store().keyring;
+        let activated = async {
+            while let Err(Error::MasterKeyUnavailable(_)) = keyring.active(DEFAULT_MASTER_KEY) {
+                tokio::time::sleep(ACTIVATION_POLL).await;
+            }
+        };
+        if tokio::time::timeout(ACTIVATION_LIMIT, activated).await.is_err() {
+            tracing::warn!("importing without the master key, which has not become active");
+        }
+    }
+
+    async fn import(
+        &self,
+        named: &[String],
+        may_copy: impl FnOnce() -> Result<(), String>,
+    ) -> Outcome<()> {
         let mut buckets = self.source.0.list_buckets().await?;
         let named: BTreeSet<&String> = named.iter().collect();
         if let Some(missing) = named.iter().find(|name| !buckets.contains_key(**name)) {
@@ -105,12 +157,25 @@ impl Import {
         }
         if named.is_empty() {
             for name in self.source.0.missing_buckets().await? {
-                self.job(&name, 0).omit("MinIO has its settings, but its directory is missing");
+                let text = "MinIO has its settings, but its directory is missing";
+                self.job(&name, 0).warn(Subject::Bucket, text);
             }
         }
         buckets.retain(|name, _| named.is_empty() || named.contains(name));
-        for (name, created_ms) in buckets {
-            self.import_bucket(&name, created_ms).await?;
+        let mut jobs = Vec::new();
+        for (name, created_ms) in &buckets {
+            let mut job = self.job(name, *created_ms);
+            match self.prepare(&mut job).await {
+                Ok(Preparation::Ready) => jobs.push(job),
+                Ok(Preparation::NoBucket) => {}
+                Err(failure) => give_up(&job, failure).await?,
+            }
+        }
+        may_copy().map_err(Failure::Refused)?;
+        for job in &jobs {
+            if let Err(failure) = copy_objects(job).await {
+                give_up(job, failure).await?;
+            }
         }
         Ok(())
     }
@@ -127,33 +192,36 @@ impl Import {
             is_same_source: self.options.is_same_source,
             has_default_encryption: false,
             source_has_acls: false,
+            dialect: Dialect::default(),
+            changed_etags: AtomicU64::new(0),
         }
     }
 
-    async fn import_bucket(&self, name: &str, created_ms: u64) -> Outcome<()> {
-        let mut job = self.job(name, created_ms);
-        let imported = async {
-            let is_unused = self.options.precedes_cut_over
-                || buckets::find(job.store(), job.bucket).await == Err(Error::NoSuchBucket);
-            destination::prepare(&mut job, &self.gateway.identities, is_unused).await?;
-            if !job.reads_directory() {
-                return bucket::import(&job).await;
+    /// Creates the bucket with its settings, and names those that it will lack.
+    async fn prepare(&self, job: &mut Job<'_>) -> Outcome<Preparation> {
+        if let Err(cause) = check_bucket_name(job.bucket) {
+            if self.source.0.is_empty_directory(job.source_bucket).await? {
+                job.warn(
+                    Subject::Bucket,
+                    format!("this directory has no objects, and is ignored: {cause}"),
+                );
+                return Ok(Preparation::NoBucket);
             }
-            minio_settings::copy_policy(&job, is_unused).await?;
-            bucket::import(&job).await?;
-            match self.options.precedes_cut_over {
-                true => minio_settings::prepare_cut_over(&job).await,
-                false => minio_settings::copy_quota(&job).await,
-            }
-        };
-        let Err(failure) = imported.await else { return Ok(()) };
-        job.fail(Subject::Bucket, &failure);
-        match job.is_outage(&failure).await {
-            true => Err(Failure::Refused(format!(
-                "the import has stopped, and resumes when it is repeated: {failure}"
-            ))),
-            false => Ok(()),
+            let advice =
+                if job.reads_directory() { ". Rename its directory to import it" } else { "" };
+            return Err(Failure::Refused(format!("{cause}{advice}")));
         }
+        let is_unused = self.options.precedes_cut_over
+            || buckets::find(job.store(), job.bucket).await == Err(Error::NoSuchBucket);
+        job.dialect = job.retry(async |_| Ok(dialect::read(job.store()).await?)).await?;
+        destination::prepare(job, &self.gateway.identities, is_unused).await?;
+        if job.reads_directory() {
+            minio_settings::copy_policy(job, is_unused).await?;
+        }
+        if self.options.precedes_cut_over {
+            minio_settings::check_rules(job).await?;
+        }
+        Ok(Preparation::Ready)
     }
 
     async fn keep_up(&self) -> Infallible {
@@ -174,4 +242,25 @@ impl Import {
         store.keyring.set_active(activations.active);
         Ok(())
     }
+}
+
+async fn copy_objects(job: &Job<'_>) -> Outcome<()> {
+    bucket::import(job).await?;
+    if job.options.precedes_cut_over {
+        minio_settings::copy_notifications(job).await?;
+    } else if job.reads_directory() {
+        minio_settings::copy_quota(job).await?;
+    }
+    Ok(())
+}
+
+/// Reports a bucket's failure. An error means that the other buckets would fail too.
+async fn give_up(job: &Job<'_>, failure: Failure) -> Outcome<()> {
+    job.fail(Subject::Bucket, &failure);
+    if job.is_outage(&failure).await {
+        return Err(Failure::Refused(format!(
+            "the import has stopped, and resumes when it is repeated: {failure}"
+        )));
+    }
+    Ok(())
 }

@@ -6,32 +6,36 @@ use dulse_s3_store::metadata::{
     encryption::bucket_default,
     lifecycle, object_lock,
     rows::{Bucket, Versioning},
+    website,
     xml::Element,
 };
 
 use super::{
     failure::{Failure, Outcome},
     job::Job,
+    lifecycle_rules,
+    report::Subject,
+    source::Needs,
 };
 use crate::api::foreign::admit_setting;
 
 /// Each subresource that is copied, and its root element.
-const COPIED: [(&str, &str); 5] = [
+const COPIED: [(&str, &str); 6] = [
     ("object-lock", object_lock::SETTING),
     ("encryption", bucket_default::SETTING),
     ("lifecycle", lifecycle::SETTING),
     ("cors", "CORSConfiguration"),
     ("tagging", "Tagging"),
+    ("website", website::SETTING),
 ];
 /// These name the source's users, targets or features.
-const REPORTED: [&str; 15] = [
+const REPORTED: [&str; 14] = [
     "acl",
     "policy",
     "publicAccessBlock",
     "ownershipControls",
     "notification",
     "replication",
-    "website",
     "logging",
     "accelerate",
     "requestPayment",
@@ -54,20 +58,40 @@ pub(super) struct SourceSettings {
     /// By root element: the XML to store, or why there is none.
     documents: BTreeMap<&'static str, Result<String, String>>,
     warnings: Vec<String>,
+    /// The omissions that leave the objects less protected, besides those in `documents`.
+    lost_protection: Vec<String>,
+    /// Whether objects have locks, although there is no configuration for them to copy.
+    needs_object_lock: bool,
+    /// Whether no operator can have adapted the bucket, so that a repaired setting replaces its substitute.
+    replaces_all: bool,
     pub(super) has_acls: bool,
 }
 
 impl SourceSettings {
     pub(super) async fn fetch(job: &Job<'_>) -> Outcome<Self> {
-        let mut settings = Self::default();
-        let versioning =
-            job.source.setting(job.source_bucket, "versioning", "VersioningConfiguration").await?;
-        settings.set_versioning(&versioning.unwrap_or_default());
+        let mut settings = Self { replaces_all: job.options.precedes_cut_over, ..Self::default() };
+        match job.source.setting(job.source_bucket, "versioning", "VersioningConfiguration").await {
+            Ok(document) => settings.set_versioning(&document.unwrap_or_default()),
+            Err(cause @ Failure::Directory(_)) if job.options.precedes_cut_over => {
+                settings.lost_protection.push(format!("none of its settings is copied: {cause}"));
+                settings.provide(job.source.needs(job.source_bucket).await?);
+                return Ok(settings);
+            }
+            Err(failure) => return Err(failure),
+        }
+        // A bucket's directory can have been copied or renamed without its settings.
+        if job.created_ms == 0 && settings.versioning.is_none() {
+            settings.provide(job.source.needs(job.source_bucket).await?);
+        }
         for (name, root) in COPIED.into_iter().filter(|(name, _)| !job.copies_later(name)) {
             let admitted = match job.source.setting(job.source_bucket, name, root).await {
                 Ok(Some(mut document)) => {
                     if root == bucket_default::SETTING {
                         settings.drop_encryption_options(&mut document);
+                    }
+                    if root == lifecycle::SETTING {
+                        let omit = |omission| settings.warnings.push(omission);
+                        document = lifecycle_rules::supported(job, adapted(document), omit);
                     }
                     if document.children.is_empty() {
                         continue;
@@ -78,6 +102,7 @@ impl SourceSettings {
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => Err(error.to_string()),
             };
+            settings.needs_object_lock |= root == object_lock::SETTING && admitted.is_err();
             settings.documents.insert(root, admitted);
         }
         for name in REPORTED.into_iter().filter(|name| !job.copies_later(name)) {
@@ -91,6 +116,19 @@ impl SourceSettings {
             }
         }
         Ok(settings)
+    }
+
+    /// Enables what the objects cannot be stored without.
+    fn provide(&mut self, needs: Needs) {
+        if needs.versioning {
+            self.versioning = Some(Versioning::Enabled);
+            self.warnings
+                .push("versioning is enabled, because its objects have versions".to_owned());
+        }
+        if needs.object_lock {
+            self.needs_object_lock = true;
+            self.warnings.push("object lock is enabled, because its objects have locks".to_owned());
+        }
     }
 
     fn set_versioning(&mut self, document: &Element) {
@@ -129,12 +167,18 @@ impl SourceSettings {
         };
         if is_set && name == "uploads" {
             self.warnings.push("unfinished multipart uploads are not copied".to_owned());
+        } else if is_set && name == "replication" {
+            self.lost_protection.push("the replication setting is not copied".to_owned());
         } else if is_set {
             self.warnings.push(format!("the {name} setting is not copied"));
         }
     }
 
-    pub(super) fn check_essentials(&self, bucket: &Bucket) -> Outcome<()> {
+    /// Before a cut-over, an operator is asked instead, and the objects are copied without the setting.
+    pub(super) fn check_essentials(&self, job: &Job<'_>, bucket: &Bucket) -> Outcome<()> {
+        if job.options.precedes_cut_over {
+            return Ok(());
+        }
         for root in ESSENTIAL.into_iter().filter(|root| !bucket.settings.contains_key(*root)) {
             if let Some(Err(cause)) = self.documents.get(root) {
                 return Err(Failure::Refused(format!("cannot copy the {root}: {cause}")));
@@ -163,10 +207,14 @@ impl SourceSettings {
     pub(super) fn apply(&self, bucket: &mut Bucket) {
         for (root, document) in &self.documents {
             if let Ok(xml) = document
-                && !(COPIED_ONCE.contains(root) && bucket.settings.contains_key(*root))
+                && (self.replaces_all
+                    || !(COPIED_ONCE.contains(root) && bucket.settings.contains_key(*root)))
             {
                 bucket.settings.insert((*root).to_owned(), xml.clone());
             }
+        }
+        if self.needs_object_lock && !object_lock::is_enabled(bucket) {
+            object_lock::enable(bucket);
         }
         let is_enabled = bucket.versioning == Some(Versioning::Enabled);
         bucket.versioning = match is_enabled || object_lock::is_enabled(bucket) {
@@ -175,13 +223,19 @@ impl SourceSettings {
         };
     }
 
-    /// What cannot be copied.
-    pub(super) fn omissions(&self) -> impl Iterator<Item = String> {
-        let refused = COPIED.into_iter().filter_map(|(name, root)| {
-            let cause = self.documents.get(root)?.as_ref().err()?;
-            Some(format!("the {name} setting is not copied: {cause}"))
-        });
-        self.warnings.iter().cloned().chain(refused)
+    /// Names what cannot be copied.
+    pub(super) fn report_omissions(&self, job: &Job<'_>) {
+        self.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
+        self.lost_protection.iter().for_each(|omission| job.lose_protection(omission));
+        for (name, root) in COPIED {
+            let Some(Err(cause)) = self.documents.get(root) else { continue };
+            let omission = format!("the {name} setting is not copied: {cause}");
+            if ESSENTIAL.contains(&root) {
+                job.lose_protection(omission);
+            } else {
+                job.warn(Subject::Bucket, omission);
+            }
+        }
     }
 
     /// How else the bucket differs from the source's after [`Self::apply`].
@@ -201,6 +255,7 @@ impl SourceSettings {
                 },
                 (Some(Ok(theirs)), Some(ours)) if is_enabled_form(ours, theirs) => continue,
                 (Some(Err(_)), _) | (None, None) => continue,
+                (None, Some(_)) if root == object_lock::SETTING && self.needs_object_lock => continue,
                 _ => format!("the {name} setting differs from the source's, and is kept"),
             });
         }

@@ -68,7 +68,9 @@ impl KeyWatcher {
     /// An invalid file leaves the keys as they were, so that a typing error causes no outage.
     async fn reload(&mut self) -> Result<()> {
         let keyring = &self.storage.store.keyring;
-        let Some(KeyFile { path, .. }) = keyring.file() else { return Ok(()) };
+        let Some(KeyFile { path, .. }) = keyring.file().filter(|it| !it.is_from_variable()) else {
+            return Ok(());
+        };
         let name = path.display().to_string();
         let read = tokio::task::spawn_blocking(move || KeyFile::read(&path));
         let read = read.await.map_err(Error::internal)?;
@@ -94,9 +96,17 @@ impl KeyWatcher {
             self.last_at_old_level = Some(store.clock.boot());
             return Ok(());
         }
+        // An earlier release ignores MinIO's variable, so after a rollback it could read nothing that this key encrypts.
+        let is_usable =
+            |file: &KeyFile| !file.is_from_variable() || store.has_level(FeatureLevel::GENERATIONS);
         let own = Registration {
             gateway: storage.fids.gateway.clone(),
-            versions: store.keyring.file().map(|file| file.versions()).unwrap_or_default(),
+            versions: store
+                .keyring
+                .file()
+                .filter(is_usable)
+                .map(|file| file.versions())
+                .unwrap_or_default(),
             has_invalid_file: self.file_error.is_some(),
         };
         let is_fresh = self.registered.as_ref().is_some_and(|(registered, at)| {

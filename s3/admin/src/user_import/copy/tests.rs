@@ -151,3 +151,50 @@ async fn a_policy_that_a_proxy_could_widen_is_named() {
     let (_, report) = Destination::new().import(&files).await;
     assert!(report.contains("policy readonly: tests aws:SourceIp"), "{report}");
 }
+
+#[tokio::test]
+async fn what_only_allows_is_left_out_without_disabling_anyone() {
+    let destination = Destination::new();
+    let mut files = files();
+    let by_ldap = statement("Allow", "s3:*", "${ldap:username}/*");
+    let statements = &mut files["policies"]["readonly"]["Statement"];
+    *statements = json!([by_ldap["Statement"][0], statements[0]]);
+    files["policies"]["by-ldap"] = by_ldap.clone();
+    files["svcaccts"]["narrow"]["sessionPolicy"] = by_ldap;
+    let (_, report) = destination.import(&files).await;
+    for expected in [
+        "policy readonly: copied without statement 1",
+        "group fenced: copied without the policy \"by-ldap\"",
+        "service account narrow: not copied",
+    ] {
+        assert!(report.contains(expected), "{expected}: {report}");
+    }
+    assert!(destination.allows("reader", "s3:GetObject", "public/a").await);
+    assert!(destination.allows("member", "s3:GetObject", "any/a").await);
+}
+
+#[tokio::test]
+async fn a_user_with_too_many_policies_and_groups_keeps_all_that_deny() {
+    let destination = Destination::new();
+    let mut files = files();
+    let mut names = vec!["readwrite".to_owned(), "z-fence".to_owned()];
+    for number in 0..MAX_ATTACHMENTS {
+        names.push(format!("s{number}"));
+        files["policies"][format!("s{number}")] = statement("Allow", "s3:GetObject", "any/*");
+    }
+    files["policies"]["z-fence"] = statement("Deny", "s3:*", "fenced/*");
+    files["user_mappings"]["writer"]["policy"] = names.join(",").into();
+    let group = json!({"status": "enabled", "members": ["writer"]});
+    for number in 0..MAX_GROUPS {
+        files["groups"][format!("g{number}")] = group.clone();
+    }
+    files["groups"]["z-wall"] = group;
+    files["policies"]["wall"] = statement("Deny", "s3:*", "walled/*");
+    files["group_mappings"]["z-wall"] = json!({"policy": "wall"});
+    let (_, report) = destination.import(&files).await;
+    assert_eq!(report.matches("user writer: copied without the policy").count(), 2, "{report}");
+    assert_eq!(report.matches("user writer: copied without the group").count(), 1, "{report}");
+    for (target, is_allowed) in [("open/a", true), ("fenced/a", false), ("walled/a", false)] {
+        assert_eq!(destination.allows("writer", "s3:PutObject", target).await, is_allowed);
+    }
+}

@@ -2,27 +2,45 @@
 
 use std::{collections::BTreeMap, ops::Range, path::Path};
 
-use dulse_s3_minio::{Drive, Error, SYSTEM_DIR, Survey, Version};
-use dulse_s3_store::{metadata::keys::ObjectPath, remote::description::Description};
+use dulse_s3_minio::{Drive, Entry, Error, KmsKey, SYSTEM_DIR, Survey, Version, has_plain_files};
+use dulse_s3_store::{
+    metadata::{
+        keys::ObjectPath,
+        rows::{NULL_VERSION, ObjectMetadata},
+    },
+    remote::description::Description,
+};
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, header::CONTENT_LENGTH};
 
 use super::found::{ByteStream, Opened};
-use crate::import::failure::{Failure, Outcome};
+use crate::{
+    api::foreign::check_metadata,
+    import::failure::{Failure, Outcome},
+};
 
 const ONLINE_IMPORT: &str = "Use the online import: run MinIO on this data as a second service, give \
     dulse an empty directory, and run `dulse s3 import http://HOST:PORT` (see \
-    docs/reference/migrate-from-minio.md)";
+    docs/reference/minio.md)";
+/// Such a MinIO cannot list versions, which the online import needs.
+const MIRROR: &str = "Run the same release of MinIO on this data as a second service, give dulse an \
+    empty directory, and copy with `mc mirror --preserve MINIO_ALIAS DULSE_ALIAS`. Then create the \
+    users and the buckets' settings again (see docs/reference/minio.md)";
+/// Further unfinished uploads are only counted.
+const MAX_NAMED_UPLOADS: usize = 20;
 
 /// The error says what to do.
-pub fn open_drive(dir: &Path) -> Result<Drive, String> {
+pub fn open_drive(dir: &Path, kms_key: Option<KmsKey>) -> Result<Drive, String> {
     if let Ok(false) = dir.join(SYSTEM_DIR).try_exists() {
         return Err(format!(
             "{} has no {SYSTEM_DIR}: name MinIO's data directory, or a URL such as http://HOST:PORT",
             dir.display()
         ));
     }
-    Drive::open(dir).map_err(|error| format!("cannot read MinIO's data: {error}. {ONLINE_IMPORT}"))
+    Drive::open(dir, kms_key).map_err(|error| {
+        let advice = if has_plain_files(dir) { MIRROR } else { ONLINE_IMPORT };
+        format!("cannot read MinIO's data: {error}. {advice}")
+    })
 }
 
 /// Names what only MinIO can read.
@@ -35,6 +53,58 @@ pub fn refuse_unsupported(survey: &Survey) -> Result<(), String> {
             survey.unsupported.join("\n  ")
         )),
     }
+}
+
+/// A warning for each of the drive's unfinished multipart uploads, which no import copies. This blocks.
+pub fn describe_uploads(drive: &Drive) -> Vec<String> {
+    let uploads = match drive.uploads() {
+        Ok(uploads) => uploads,
+        Err(cause) => return vec![format!("cannot look for unfinished uploads: {cause}")],
+    };
+    let describe = |dir| {
+        format!(
+            "the unfinished multipart upload in {dir:?} is not copied, so its client must start again. \
+             The directory above it is named by the SHA-256 of BUCKET/KEY"
+        )
+    };
+    let mut lines: Vec<String> = uploads.iter().take(MAX_NAMED_UPLOADS).map(describe).collect();
+    if uploads.len() > MAX_NAMED_UPLOADS {
+        lines.push(format!("{} unfinished multipart uploads in all are not copied", uploads.len()));
+    }
+    lines
+}
+
+/// What the objects in a bucket's directory need of their bucket.
+#[derive(Clone, Copy, Default)]
+pub(in crate::import) struct Needs {
+    pub(in crate::import) versioning: bool,
+    pub(in crate::import) object_lock: bool,
+}
+
+/// This reads the metadata of all the bucket's objects.
+pub(super) async fn needs(drive: &Drive, bucket: &str) -> Outcome<Needs> {
+    let walk = drive.walk(bucket);
+    blocking(move || {
+        let mut needs = Needs::default();
+        for entry in walk {
+            let Entry::Key(_, Ok(versions)) = entry else { continue };
+            for version in versions {
+                let is_lock = |(name, value): &(String, Vec<u8>)| {
+                    name.starts_with("x-amz-object-lock-") && !value.is_empty()
+                };
+                needs.versioning |= version.id != NULL_VERSION || version.content.is_none();
+                needs.object_lock |= version.headers.iter().any(is_lock);
+            }
+        }
+        Ok(needs)
+    })
+    .await
+}
+
+/// A key that cannot be read counts as an object.
+pub(super) async fn has_objects(drive: &Drive, bucket: &str) -> Outcome<bool> {
+    let mut walk = drive.walk(bucket);
+    blocking(move || Ok(walk.any(|entry| matches!(entry, Entry::Key(..))))).await
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -68,22 +138,49 @@ pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> Ou
     Ok(blocking(move || drive.versions(&bucket, &key)).await?.iter().all(|it| it.id != id))
 }
 
-pub(super) fn open(record: &Version) -> Outcome<Opened> {
+/// Metadata that no upload could have here is left out, and `omit` learns what and why.
+pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
     let mut headers = HeaderMap::new();
-    for (name, value) in &record.headers {
+    headers.insert(CONTENT_LENGTH, record.size().into());
+    for (name, value) in record.headers.iter().filter(|(name, _)| name != "content-length") {
         let pair = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value).ok());
-        pair.and_then(|(name, value)| headers.try_insert(name, value).ok()).ok_or_else(|| {
-            Failure::Refused(format!("its metadata {name:?} is not valid in a header"))
-        })?;
+        if pair.and_then(|(name, value)| headers.try_insert(name, value).ok()).is_none() {
+            omit(format!("its metadata {name:?} is not copied: it is not valid in a header"));
+        }
     }
-    let sized = headers.try_insert(CONTENT_LENGTH, record.size().into());
-    sized.map_err(|_| Failure::Refused("it has too much metadata".to_owned()))?;
-    let found = Description {
+    let mut found = Description {
         checksums: record.checksums.clone(),
         is_encrypted: false,
         ..Description::of_headers(&headers)?
     };
+    if check_metadata(&found.metadata).is_err() {
+        found.metadata = within_limits(found.metadata, omit);
+    }
     Ok(Opened { found, sse: None, body: read(record, 0..record.size()) })
+}
+
+type Entries = BTreeMap<String, String>;
+
+/// Keeps as many entries as fit, the shortest first.
+fn within_limits(mut metadata: ObjectMetadata, omit: impl Fn(String)) -> ObjectMetadata {
+    let kinds: [(&str, fn(&mut ObjectMetadata) -> &mut Entries); 3] = [
+        ("header", |it| &mut it.headers),
+        ("metadata", |it| &mut it.user_defined),
+        ("tag", |it| &mut it.tags),
+    ];
+    let taken = kinds.map(|(_, entries_of)| std::mem::take(entries_of(&mut metadata)));
+    for ((kind, entries_of), entries) in kinds.into_iter().zip(taken) {
+        let mut entries = Vec::from_iter(entries);
+        entries.sort_by_key(|(name, value)| name.len() + value.len());
+        for (name, value) in entries {
+            entries_of(&mut metadata).insert(name.clone(), value);
+            if let Err(cause) = check_metadata(&metadata) {
+                entries_of(&mut metadata).remove(&name);
+                omit(format!("its {kind} {name:?} is not copied: {cause}"));
+            }
+        }
+    }
+    metadata
 }
 
 pub(super) fn read(record: &Version, range: Range<u64>) -> ByteStream {
@@ -95,4 +192,39 @@ pub(super) fn read(record: &Version, range: Range<u64>) -> ByteStream {
         blocking(move || Ok(blocks.next().transpose()?.map(|block| (block.into(), blocks)))).await
     });
     blocks.boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[test]
+    fn metadata_beyond_the_limits_costs_only_itself() {
+        let header = |name: &str, value: &str| (name.to_owned(), value.as_bytes().to_vec());
+        let record = Version {
+            id: NULL_VERSION.to_owned(),
+            modified_ns: 1,
+            content: None,
+            headers: vec![
+                header("x-amz-meta-a b", "invalid name"),
+                header("x-amz-meta-large", &"x".repeat(3_000)),
+                header("x-amz-meta-small", "kept"),
+                header("x-amz-tagging", "team=red"),
+            ],
+            checksums: BTreeMap::new(),
+        };
+        let omitted = RefCell::new(Vec::new());
+        let opened = open(&record, |text| omitted.borrow_mut().push(text)).unwrap();
+        let ObjectMetadata { user_defined, tags, .. } = opened.found.metadata;
+        assert_eq!(
+            Vec::from_iter(user_defined.into_keys().chain(tags.into_keys())),
+            ["small", "team"]
+        );
+        let omitted = omitted.into_inner();
+        assert!(
+            matches!(&omitted[..], [one, other] if one.contains("a b") && other.contains("large"))
+        );
+    }
 }

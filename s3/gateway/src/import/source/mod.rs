@@ -9,7 +9,8 @@ mod online;
 mod store;
 mod version;
 
-pub use directory::{open_drive, refuse_unsupported};
+pub(super) use directory::Needs;
+pub use directory::{describe_uploads, open_drive, refuse_unsupported};
 pub(super) use found::{ByteStream, History, Opened};
 pub(super) use keys::SourceKeys;
 pub use store::Source;

@@ -39,7 +39,7 @@ use crate::import::{
 /// All versions of a key are in memory together.
 const MAX_VERSIONS_PER_KEY: usize = 250_000;
 const HIDDEN_KEYS: &str = "MinIO does not list a key such as a/b while a key a has any version, so such keys are \
-    not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/reference/s3-import.md shows";
+    not copied: search its drives for them, as \"Keys that MinIO hides\" in docs/reference/minio.md shows";
 
 pub(in crate::import) struct OnlineKeys<'a> {
     job: &'a Job<'a>,

@@ -9,7 +9,7 @@ use dulse_s3_store::{
 };
 use http::{Method, StatusCode};
 
-use super::directory;
+use super::directory::{self, Needs};
 use crate::import::failure::{Failure, Outcome};
 
 pub enum Source {
@@ -32,6 +32,18 @@ impl Source {
         let Self::Directory(drive, _) = self else { return Ok(Vec::new()) };
         let drive = drive.clone();
         directory::blocking(move || drive.missing_buckets()).await
+    }
+
+    /// Whether a bucket is only a directory beside MinIO's buckets, without any object.
+    pub(in crate::import) async fn is_empty_directory(&self, bucket: &str) -> Outcome<bool> {
+        let Self::Directory(drive, _) = self else { return Ok(false) };
+        Ok(!directory::has_objects(drive, bucket).await?)
+    }
+
+    /// For a bucket whose settings MinIO has lost. A running store has them.
+    pub(in crate::import) async fn needs(&self, bucket: &str) -> Outcome<Needs> {
+        let Self::Directory(drive, _) = self else { return Ok(Needs::default()) };
+        directory::needs(drive, bucket).await
     }
 
     /// A bucket's subresource, such as `policy`. None if it is not set.

@@ -21,12 +21,13 @@ use crate::{
     import::{
         failure::{Failure, Outcome},
         job::Job,
+        report::Subject,
     },
 };
 
 pub(in crate::import) enum SourceVersion<'a> {
     Online(OnlineVersion<'a>),
-    Directory(&'a Listed, &'a Version),
+    Directory(&'a Job<'a>, &'a Listed, &'a Version),
 }
 
 impl<'a> SourceVersion<'a> {
@@ -34,24 +35,29 @@ impl<'a> SourceVersion<'a> {
         let listed = &history.listed[index];
         match job.source {
             Source::Online(remote) => Self::Online(OnlineVersion { job, remote, listed }),
-            Source::Directory(..) => Self::Directory(listed, &history.records[index]),
+            Source::Directory(..) => Self::Directory(job, listed, &history.records[index]),
         }
     }
 
     pub(in crate::import) fn listed(&self) -> &Listed {
         match self {
-            Self::Online(OnlineVersion { listed, .. }) | Self::Directory(listed, _) => listed,
+            Self::Online(OnlineVersion { listed, .. }) | Self::Directory(_, listed, _) => listed,
         }
     }
 
     /// Fails unless it is still the listed version. The method is HEAD if the body will not be read.
     pub(in crate::import) async fn open(&self, method: Method) -> Outcome<Opened> {
-        let opened = match self {
-            Self::Online(version) => version.open(method).await?,
-            Self::Directory(_, record) => directory::open(record)?,
-        };
-        check_metadata(&opened.found.metadata).map_err(Failure::Refused)?;
-        Ok(opened)
+        match self {
+            Self::Online(version) => {
+                let opened = version.open(method).await?;
+                check_metadata(&opened.found.metadata).map_err(Failure::Refused)?;
+                Ok(opened)
+            }
+            Self::Directory(job, listed, record) => {
+                let subject = Subject::Version(&listed.key, &listed.version_id);
+                directory::open(record, |omission| job.warn(subject, omission))
+            }
+        }
     }
 
     /// Those from which its ETag follows. None if the source does not tell them.
@@ -63,7 +69,7 @@ impl<'a> SourceVersion<'a> {
             (_, None | Some(0)) => Ok(None),
             (_, Some(1)) => Ok(Some(vec![found.size])),
             (Self::Online(version), Some(count)) => version.part_sizes(found, count).await,
-            (Self::Directory(_, record), Some(count)) => {
+            (Self::Directory(.., record), Some(count)) => {
                 let sizes = record.content.as_ref().map(|content| content.part_sizes());
                 Ok(sizes.filter(|sizes| sizes.len() == count as usize))
             }
@@ -77,13 +83,13 @@ impl<'a> SourceVersion<'a> {
     ) -> Outcome<ByteStream> {
         match self {
             Self::Online(version) => version.read(found, range).await,
-            Self::Directory(_, record) => Ok(directory::read(record, range.clone())),
+            Self::Directory(.., record) => Ok(directory::read(record, range.clone())),
         }
     }
 
     /// A running store verifies its own.
     pub(in crate::import) async fn verify_blocks(&self) -> Outcome<()> {
-        if let Self::Directory(_, record) = self {
+        if let Self::Directory(.., record) = self {
             let mut blocks = directory::read(record, 0..record.size());
             while blocks.try_next().await?.is_some() {}
         }

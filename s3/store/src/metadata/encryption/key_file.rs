@@ -68,6 +68,24 @@ impl KeyFile {
         }
     }
 
+    /// The key of `MINIO_KMS_SECRET_KEY` as the default one, and under its own name if a master key can have that.
+    #[doc(hidden)]
+    pub fn of_variable(name: &str, secret: [u8; 32]) -> io::Result<Self> {
+        let secret = Secret(secret);
+        let own_name = Some(name).filter(|it| *it != DEFAULT_MASTER_KEY && check_name(it).is_ok());
+        let mut keys = Vec::new();
+        for name in std::iter::once(DEFAULT_MASTER_KEY).chain(own_name) {
+            keys.push((version_of(name, &secret).map_err(io::Error::other)?, secret.clone()));
+        }
+        Ok(Self { path: PathBuf::new(), keys })
+    }
+
+    /// Whether the keys come from a variable, and there is no file to read again.
+    #[doc(hidden)]
+    pub fn is_from_variable(&self) -> bool {
+        self.path.as_os_str().is_empty()
+    }
+
     /// Durably appends a new random version of a master key, and creates the file if necessary.
     pub fn add_version(path: &Path, name: &str) -> io::Result<KeyVersion> {
         check_name(name).map_err(io::Error::other)?;

@@ -1,0 +1,70 @@
+//! Leaves out the part of a policy, or of a list of policies or groups, that cannot be copied.
+//!
+//! Only what denies nothing is left out, so no key gains a permission.
+
+use std::collections::BTreeSet;
+
+use dulse_s3_store::{
+    auth::managed_policies,
+    error::{Error, Result},
+    metadata::{identity::Dialect, store::Store},
+};
+use serde_json::Value;
+
+pub(super) struct Reduced {
+    /// None if no statement is left.
+    pub(super) document: Option<Value>,
+    /// Each statement that is left out, and why.
+    pub(super) omissions: Vec<String>,
+}
+
+/// A policy that is no list of statements may deny too.
+pub(super) fn may_deny(document: &Value) -> bool {
+    document["Statement"].as_array().is_none_or(|all| all.iter().any(|it| it["Effect"] != "Allow"))
+}
+
+/// Without the Allow statements that dulse refuses. It may still refuse the rest.
+pub(super) async fn reduce(store: &Store, document: &Value) -> Result<Reduced> {
+    let mut reduced = Reduced { document: Some(document.clone()), omissions: Vec::new() };
+    let Some(statements) = document["Statement"].as_array() else { return Ok(reduced) };
+    if refusal(store, document).await?.is_none() {
+        return Ok(reduced);
+    }
+    let with = |statements: Vec<Value>| {
+        let mut document = document.clone();
+        document["Statement"] = statements.into();
+        document
+    };
+    let mut kept = Vec::new();
+    for (statement, position) in statements.iter().zip(1..) {
+        match refusal(store, &with(vec![statement.clone()])).await? {
+            Some(cause) if statement["Effect"] == "Allow" => {
+                let cause = cause.strip_prefix("statement 1: ").unwrap_or(&cause);
+                reduced.omissions.push(format!("statement {position}: {cause}"));
+            }
+            _ => kept.push(statement.clone()),
+        }
+    }
+    reduced.document = (!kept.is_empty()).then(|| with(kept));
+    Ok(reduced)
+}
+
+async fn refusal(store: &Store, document: &Value) -> Result<Option<String>> {
+    match managed_policies::check(store, "imported", &document.to_string(), Dialect::Minio).await {
+        Err(Error::MalformedPolicy(cause)) => Ok(Some(cause)),
+        checked => checked.map(|()| None),
+    }
+}
+
+/// Removes the last names that deny nothing, until `limit` are left or all others may deny. Returns those removed.
+pub(super) fn truncate(
+    names: &mut BTreeSet<String>,
+    limit: usize,
+    may_deny: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let dispensable = names.iter().rev().filter(|name| !may_deny(name));
+    let removed: Vec<String> =
+        dispensable.take(names.len().saturating_sub(limit)).cloned().collect();
+    names.retain(|name| !removed.contains(name));
+    removed
+}
