@@ -55,6 +55,31 @@ async fn a_condition_applies_or_is_refused() {
 }
 
 #[tokio::test]
+async fn a_condition_key_ignores_case() {
+    let (cluster, issuer) = Cluster::with_issuer(&[]).await;
+    let token = |claims| issuer.token(&cluster, claims);
+    for key in ["@Sub", "@SUB", "ID.Example/Realm:sub"] {
+        let condition = json!({"StringEquals": {key: "alice"}}).to_string();
+        set_trust(&cluster, &denying(&condition)).await.ok();
+        cluster.exchange(&token(json!({"sub": "alice"}))).await.denied();
+        cluster.exchange(&token(json!({"sub": "adam"}))).await.ok();
+    }
+    set_trust(&cluster, &federated(URL, r#"{"StringEquals":{"@Aud":"dulse"}}"#))
+        .await
+        .refused(400, "MalformedPolicyDocument");
+
+    set_trust(&cluster, &federated(URL, r#"{"StringLike":{"@Email":"*example.com"}}"#)).await.ok();
+    cluster.exchange(&token(json!({"email": "a@example.com"}))).await.ok();
+    let unverified = json!({"email": "a@example.com", "email_verified": false});
+    cluster.exchange(&token(unverified)).await.denied();
+
+    let of_staff = r#"{"ForAnyValue:StringEquals":{"@groups":"staff"}}"#;
+    set_trust(&cluster, &federated(URL, of_staff)).await.ok();
+    cluster.exchange(&token(json!({"groups": ["staff"], "Groups": ["staff"]}))).await.ok();
+    cluster.exchange(&token(json!({"groups": ["guests"], "Groups": ["staff"]}))).await.denied();
+}
+
+#[tokio::test]
 async fn a_public_ci_service_is_trusted_only_for_a_named_owner() {
     let (cluster, _) = Cluster::with_issuer(&[]).await;
     for (claim, value, status) in [

@@ -61,6 +61,7 @@ impl Verified {
                 "it was issued to a client (azp) that is not among the provider's audiences",
             ));
         }
+        token.mark_ambiguous_claims();
         // Many providers let their users enter any address.
         if token.values("email_verified").any(|value| value != "true") {
             token.unusable.insert("email".to_owned(), "is not verified");
@@ -74,6 +75,20 @@ impl Verified {
             token.unusable.insert("groups".to_owned(), ELSEWHERE);
         }
         Ok(token)
+    }
+
+    /// Policies ignore the case of a claim's name. So a custom `Groups`, which its holder may be able to set, must not
+    /// pass for the `groups` beside it.
+    fn mark_ambiguous_claims(&mut self) {
+        let mut by_name = BTreeMap::<String, BTreeMap<&str, BTreeSet<&str>>>::new();
+        for (name, value) in &self.claims {
+            by_name.entry(name.to_lowercase()).or_default().entry(name).or_default().insert(value);
+        }
+        for (name, spellings) in by_name {
+            if spellings.values().collect::<BTreeSet<_>>().len() > 1 {
+                self.unusable.insert(name, "is in the token twice, with names that differ in case");
+            }
+        }
     }
 
     fn add(&mut self, name: &str, value: &Value, top_level: &Map<String, Value>) {

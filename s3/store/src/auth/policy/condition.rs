@@ -64,11 +64,12 @@ impl Condition {
         let (quantifier, name) = operator.split_once(':').unwrap_or(("", operator));
         let (name, if_exists) =
             name.strip_suffix("IfExists").map_or((name, false), |it| (it, true));
-        let claim = issuer.and_then(|issuer| key.strip_prefix(issuer)?.strip_prefix(':'));
+        let claim = issuer.and_then(|issuer| claim_in(key, issuer));
         let parsed_key =
             claim.map_or_else(|| Key::parse(key), |it| Ok(Key::Claim(it.to_owned())))?;
         // A token is meant for each of its audiences.
-        let needs_all_by_default = is_in_allow && (claim != Some("aud") || name.contains("Not"));
+        let is_audience = claim.is_some_and(|claim| claim.eq_ignore_ascii_case("aud"));
+        let needs_all_by_default = is_in_allow && (!is_audience || name.contains("Not"));
         let is_constant =
             parsed_key.describes_caller() && !operands.iter().any(|text| text.contains("${"));
         let is_negated = name.contains("Not");
@@ -210,6 +211,12 @@ impl Test {
             Self::Present(result) => *result,
         }
     }
+}
+
+/// The claim that a key `ISSUER:CLAIM` names.
+fn claim_in<'a>(key: &'a str, issuer: &str) -> Option<&'a str> {
+    let (start, rest) = key.split_at_checked(issuer.len())?;
+    rest.strip_prefix(':').filter(|_| start.eq_ignore_ascii_case(issuer))
 }
 
 fn digest(text: &str) -> u128 {

@@ -44,7 +44,7 @@ pub enum Key {
     /// Of a role's session.
     TokenIssueTime,
     SessionClaim(&'static str),
-    /// In a trust policy, a claim of the identity token.
+    /// In a trust policy, a claim of the identity token, as the policy spells it. Its case is ignored.
     Claim(String),
     SourceIp,
     SecureTransport,

@@ -113,11 +113,8 @@ impl<'a> Query<'a> {
         let tags = existing.into_iter().flatten().chain(requested);
         let values =
             tags.take_while(|_| self.work.spend(10)).filter_map(move |(name, value)| match key {
-                Key::ExistingTag(wanted) | Key::RequestTag(wanted) => {
+                Key::ExistingTag(wanted) | Key::RequestTag(wanted) | Key::Claim(wanted) => {
                     equals_ignoring_case(name, wanted, self.work).then_some(&**value)
-                }
-                Key::Claim(wanted) => {
-                    (self.work.spend_comparing(name.len()) && name == wanted).then_some(&**value)
                 }
                 _ => Some(&**name),
             });

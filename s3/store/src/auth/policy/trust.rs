@@ -133,7 +133,8 @@ impl TrustPolicy {
             _ => None,
         });
         let describe = |name: &String| {
-            let values = claims.iter().filter(|(found, _)| found == name).map(|(_, value)| value);
+            let named = claims.iter().filter(|(found, _)| is_same_claim(found, name));
+            let values = named.map(|(_, value)| value);
             format!("{name:?}: {:?}", values.collect::<Vec<_>>())
         };
         let described: BTreeSet<_> = names.map(describe).collect();
@@ -149,10 +150,17 @@ impl TrustPolicy {
     }
 }
 
+fn is_same_claim(one: &str, other: &str) -> bool {
+    one.to_lowercase() == other.to_lowercase()
+}
+
 /// Why a statement cannot be relied on.
 fn flaw_of(statement: &Statement, unusable: &BTreeMap<String, &str>) -> Option<String> {
     let of_claim = statement.conditions.iter().find_map(|condition| match &condition.key {
-        Key::Claim(name) => Some(format!("the claim {name:?} {}", unusable.get(name)?)),
+        Key::Claim(name) => {
+            let (_, reason) = unusable.iter().find(|(found, _)| is_same_claim(found, name))?;
+            Some(format!("the claim {name:?} {reason}"))
+        }
         _ => None,
     });
     let cause = of_claim.or(trust_validation::check_callers(statement).err())?;
@@ -234,6 +242,7 @@ fn check_actions(statement: &Statement) -> Result<(), String> {
 fn restricted(mut statement: Statement) -> Result<Statement, String> {
     let provider = statement.principals.as_ref().and_then(|names| names.provider());
     let admits_tokens = statement.actions.contains(Action::AssumeRoleWithWebIdentity);
+    // A stored policy may have `Aud`, and must still parse. `check_callers` lets that admit nobody.
     let limits_callers = statement.conditions.iter().any(|condition| {
         matches!(&condition.key, Key::Claim(name) if !PUBLIC_CLAIMS.contains(&&**name))
             && condition.requires_text()

@@ -68,12 +68,13 @@ pub(super) fn check_callers(statement: &Statement) -> Result<(), String> {
     let shared = SHARED_ISSUERS.iter().find(|(issuer, _)| *issuer == provider);
     let limits_callers = |condition: &Condition| {
         let Key::Claim(claim) = &condition.key else { return false };
+        let claim = claim.to_lowercase();
         condition.requires_text()
             && match shared {
                 Some((_, claims)) => {
-                    claims.contains(&&**claim) && condition.patterns().iter().all(names_customer)
+                    claims.contains(&&*claim) && condition.patterns().iter().all(names_customer)
                 }
-                None => !COMMON_CLAIMS.contains(&&**claim),
+                None => !COMMON_CLAIMS.contains(&&*claim),
             }
     };
     match statement.conditions.iter().any(limits_callers) {
