@@ -145,7 +145,7 @@ impl<'a> Signature<'a> {
         let context = [&self.timestamp, "\n", self.credential.scope].concat();
         let pairs = || head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
         let query = canonical(pairs());
-        let (headers, names) = (self.canonical_headers(head), self.signed_headers.join(";"));
+        let (headers, names) = (self.canonical_headers(head, None), self.signed_headers.join(";"));
         let matches = |path: &str, query: &str, headers: &[u8]| {
             self.payload_hashes.iter().any(|payload| {
                 let method = head.method.as_str();
@@ -160,7 +160,10 @@ impl<'a> Signature<'a> {
         let is_valid = matches(&path, &query, &headers)
             || matches(head.uri.path(), &query, &headers)
             || matches(&path, &query, text_of(&headers).as_bytes())
-            || matches(&path, &sorted_by_name(pairs()), &headers);
+            || matches(&path, &sorted_by_name(pairs()), &headers)
+            || other_spellings(head.header("host").unwrap_or_default())
+                .iter()
+                .any(|host| matches(&path, &query, &self.canonical_headers(head, Some(host))));
         is_valid.then(|| ChunkVerifier { key, context, previous: self.value.to_owned() })
     }
 
@@ -187,11 +190,15 @@ impl<'a> Signature<'a> {
         }
     }
 
-    fn canonical_headers(&self, head: &Head) -> Vec<u8> {
+    /// `other_host` replaces the request's.
+    fn canonical_headers(&self, head: &Head, other_host: Option<&str>) -> Vec<u8> {
         let mut lines = Vec::with_capacity(256);
         for name in &self.signed_headers {
             lines.extend(name.bytes().chain([b':']));
-            append_values(&mut lines, &head.headers, name);
+            match other_host {
+                Some(host) if *name == "host" => lines.extend(host.bytes()),
+                _ => append_values(&mut lines, &head.headers, name),
+            }
             match *name {
                 _ if head.headers.contains_key(*name) => {}
                 // Proxies consume these two.
@@ -210,6 +217,15 @@ impl<'a> Signature<'a> {
             lines.push(b'\n');
         }
         lines
+    }
+}
+
+/// The same host with or without a default port. Clients and proxies add and remove one after a URL is signed.
+fn other_spellings(host: &str) -> Vec<String> {
+    const DEFAULT_PORTS: [&str; 2] = [":80", ":443"];
+    match DEFAULT_PORTS.iter().find_map(|port| host.strip_suffix(port)) {
+        Some(bare) => vec![bare.to_owned()],
+        None => DEFAULT_PORTS.map(|port| [host, port].concat()).into(),
     }
 }
 

@@ -82,7 +82,7 @@ fn admit(request: &Request<()>, secret: &str, now: u64) -> S3Result<(Head, Optio
         .map(|it| it.verify(&head, Some(operation), secret))
         .transpose()?;
     head.normalize()?;
-    members::check_parameters(&head, operation, false)?;
+    members::check_query(&head, operation)?;
     members::check_headers(&head, operation)?;
     Ok((head, verifier.flatten()))
 }
@@ -104,11 +104,23 @@ fn a_signature_holds_only_for_its_secret_time_and_headers() {
         for (name, value, code) in [
             ("x-amz-copy-source", "private/a", "AccessDenied"),
             ("host", "private.localhost", "SignatureDoesNotMatch"),
+            ("host", "bucket.localhost:8080", "SignatureDoesNotMatch"),
             ("authorization", "SignedHeaders=x-amz-copy-source", "InvalidRequest"),
         ] {
             let mut changed = request.clone();
             changed.headers_mut().insert(name, HeaderValue::from_static(value));
             assert_eq!(refusal(&changed, "secret", NOW).unwrap(), code);
+        }
+    }
+}
+
+#[test]
+fn a_default_port_in_the_host_does_not_change_a_signature() {
+    for is_presigned in [false, true] {
+        let (mut request, _) = signed("/a", &[], "US", is_presigned);
+        for host in ["bucket.localhost:443", "bucket.localhost:80"] {
+            request.headers_mut().insert("host", HeaderValue::from_static(host));
+            assert_eq!(refusal(&request, "secret", NOW), None, "{host}");
         }
     }
 }
