@@ -4,7 +4,7 @@ use axum::{
     Json,
     response::{IntoResponse, Response},
 };
-use http::{HeaderValue, Method, Uri, header};
+use http::{HeaderValue, Method, StatusCode, Uri, header};
 use percent_encoding::percent_decode_str;
 
 use super::{
@@ -12,7 +12,7 @@ use super::{
     error_messages::{explanation_of, message_of},
     xml::respond_in,
 };
-use crate::api::{error_codes::ErrorCode, errors::S3Error, request::query::Query};
+use crate::api::{buckets::REGION, error_codes::ErrorCode, errors::S3Error, request::query::Query};
 
 /// MinIO's clients require it in the errors of the query APIs.
 pub const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
@@ -46,6 +46,10 @@ pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> R
     };
     *response.status_mut() = error.status();
     response.headers_mut().extend(error.headers().clone());
+    // The SDK for Go finds a bucket's region with a HeadBucket that it does not sign.
+    if request.operation == "HeadBucket" && error.status() != StatusCode::NOT_FOUND {
+        response.headers_mut().insert("x-amz-bucket-region", HeaderValue::from_static(REGION));
+    }
     response
 }
 
