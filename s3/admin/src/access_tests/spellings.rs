@@ -53,3 +53,64 @@ async fn the_marker_of_s3cmd_continues_a_listing_of_uploads() {
     }
     assert_eq!(cluster.as_root("GET /bucket?uploads&KeyMarker=a", "").await.element("Key"), "b");
 }
+
+#[tokio::test]
+async fn a_parameter_is_refused_only_if_it_means_another_operation() {
+    let cluster = Cluster::new().await;
+    for request in [
+        "PUT /bucket/key?uploader=42&version=2&session=a&response-content-type=text%2Fplain",
+        "GET /bucket/key?download&version=3&session=a&prefix=a",
+        "GET /bucket?list-type=1&fetch-owner=true",
+        "DELETE /bucket/other?reason=old",
+    ] {
+        cluster.as_root(request, if request.starts_with("PUT") { "kept" } else { "" }).await;
+    }
+    for request in [
+        "PUT /bucket/key?Tagging=1",
+        "PUT /bucket/key?append=1&position=4",
+        "PUT /bucket/key?not-invented-yet",
+        "PUT /bucket/key?upload_id=1&partNumer=1",
+        "GET /bucket/key?torrent",
+        "GET /bucket/key?version-id=1",
+        "GET /bucket?session",
+        "GET /bucket?list-type=3",
+        "DELETE /bucket/key?verisonId=1",
+        "DELETE /bucket/key?versionld=1",
+        "DELETE /bucket/key?versionIds=1",
+        "DELETE /bucket/key?version=1",
+        "DELETE /bucket/key?upload=1",
+    ] {
+        assert_eq!(cluster.plain(&cluster.root, request).await.status, 501, "{request}");
+    }
+    assert_eq!(cluster.as_root("GET /bucket/key", "").await.text, "kept");
+}
+
+#[tokio::test]
+async fn a_refused_head_bucket_names_the_region() {
+    let cluster = Cluster::new().await;
+    let refusal = cluster.plain(&None, "HEAD /bucket").await;
+    assert_eq!(refusal.status, 403);
+    assert_eq!(refusal.headers["x-amz-bucket-region"], "us-east-1");
+    let absence = cluster.plain(&None, "HEAD /missing").await;
+    assert!(!absence.headers.contains_key("x-amz-bucket-region"));
+}
+
+#[tokio::test]
+async fn an_empty_option_of_delete_objects_is_absent_unless_it_is_a_condition() {
+    let cluster = Cluster::new().await;
+    let delete = async |of_object: &str, option: &str| {
+        cluster.as_root("PUT /bucket/key", "").await;
+        let xml = format!(
+            r#"<Delete xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"><Object><Key>key</Key>{of_object}</Object>{option}</Delete>"#
+        );
+        let answer = cluster.send(&cluster.root, "POST /bucket?delete", &[], &xml).await;
+        let is_deleted = cluster.plain(&cluster.root, "HEAD /bucket/key").await.status == 404;
+        assert_eq!(answer.text.contains("<Deleted>"), is_deleted, "{answer:?}");
+        is_deleted
+    };
+    assert!(delete("<VersionId/>", "<Quiet/>").await);
+    assert!(delete(r#"<VersionId xsi:nil="true"/>"#, r#"<Quiet xsi:nil="true"/>"#).await);
+    for condition in ["<ETag/>", r#"<ETag xsi:nil="true"/>"#, "<Size/>"] {
+        assert!(!delete(condition, "").await, "{condition}");
+    }
+}

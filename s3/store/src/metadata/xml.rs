@@ -154,7 +154,8 @@ pub fn fits_xml(text: &str) -> bool {
     text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
 }
 
-/// Accepts namespaces and their schemas, and the type of a grantee, which its children also show.
+/// Accepts namespaces and their schemas, and what an element's content also shows: the type of a grantee, and that an
+/// option of DeleteObjects is unset.
 fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
     // The search for duplicates takes quadratic time.
     for attribute in start.attributes().with_checks(false) {
@@ -162,7 +163,9 @@ fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
         let is_descriptive = key.as_namespace_binding().is_some()
             || matches!(
                 (start.local_name().as_ref(), key.local_name().as_ref()),
-                (b"Grantee", b"type" | b"xsi") | (_, b"schemaLocation")
+                (b"Grantee", b"type" | b"xsi")
+                    | (b"Quiet" | b"VersionId", b"nil")
+                    | (_, b"schemaLocation")
             );
         if !is_descriptive {
             let (element, attribute) = (utf8(start.name().0)?, utf8(key.0)?);

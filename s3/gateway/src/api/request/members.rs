@@ -79,10 +79,6 @@ const STORAGE_CLASSES: &[&str] = &[
     "DEEP_ARCHIVE",
 ];
 
-pub(crate) fn check_parameters(head: &Head, operation: &Operation, _: bool) -> S3Result<()> {
-    check_query(head, operation)
-}
-
 pub(crate) fn check_query(head: &Head, operation: &Operation) -> S3Result<()> {
     if head.query.has("events") && head.bucket.is_empty() {
         return Err(s3_error!(

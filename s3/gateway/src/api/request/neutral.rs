@@ -24,6 +24,15 @@ fn is_empty_context(base64: &str) -> bool {
     context.is_ok_and(|pairs| pairs.unwrap_or_default().is_empty())
 }
 
+/// For an element that is not respelled yet. Serializers write a field that was never set as an empty element. Filters
+/// and conditions are not among these, because omitting one widens what is deleted.
+pub(super) fn is_unset_element(parent: &str, element: &Element) -> bool {
+    let local_name = element.name.rsplit(':').next().unwrap_or_default();
+    matches!((parent, local_name), ("Delete", "Quiet") | ("Object", "VersionId"))
+        && element.children.is_empty()
+        && element.text.trim().is_empty()
+}
+
 /// For an element whose neutral children are already removed.
 pub(super) fn is_neutral_element(parent: &str, element: &Element) -> bool {
     let text = element.text.trim();

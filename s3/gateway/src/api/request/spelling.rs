@@ -8,7 +8,10 @@ use dulse_shared::net::conditional::parse_http_date;
 use http::{HeaderMap, HeaderValue};
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
-use super::{neutral::is_neutral_element, query::Query};
+use super::{
+    neutral::{is_neutral_element, is_unset_element},
+    query::Query,
+};
 
 /// Element names of older SDKs, each with the documented one.
 const ALIASES: &[(&str, &str)] = &[
@@ -127,6 +130,8 @@ pub(super) fn normalize_headers(headers: &mut HeaderMap) {
 /// An invalid value stays as it is, for its reader to refuse.
 pub(super) fn normalize_query(query: &mut Query) {
     query.0.retain(|(name, value)| !value.is_empty() || !OPTIONAL_PARAMETERS.contains(&&**name));
+    // ListObjects is the listing without a type.
+    query.0.retain(|(name, value)| name != "list-type" || value != "1");
     for (name, value) in &mut query.0 {
         if let Some((_, documented)) = PARAMETER_ALIASES.iter().find(|(alias, _)| alias == name) {
             *name = (*documented).to_owned();
@@ -153,6 +158,7 @@ pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
     if let Some(kind) = Kind::of(name) {
         *text = kind.respell(text).map_err(|expected| format!("{name} must be {expected}"))?;
     }
+    children.retain(|child| !is_unset_element(name, child));
     children.iter_mut().try_for_each(normalize_xml)?;
     children.retain(|child| !is_neutral_element(name, child));
     Ok(())
