@@ -13,6 +13,7 @@ use dulse_s3::backup::{
     RESTORE_KEY, RestorePhase, access_key_range, bucket_range, identity_ranges, restore_phase,
     restored_value,
 };
+use dulse_s3_store::metadata::keys::Table;
 use dulse_shared::{backoff::Backoff, clock::Clock};
 use serde::{Deserialize, Serialize};
 
@@ -108,10 +109,15 @@ impl CatalogImport<'_> {
 
     /// Claims the catalog, unless this restore already has.
     pub async fn begin(&self) -> Result<(), Exit> {
+        let mut rows = vec![(RESTORE_KEY.to_owned(), Some(self.encoded(0)?))];
+        // A backup without a record of its dialect has AWS's, whatever command has created this cluster.
+        if self.files.is_some() {
+            rows.insert(0, (Table::Dialect.prefix(), None));
+        }
         let commit = Commit {
             expect: vec![(RESTORE_KEY.to_owned(), 0), (finished_key(), 0)],
             expect_none: vec![bucket_range()],
-            rows: vec![(RESTORE_KEY.to_owned(), Some(self.encoded(0)?))],
+            rows,
         };
         self.advance(|state| (state == ImportState::NotStarted).then(|| commit.clone())).await
     }

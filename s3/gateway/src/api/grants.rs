@@ -201,7 +201,9 @@ pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(Strin
         .user()
         .filter(|user| writer_owns && user.name != bucket.owner && user.may_own_objects());
     let stored_owner = owner.map(|user| (user.name.clone(), user.id));
-    if cx.principal.is_from_minio() && !may_share(cx, Action::PutObject, cx.resource())? {
+    let expects_minio =
+        cx.principal.is_from_minio() || cx.grounds.rules.has_minio_policy_for(&cx.principal);
+    if expects_minio && !may_share(cx, Action::PutObject, cx.resource())? {
         return Ok((Acl::Private, stored_owner));
     }
     let acl = in_headers(cx, owner.map_or(&bucket.owner, |user| &user.name), bucket).await?;

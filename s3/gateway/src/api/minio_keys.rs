@@ -33,6 +33,11 @@ pub(super) fn values(
     let of_header = |name: &str| header(cx, request, name).into_iter().map(str::to_owned).collect();
     Some(match key {
         Key::PrincipalType => vec![principal_type(cx.principal.credential()?).to_owned()],
+        Key::UserName | Key::UserId | Key::AuthType | Key::SignatureVersion
+            if cx.principal.credential().is_none() =>
+        {
+            vec![String::new()]
+        }
         Key::Referer | Key::UserAgent => vec![request.value(key).unwrap_or_default().into_owned()],
         Key::VersionId => {
             let of_source = || CopySource::parse(header(cx, request, SOURCE)?).ok()?.version_id;

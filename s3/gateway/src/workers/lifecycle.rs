@@ -1,4 +1,5 @@
-//! Applies lifecycle rules: expires objects, noncurrent versions, delete markers and multipart uploads.
+//! Applies lifecycle rules: expires objects, noncurrent versions, delete markers and multipart uploads. In MinIO's
+//! dialect, an upload that no rule covers expires too.
 //!
 //! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
 //! left to the next pass. Different keys are handled concurrently, so that their commits share round trips.
@@ -10,6 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use dulse_catalog::Row;
@@ -17,13 +19,14 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
+        dialect,
         history::StoredVersion,
         keys::{self, ObjectPath, Table},
         lifecycle::{self, Rule},
         object_lock::Governance,
         objects::{self, Deleter, Purpose},
         outdated,
-        rows::{Bucket, Object, ReplicationStatus, Upload},
+        rows::{Bucket, Object, Part, ReplicationStatus, Upload},
         store::Store,
         transaction::Transaction,
         uploads,
@@ -73,6 +76,8 @@ pub(super) async fn expire_range(
         let last = keys::bucket(keys::name_of(&range.end));
         buckets = buckets.ending_before(keys::boundary_after(&last));
     }
+    let upload_expiry =
+        if table == Table::Uploads { dialect::upload_expiry(store).await? } else { None };
     let mut result = Ok(());
     while let Some((key, row)) = buckets.next_row().await? {
         let name = keys::name_of(&key);
@@ -84,7 +89,7 @@ pub(super) async fn expire_range(
             match table {
                 Table::Objects => pass.expire_current().await,
                 Table::Versions => pass.expire_noncurrent().await,
-                _ => pass.abort_uploads().await,
+                _ => pass.abort_uploads(upload_expiry.as_ref()).await,
             }
         };
         if let Err(error) = expired.await {
@@ -116,9 +121,13 @@ impl Pass<'_> {
             .filter(|rule| has_action(rule))
             .map(Rule::prefix)
             .reduce(common_prefix)?;
+        Some(self.walk_under(table, prefix))
+    }
+
+    fn walk_under(&self, table: Table, prefix: &str) -> Walk<'_> {
         let matching = keys::with_prefix(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix);
         let Range { start, end } = self.range.clone();
-        Some(Walk::over(self.store.catalog(), start.max(matching.start)..end.min(matching.end)))
+        Walk::over(self.store.catalog(), start.max(matching.start)..end.min(matching.end))
     }
 
     /// Empty at the end. An error is left to the next call, so that the rows before it are handled.
@@ -282,13 +291,16 @@ impl Pass<'_> {
         }
     }
 
-    async fn abort_uploads(&self) -> Result<()> {
-        let Some(mut walk) = self.walk(Table::Uploads, Rule::acts_on_uploads) else {
-            return Ok(());
+    /// `expiry` is the dialect's.
+    async fn abort_uploads(&self, expiry: Option<&Stored<Duration>>) -> Result<()> {
+        let walk = match expiry {
+            Some(_) => Some(self.walk_under(Table::Uploads, "")),
+            None => self.walk(Table::Uploads, Rule::acts_on_uploads),
         };
+        let Some(mut walk) = walk else { return Ok(()) };
         let mut result = Ok(());
         while let rows @ [.., (last, _)] = self.next_chunk(&mut walk).await?.as_slice() {
-            let jobs = rows.iter().map(|(key, row)| self.abort_upload(key, row)).collect();
+            let jobs = rows.iter().map(|(key, row)| self.abort_upload(key, row, expiry)).collect();
             result = result.and(concurrently(jobs).await);
             if self.slice.stops_at(self.store, keys::boundary_after(last)) {
                 break;
@@ -297,17 +309,53 @@ impl Pass<'_> {
         result
     }
 
-    async fn abort_upload(&self, key: &str, row: &Row) -> Result<()> {
+    async fn abort_upload(
+        &self,
+        key: &str,
+        row: &Row,
+        expiry: Option<&Stored<Duration>>,
+    ) -> Result<()> {
         let upload = &Stored::<Upload>::decode(key, row)?;
         let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
-        let is_due =
-            |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
-        if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due) {
+        let initiated_ms = upload.value.initiated_ms;
+        let by_rule = self.rules.iter().filter_map(|rule| rule.abort_ms(key, initiated_ms)).min();
+        let is_due = match (by_rule, expiry) {
+            (Some(due_ms), _) => due_ms <= now.earliest_ms(),
+            (None, Some(expiry)) => {
+                self.is_abandoned(upload, expiry.value, now.earliest_ms()).await?
+            }
+            (None, None) => false,
+        };
+        if is_due && upload.value.closed_by != uploads::CLOSED_BY_REBUILD {
             let mut txn = self.begin();
+            if let Some(record) = expiry {
+                txn.require(record);
+            }
             uploads::stage_abort(self.store, &mut txn, upload, now).await?;
             self.commit(txn).await?;
         }
         Ok(())
+    }
+
+    /// Newer releases of MinIO count from an upload's start, and older ones from its last part. The later of the two
+    /// aborts nothing that either would have kept.
+    async fn is_abandoned(
+        &self,
+        upload: &Stored<Upload>,
+        expiry: Duration,
+        now_ms: u64,
+    ) -> Result<bool> {
+        let is_old = |time_ms: u64| Duration::from_millis(now_ms.saturating_sub(time_ms)) >= expiry;
+        if !is_old(upload.value.initiated_ms) {
+            return Ok(false);
+        }
+        let mut parts = self.store.walk(keys::parts(keys::upload_id_of(&upload.key)));
+        while let Some(part) = parts.next::<Part>().await? {
+            if !is_old(part.value.stored_ms) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::metadata::{
     acl::{Acl, AclPermission, Grantee},
-    identity::IdentityKind,
+    identity::{Dialect, IdentityKind},
     permissions::ALL_BUCKETS,
     rows::{Bucket, ObjectMetadata},
 };
@@ -106,7 +106,9 @@ pub fn authorize<'a>(
     let bucket_policy = rules
         .filter(|_| !principal.user().is_some_and(|user| user.ignores_bucket_policies))
         .filter(|rules| !is_exempt_from_bucket_policy(principal, action, &rules.bucket))
-        .and_then(|rules| rules.policy.as_deref());
+        .and_then(|rules| rules.policy.as_deref())
+        // MinIO applies a bucket's policy only to anonymous requests.
+        .filter(|policy| policy.dialect == Dialect::Aws || principal.credential().is_none());
     let mut by_statement = None;
     if bucket_policy.is_some() || principal.has_policies() {
         let query = Query {

@@ -1,13 +1,18 @@
-//! A bucket together with its parsed policy. Policies are cached by their digest, so none is ever stale.
+//! A bucket together with its parsed policy. Policies are cached by their digest, so only the dialect in which one
+//! was parsed can be stale.
 
 use std::{collections::HashMap, sync::Arc};
 
+use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
 use super::{policy::document::Policy, principals::Principal};
 use crate::{
     error::{Error, Result},
-    metadata::{bucket_policies, bucket_scope::BucketId, rows::Bucket, store::Store},
+    metadata::{
+        bucket_policies, bucket_scope::BucketId, dialect, identity::Dialect, rows::Bucket,
+        store::Store,
+    },
 };
 
 const MAX_CACHED: usize = 1_000;
@@ -27,10 +32,22 @@ impl BucketRules {
             policy: None,
         }
     }
+
+    /// Whether a policy in MinIO's dialect judges the principal's requests.
+    pub fn has_minio_policy_for(&self, principal: &Principal) -> bool {
+        principal.credential().is_none()
+            && self.policy.as_ref().is_some_and(|policy| policy.dialect == Dialect::Minio)
+    }
+}
+
+#[derive(Clone)]
+struct Cached {
+    policy: Arc<Policy>,
+    dialect_read_at: BootTime,
 }
 
 #[derive(Default)]
-pub struct PolicyCache(Mutex<HashMap<String, Arc<Policy>>>);
+pub struct PolicyCache(Mutex<HashMap<String, Cached>>);
 
 impl PolicyCache {
     /// If the policy has to be read, the result may have a later state of the same bucket.
@@ -38,32 +55,47 @@ impl PolicyCache {
         let Some(digest) = &bucket.policy_digest else {
             return Ok(BucketRules { bucket, policy: None });
         };
-        let policy = self.0.lock().get(digest).cloned();
-        match policy {
-            Some(_) => Ok(BucketRules { bucket, policy }),
-            None => {
-                let rules = Box::pin(self.load(store, name)).await?;
-                BucketId::of(&bucket).check(&rules.bucket).map(|()| rules)
+        let cached = self.0.lock().get(digest).cloned();
+        match cached {
+            Some(cached) if store.clock.since(cached.dialect_read_at) < dialect::MAX_CACHE_AGE => {
+                Ok(BucketRules { bucket, policy: Some(cached.policy) })
             }
+            stale => Box::pin(self.refresh(store, name, bucket, stale)).await,
         }
     }
 
-    async fn load(&self, store: &Store, name: &str) -> Result<BucketRules> {
-        let (bucket, row) = bucket_policies::find(store, name).await?;
-        let policy = row
-            .map(|row| {
-                Policy::for_bucket(&row.text, name).map(|it| Arc::new(it.bound_to(row.bindings)))
-            })
-            .transpose();
-        let policy = policy
-            .map_err(|cause| Error::Corrupt(format!("invalid policy of bucket {name}: {cause}")))?;
-        if let Some(entry) = bucket.policy_digest.clone().zip(policy.clone()) {
+    async fn refresh(
+        &self,
+        store: &Store,
+        name: &str,
+        bucket: Bucket,
+        stale: Option<Cached>,
+    ) -> Result<BucketRules> {
+        let dialect_read_at = store.clock.boot();
+        let dialect = dialect::read(store).await?;
+        let rules = match stale.filter(|cached| cached.policy.dialect == dialect) {
+            Some(cached) => BucketRules { bucket, policy: Some(cached.policy) },
+            None => {
+                let rules = load(store, name, dialect).await?;
+                BucketId::of(&bucket).check(&rules.bucket)?;
+                rules
+            }
+        };
+        if let (Some(digest), Some(policy)) = (&rules.bucket.policy_digest, &rules.policy) {
             let mut cache = self.0.lock();
-            if cache.len() >= MAX_CACHED {
+            if cache.len() >= MAX_CACHED && !cache.contains_key(digest) {
                 cache.clear();
             }
-            cache.extend([entry]);
+            cache.insert(digest.clone(), Cached { policy: policy.clone(), dialect_read_at });
         }
-        Ok(BucketRules { bucket, policy })
+        Ok(rules)
     }
+}
+
+async fn load(store: &Store, name: &str, dialect: Dialect) -> Result<BucketRules> {
+    let (bucket, row) = bucket_policies::find(store, name).await?;
+    let Some(row) = row else { return Ok(BucketRules { bucket, policy: None }) };
+    let policy = Policy::for_bucket_in(&row.text, name, dialect)
+        .map_err(|cause| Error::Corrupt(format!("invalid policy of bucket {name}: {cause}")))?;
+    Ok(BucketRules { bucket, policy: Some(Arc::new(policy.bound_to(row.bindings))) })
 }

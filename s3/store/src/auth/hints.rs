@@ -21,6 +21,12 @@ pub(super) fn for_denial(
     for place in references_to_predecessor(user, resource) {
         hints.push(format!("{place} an earlier {name}, which was deleted"));
     }
+    let bucket_policy = resource.rules.and_then(|rules| rules.policy.as_ref());
+    if bucket_policy.is_some_and(|policy| policy.dialect == Dialect::Minio) {
+        hints.push(
+            "in MinIO's dialect, the bucket policy applies only to anonymous requests".to_owned(),
+        );
+    }
     let writer = resource.object.and_then(|object| object.owner.as_ref());
     if writer.is_some_and(|(writer, _)| writer == name) && !user.may_own_objects() {
         hints.push("owning an object gives nothing to a role, or to a user who has no permission or only policies for MinIO".to_owned());

@@ -25,6 +25,7 @@ pub enum Table {
     Groups = b'G',
     IdentityChanges = b'I',
     RootKeys = b'K',
+    Dialect = b'M',
     Generations = b'N',
     Providers = b'O',
     ManagedPolicies = b'P',

@@ -165,10 +165,6 @@ impl Rule {
             && newer_noncurrent >= self.newer_noncurrent_versions
     }
 
-    pub fn aborts_upload(&self, key: &str, initiated_ms: u64, now_ms: u64) -> bool {
-        self.abort_ms(key, initiated_ms).is_some_and(|at_ms| at_ms <= now_ms)
-    }
-
     /// When the rule aborts an upload, if it applies.
     pub fn abort_ms(&self, key: &str, initiated_ms: u64) -> Option<u64> {
         end_ms(self.abort_upload_days, initiated_ms)

@@ -13,6 +13,7 @@ pub mod origin;
 pub(super) mod payload;
 pub(super) mod post_policy;
 pub(super) mod proxies;
+pub(super) mod slashes;
 pub(super) mod spelling;
 pub(super) mod spooling;
 mod stray_parameters;

@@ -10,7 +10,7 @@ use super::{
     arn::S3_ARN,
     json::{Json, Members, refuse_remaining},
     minio_actions::{self, OnMinio},
-    minio_dialect,
+    minio_bucket, minio_dialect,
     pattern::Pattern,
     prefix_index::PrefixIndex,
     query::Query,
@@ -57,12 +57,22 @@ impl Policy {
     }
 
     pub fn for_bucket(text: &str, bucket: &str) -> Result<Self, String> {
+        Self::for_bucket_in(text, bucket, Dialect::Aws)
+    }
+
+    /// `dialect` is the store's.
+    pub fn for_bucket_in(text: &str, bucket: &str, dialect: Dialect) -> Result<Self, String> {
         let arn = format!("{S3_ARN}{bucket}");
         let is_in_bucket = |pattern: &Pattern| match pattern.literal_start().strip_prefix(&arn) {
             Some(rest) => rest.is_empty() || rest.starts_with('/'),
             None => !pattern.is_fixed() && arn.starts_with(pattern.literal_start()),
         };
-        Self::parse(text, Dialect::Aws, |members, position, expansions| {
+        Self::parse(text, dialect, |members, position, expansions| {
+            let members = match dialect {
+                Dialect::Aws => Some(members),
+                Dialect::Minio => minio_bucket::translate(members)?,
+            };
+            let Some(members) = members else { return Ok(None) };
             let statement = Statement::parse(members, position, expansions, parse_principals)?;
             if statement.principals.is_none() {
                 return Err("Principal is required".to_owned());
@@ -157,6 +167,13 @@ impl Policy {
         query: &Query<'_>,
         may_decide: &dyn Fn(&Statement) -> bool,
     ) -> Option<&Statement> {
+        // MinIO changes an existing object's retention only for a signed request, whatever the bucket's policy.
+        if query.user.is_none()
+            && query.action == Action::PutObjectRetention
+            && query.on_minio == OnMinio::Usual
+        {
+            return None;
+        }
         if let OnMinio::AsksForeign(name) = query.on_minio {
             let query = Query { arn: &query.on_minio.arn_for(query.action, query.arn), ..*query };
             let applies = |it: &&Statement| {

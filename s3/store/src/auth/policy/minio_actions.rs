@@ -66,7 +66,9 @@ impl OnMinio<'_> {
     pub(crate) fn action_for(self, action: Action) -> Option<Action> {
         match self {
             Self::Usual => Some(counterpart(action)),
-            Self::Asks(other) | Self::AsksOnKey(other, _) => Some(other),
+            Self::Asks(other) | Self::AsksOnKey(other, _) => {
+                Some(substitute(other).unwrap_or(other))
+            }
             Self::AsksForeign(_) | Self::Never => None,
         }
     }

@@ -10,9 +10,9 @@ use super::{
     statement::{Effect, Statement},
 };
 
-/// Whatever the policy. Earlier releases of MinIO do not ask for the first, and none for the second unless a lock is in
-/// the way.
-pub const ALWAYS_STRICTER: &str = "uploads with a legal hold, which need s3:PutObjectLegalHold, and deletes of versions that ask to bypass governance, which need s3:BypassGovernanceRetention";
+/// Whatever the policy. Earlier releases of MinIO do not ask for the first two, and none for the last unless a lock is
+/// in the way.
+pub const ALWAYS_STRICTER: &str = "uploads with a legal hold, which need s3:PutObjectLegalHold, the lock headers of a read, which need s3:GetObjectRetention and s3:GetObjectLegalHold, and deletes of versions that ask to bypass governance, which need s3:BypassGovernanceRetention";
 
 const UPLOADS: &[&str] = &[
     "AbortMultipartUpload",

@@ -11,6 +11,7 @@ mod foreign_actions;
 mod json;
 pub mod key;
 pub mod minio_actions;
+pub mod minio_bucket;
 mod minio_dialect;
 pub mod minio_differences;
 mod pattern;

@@ -1,0 +1,145 @@
+//! The record of whose behaviour a store follows where AWS and MinIO differ. A store without one follows AWS.
+//!
+//! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous requests, and expires
+//! abandoned multipart uploads. It is a row and not a flag, so that every gateway and every backup has it.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use dulse_catalog::FeatureLevel;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    codec::{self, RowValue, Stored},
+    identity::Dialect,
+    keys::Table,
+    rows::Bucket,
+    store::Store,
+};
+use crate::error::{Error, Result};
+
+/// How long a gateway may apply a bucket policy in the dialect that it last read.
+pub const MAX_CACHE_AGE: Duration = Duration::from_secs(1);
+/// MinIO's default of `stale_uploads_expiry`.
+const UPLOAD_EXPIRY: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record {
+    dialect: Dialect,
+    /// None for MinIO's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    upload_expiry_secs: Option<u64>,
+}
+
+impl RowValue for Record {
+    const NEWEST_FORMAT: u32 = 6;
+}
+
+impl Record {
+    fn upload_expiry(self) -> Duration {
+        self.upload_expiry_secs.map_or(UPLOAD_EXPIRY, Duration::from_secs)
+    }
+}
+
+async fn find(store: &Store) -> Result<Option<Stored<Record>>> {
+    codec::get(store.catalog(), Table::Dialect.prefix()).await
+}
+
+async fn has_level(store: &Store) -> Result<bool> {
+    Ok(store.catalog().feature_level().await? >= FeatureLevel::GENERATIONS)
+}
+
+pub async fn read(store: &Store) -> Result<Dialect> {
+    Ok(find(store).await?.map(|row| row.value.dialect).unwrap_or_default())
+}
+
+/// Whether the store has a record, from its creation or from its operator.
+pub async fn is_chosen(store: &Store) -> Result<bool> {
+    Ok(find(store).await?.is_some())
+}
+
+/// Whether any request can name this key.
+pub fn is_reachable(dialect: Dialect, key: &str) -> bool {
+    dialect == Dialect::Aws || !key.starts_with('/')
+}
+
+/// Makes [`record_if_new`] choose MinIO's dialect. Call it before the gateway's workers start.
+pub fn request_minio(store: &Store) {
+    store.is_for_minio.store(true, Ordering::Relaxed);
+}
+
+/// Records the requested dialect if no gateway has run on the catalog. A gateway calls this before it first stores the
+/// time, so no crash leaves a new store looking like an earlier one.
+pub async fn record_if_new(store: &Store) -> Result<()> {
+    if !store.is_for_minio.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    let mut txn = store.begin();
+    loop {
+        let rows = txn.lookup([Table::Dialect.prefix(), Table::Clock.prefix()]).await?;
+        if rows.iter().any(|found| found.row.is_some())
+            || !txn.first::<Bucket>(Table::Buckets.prefix(), 1).await?.is_empty()
+            || !has_level(store).await?
+        {
+            return Ok(());
+        }
+        let record = Record { dialect: Dialect::Minio, ..Record::default() };
+        txn.writes.put(Table::Dialect.prefix(), &record)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// The dialect of a store whose gateway may not have finished its start.
+pub async fn settle(store: &Store) -> Result<Dialect> {
+    record_if_new(store).await?;
+    read(store).await
+}
+
+/// The caller checks that the store's keys and bucket policies fit the dialect.
+pub async fn set(store: &Store, dialect: Dialect) -> Result<()> {
+    if !has_level(store).await? {
+        return Err(Error::InvalidRequest(
+            "choosing a dialect needs feature level 6: upgrade every server, then run `dulse \
+             cluster finalize-upgrade`",
+        ));
+    }
+    edit(store, |record| Some(Record { dialect, ..record.unwrap_or_default() })).await
+}
+
+/// Does nothing in a store without a record. The expiry applies only in MinIO's dialect.
+pub async fn set_upload_expiry(store: &Store, expiry: Duration) -> Result<()> {
+    let upload_expiry_secs = Some(expiry.as_secs());
+    edit(store, |record| Some(Record { upload_expiry_secs, ..record? })).await
+}
+
+/// Anchored, because either change can keep uploads longer.
+async fn edit(store: &Store, change: impl Fn(Option<Record>) -> Option<Record>) -> Result<()> {
+    let mut txn = store.begin().anchored();
+    loop {
+        let before = txn.get::<Record>(Table::Dialect.prefix()).await?.map(|row| row.value);
+        let Some(record) = change(before) else { return Ok(()) };
+        if Some(record) != before {
+            txn.writes.put(Table::Dialect.prefix(), &record)?;
+        }
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// How long an upload that no lifecycle rule covers may get no part, with the row that says so. None in AWS's dialect.
+pub async fn upload_expiry(store: &Store) -> Result<Option<Stored<Duration>>> {
+    let row = find(store).await?.filter(|row| row.value.dialect == Dialect::Minio);
+    Ok(row.map(|row| Stored {
+        value: row.value.upload_expiry(),
+        key: row.key,
+        revision: row.revision,
+    }))
+}
+
+/// The expiry that uploads have, or would have, in MinIO's dialect.
+pub async fn configured_upload_expiry(store: &Store) -> Result<Duration> {
+    Ok(find(store).await?.map(|row| row.value).unwrap_or_default().upload_expiry())
+}
