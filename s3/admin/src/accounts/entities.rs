@@ -8,6 +8,7 @@ use dulse_s3_store::{
             action::Action::{self, *},
             arn::iam_arn,
         },
+        registry,
     },
     metadata::identity::{
         Entity,
@@ -77,6 +78,7 @@ pub(super) async fn perform_on_group(call: &Call<'_>, action: Action, name: &str
     match action {
         ListGroups => page_of_rows(call, (Group, "Groups"), describe_group).await,
         CreateGroup => {
+            registry::check_name(Group, name)?;
             let group = entities::blank(call.store());
             entities::create_group(call.store(), name, &group).await?;
             Ok(wrapped("Group", &describe_group(name, &group)))

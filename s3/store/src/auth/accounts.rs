@@ -62,6 +62,14 @@ pub async fn create_user(store: &Store, name: &str, user: &Entity) -> Result<()>
 /// Fails unless a new user can have this name.
 pub async fn check_new_user(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<()> {
     check_name(User, name)?;
+    check_unused(store, txn, name).await
+}
+
+pub(super) async fn check_unused(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    name: &str,
+) -> Result<()> {
     let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
     if taken.iter().any(|found| found.row.is_some()) || sessions::is_temporary(name) {
         let message = format!("a user or access key named {name} already exists");

@@ -22,8 +22,12 @@ use crate::{
 const MAX_INLINE_POLICIES: usize = 20;
 /// Of all inline policies together, so that the row fits a commit.
 const MAX_INLINE_BYTES: usize = 40 << 10;
-const MAX_ATTACHMENTS: usize = 20;
-pub(crate) const MAX_GROUPS: usize = 32;
+/// MinIO has no limit on policies and groups. Here their names share one row, which must fit a commit.
+pub const MAX_ATTACHMENTS: usize = 100;
+pub const MAX_GROUPS: usize = 64;
+/// Gateways below feature level 6 refuse to edit a row that has more.
+const EARLIER_MAX_ATTACHMENTS: usize = 20;
+const EARLIER_MAX_GROUPS: usize = 32;
 
 pub fn no_such_policy(kind: IdentityKind, holder: &str, name: &str) -> Error {
     Error::Account(AccountFault::NotFound, format!("the {kind} {holder:?} has no policy {name:?}"))
@@ -92,6 +96,12 @@ pub(crate) async fn stage(
     entity: &Entity,
 ) -> Result<()> {
     check_limits(kind, entity)?;
+    if entity.attached.len() > EARLIER_MAX_ATTACHMENTS || entity.groups.len() > EARLIER_MAX_GROUPS {
+        let refusal = over_limit(format!(
+            "a {kind} can have at most {EARLIER_MAX_ATTACHMENTS} managed policies and {EARLIER_MAX_GROUPS} groups"
+        ));
+        registry::require_minio_limits(txn.catalog, refusal).await?;
+    }
     if kind != IdentityKind::User || entity.format() >= identity::FORMAT {
         registry::serialize(txn).await?;
     }
@@ -115,8 +125,9 @@ pub(crate) async fn stage(
     txn.writes.put(kind.key(name), &entity)
 }
 
+/// Accepts MinIO's names.
 pub async fn create_group(store: &Store, name: &str, group: &Entity) -> Result<()> {
-    check_name(IdentityKind::Group, name)?;
+    registry::admit_minio_name(store.catalog(), IdentityKind::Group, name).await?;
     let mut txn = store.begin();
     loop {
         registry::reserve(store, &mut txn, IdentityKind::Group, name).await?;

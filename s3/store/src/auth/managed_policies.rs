@@ -53,7 +53,10 @@ pub fn draft(store: &Store, document: &str, dialect: Dialect) -> ManagedPolicy {
 
 /// Fails unless a policy of this name can be stored with this document.
 pub async fn check(store: &Store, name: &str, document: &str, dialect: Dialect) -> Result<()> {
-    check_name(Policy, name)?;
+    match dialect {
+        Dialect::Aws => check_name(Policy, name)?,
+        Dialect::Minio => registry::admit_minio_name(store.catalog(), Policy, name).await?,
+    }
     refuse_built_in(name)?;
     admission::in_dialect(store, document, dialect).await.map(drop)
 }

@@ -3,6 +3,8 @@
 //! A change that can add a reference or a row depends on the row `I`, and rewrites it. So a deletion can scan for
 //! references, and a creation can count, without an index.
 
+use dulse_catalog::{Catalog, FeatureLevel};
+
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
@@ -64,6 +66,42 @@ pub fn check_name(kind: IdentityKind, name: &str) -> Result<()> {
     }
     let rule = format!("use 1 to {max_chars} letters, digits and characters of +=,.@_-");
     Err(invalid(format!("invalid {kind} name {name:?}: {rule}")))
+}
+
+/// With MinIO's limits, for the names that `mc admin` and an import bring.
+pub(crate) fn check_minio_name(what: &str, name: &str) -> Result<()> {
+    let is_unprintable = |char: char| char.is_control() || "\u{fffe}\u{ffff}".contains(char);
+    let is_valid = (1..=identity::MAX_NAME_BYTES).contains(&name.len())
+        && name.trim() == name
+        && !name.contains(is_unprintable);
+    if is_valid {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "{what} must have 1 to {} bytes, no control characters, and no space at either end",
+        identity::MAX_NAME_BYTES
+    )))
+}
+
+/// Accepts AWS's names, and from feature level 6 MinIO's.
+pub(crate) async fn admit_minio_name(
+    catalog: &dyn Catalog,
+    kind: IdentityKind,
+    name: &str,
+) -> Result<()> {
+    let Err(refusal) = check_name(kind, name) else { return Ok(()) };
+    check_minio_name(&format!("the name of a {kind}"), name)?;
+    require_minio_limits(catalog, refusal).await
+}
+
+/// Below feature level 6, returns `refusal`, which names an earlier limit, with the advice to finalize.
+pub(crate) async fn require_minio_limits(catalog: &dyn Catalog, refusal: Error) -> Result<()> {
+    if catalog.feature_level().await? >= FeatureLevel::GENERATIONS {
+        return Ok(());
+    }
+    let Error::Account(fault, message) = refusal else { return Err(refusal) };
+    let advice = "until you upgrade every server and run `dulse cluster finalize-upgrade`";
+    Err(Error::Account(fault, format!("{message}, {advice}")))
 }
 
 pub(crate) fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()> {

@@ -9,6 +9,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::{
     accounts::{self, no_such_key},
     admission, entities,
+    policy::arn::split_principal,
     registry::{self, check_text, invalid},
     sessions,
 };
@@ -22,32 +23,51 @@ use crate::{
     },
 };
 
-const ACCESS_KEY_BYTES: RangeInclusive<usize> = 3..=64;
-const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
+const MIN_ACCESS_KEY_BYTES: usize = 3;
+const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=1_024;
 /// These are MinIO's limits.
 const MAX_POLICY_BYTES: usize = 4 << 10;
 const MAX_NAME_BYTES: usize = 32;
 const MAX_DESCRIPTION_BYTES: usize = 256;
 
 pub fn check_access_key(access_key: &str) -> Result<()> {
-    // Others would be taken for separators in an Authorization header.
+    registry::check_minio_name("an access key", access_key)?;
+    let flaw = if access_key.len() < MIN_ACCESS_KEY_BYTES {
+        "has fewer than 3 characters"
+    } else if access_key.contains(',') {
+        "has a comma, which separates the fields of an Authorization header"
+    } else if sessions::is_temporary(access_key) {
+        "has the prefix of temporary credentials"
+    } else if split_principal(access_key).0 != User {
+        "has the prefix of a role or a provider, for which policies would take it"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(format!("the access key {flaw}")))
+}
+
+/// For a declaration, which also applies below feature level 6.
+pub fn check_plain_access_key(access_key: &str) -> Result<()> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@+".contains(&byte);
-    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(is_plain) {
+    if !(MIN_ACCESS_KEY_BYTES..=64).contains(&access_key.len()) || !access_key.bytes().all(is_plain)
+    {
         return Err(invalid(
             "the access key must have 3 to 64 letters, digits and characters of ._-@+".to_owned(),
         ));
     }
-    match sessions::is_temporary(access_key) {
-        true => Err(invalid("the access key has the prefix of temporary credentials".to_owned())),
-        false => Ok(()),
-    }
+    check_access_key(access_key)
+}
+
+async fn admit_access_key(store: &Store, access_key: &str) -> Result<()> {
+    check_access_key(access_key)?;
+    registry::admit_minio_name(store.catalog(), User, access_key).await
 }
 
 fn check_secret_key(secret_key: &str) -> Result<()> {
     match SECRET_KEY_BYTES.contains(&secret_key.len()) && !secret_key.contains(char::is_control) {
         true => Ok(()),
         false => Err(invalid(
-            "the secret key must have 8 to 128 bytes, and no control characters".to_owned(),
+            "the secret key must have 8 to 1024 bytes, and no control characters".to_owned(),
         )),
     }
 }
@@ -102,7 +122,7 @@ fn taken(access_key: &str) -> Error {
 }
 
 pub async fn create(store: &Store, access_key: &str, key: &AccessKey) -> Result<()> {
-    check_access_key(access_key)?;
+    admit_access_key(store, access_key).await?;
     check_secret_key(&key.secret_key)?;
     check_settings(store, key).await?;
     let mut txn = store.begin();
@@ -192,7 +212,7 @@ pub async fn put_user(
     existing: Existing,
     change: impl Fn(&mut Entity),
 ) -> Result<()> {
-    check_access_key(name)?;
+    admit_access_key(store, name).await?;
     check_secret_key(secret_key)?;
     let mut txn = store.begin();
     loop {
@@ -201,7 +221,7 @@ pub async fn put_user(
         let (user, key) =
             (user.decode::<Entity>()?, key.decode::<AccessKey>()?.map(|row| row.value));
         let before = match user {
-            None => accounts::check_new_user(store, &mut txn, name)
+            None => accounts::check_unused(store, &mut txn, name)
                 .await
                 .map(|()| entities::blank(store))?,
             Some(_) if existing == Existing::Refuse => return Err(taken(name)),

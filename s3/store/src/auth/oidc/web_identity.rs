@@ -8,10 +8,7 @@ use super::{
     token::Token,
 };
 use crate::{
-    auth::{
-        entities::MAX_GROUPS, group_mapping, loading::Memberships, policy::key::SESSION_CLAIMS,
-        providers,
-    },
+    auth::{group_mapping, loading::Memberships, policy::key::SESSION_CLAIMS, providers},
     error::Result,
     metadata::{
         codec,
@@ -20,6 +17,8 @@ use crate::{
     },
 };
 
+/// A session's token lists its groups.
+const MAX_GROUPS: usize = 32;
 /// OpenID Connect's limit for `sub`. These claims travel with every request.
 const MAX_CLAIM_BYTES: usize = 255;
 const GROUPS_PER_READ: usize = 200;
