@@ -1,7 +1,7 @@
 //! The administration of S3's identities and targets. Internal: it has no stable API.
 //!
 //! - `hook` serves `accounts` (IAM and STS) and `minio_admin` on the S3 port.
-//! - `access_admin`, `identity_admin` and `target_admin` serve the command line.
+//! - `access_admin`, `dialect_admin`, `identity_admin` and `target_admin` serve the command line.
 //! - `provisioning` applies declarations at a gateway's start.
 //! - `declaration` is `dulse s3 apply`, and `user_import` copies the users of a MinIO.
 
@@ -10,6 +10,7 @@ pub mod access_admin;
 mod access_tests;
 mod accounts;
 pub mod declaration;
+pub mod dialect_admin;
 pub mod hook;
 mod identity_admin;
 mod minio_admin;

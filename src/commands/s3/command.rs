@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use super::{
     apply::ApplyArgs,
     catalog::{self, CatalogCommand},
+    dialect::DialectArgs,
     identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand},
     import::ImportArgs,
     keys::{self, KeyCommand},
@@ -71,6 +72,7 @@ pub(crate) enum S3Command {
     },
     Apply(ApplyArgs),
     Import(Box<ImportArgs>),
+    Dialect(DialectArgs),
     #[command(subcommand)]
     Key(KeyCommand),
     #[command(subcommand)]
@@ -161,6 +163,7 @@ impl S3Command {
             }
             S3Command::Apply(args) => args.run().await?,
             S3Command::Import(args) => Box::pin(args.run()).await?,
+            S3Command::Dialect(args) => args.run().await?,
             S3Command::Key(command) => keys::run(command).await?,
             S3Command::User(command) => users::run(command).await?,
             S3Command::Group(command) => command.run().await?,
@@ -209,11 +212,20 @@ async fn print_env(
         None => find_endpoint(&*catalog, &admin.cluster).await?,
     };
     let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
+    let [access_key, secret_key] = [access_key, secret_key].map(quoted_for_shell);
     print_line(&format!(
         "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
          AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1 AWS_DEFAULT_REGION=us-east-1"
     ));
     Ok(())
+}
+
+/// A service account's key and secret can have any characters, and the output is meant for `eval`.
+fn quoted_for_shell(text: String) -> String {
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-./=@_".contains(&byte)) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Waits for a new cluster's first access key and gateway. The lookups report whatever is still missing.

@@ -4,6 +4,7 @@ mod apply;
 mod catalog;
 mod catalog_test;
 mod command;
+mod dialect;
 mod identities;
 mod import;
 mod keys;
