@@ -26,7 +26,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -47,6 +47,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// If a read's response has not begun by then, the next server is tried.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a read waits for a replica to serve again: for an election, a lease and a new epoch.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(8);
+const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 /// The time for a write's response after its last byte was sent. It grows with the body's length.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// It begins again this often while the server responds to health checks: the write may be in a queue.
@@ -225,10 +228,11 @@ pub(super) async fn read_from_holder(
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }
     let response = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
-    let (server, response) = response.ok_or_else(|| {
-        let text = "no replica of this volume is reachable: retry later".to_owned();
-        Problem::new(Code::VolumeUnavailable, text)
-    })?;
+    let Some((server, response)) = response.filter(|(_, it)| !lacks_volume(it)) else {
+        let text = "no replica of this volume is reachable: retry later";
+        let response = await_failover(state, request).await;
+        return response.map(Some).ok_or_else(|| Problem::new(Code::VolumeUnavailable, text));
+    };
     if let Some(fid) = fid_of(request).filter(|_| response.status().is_success()) {
         state.holders.note(fid.volume, server, state.settings.clock.boot());
     }
@@ -283,30 +287,79 @@ async fn find(
     if settings.store.unserved_reason(id).is_some() || forward_count(request) > 0 {
         return Ok(Vec::new());
     }
+    let mut holders = look_up(state, request, id).await?;
+    let is_known = !holders.is_empty();
+    holders.retain(|at| at.public.url != settings.url);
+    if is_known && holders.is_empty() {
+        let text = format!("volume {id} has no available replica: see `dulse status`");
+        return Err(LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text)));
+    }
+    Ok(holders)
+}
+
+/// The servers that have the volume, this one included. There are none if the volume does not exist.
+async fn look_up(
+    state: &PublicPort,
+    request: &Parts,
+    id: VolumeId,
+) -> Result<Vec<PeerLocation>, LookupError> {
+    let settings = &state.settings;
     let path = format!("/lookup?volumeId={id}&write={}", !request.method.is_safe());
-    let unavailable = |text| LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text));
     for master in settings.masters.reachable() {
         let response: Result<PeerLookup, PeerError> =
             settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_TIMEOUT).await;
         match response {
-            Ok(mut found) => {
-                found.locations.retain(|at| at.public.url != settings.url);
-                if found.locations.is_empty() {
-                    let text = format!("volume {id} has no available replica: see `dulse status`");
-                    return Err(unavailable(text));
-                }
-                return Ok(found.locations);
-            }
+            Ok(found) => return Ok(found.locations),
             Err(PeerError::Refused { code: Some(Code::VolumeNotFound), .. }) => {
                 return Ok(Vec::new());
             }
             Err(PeerError::Refused { code: Some(Code::VolumeUnavailable), message, .. }) => {
-                return Err(unavailable(message));
+                let problem = Problem::new(Code::VolumeUnavailable, message);
+                return Err(LookupError::Unavailable(problem));
             }
             Err(error) => tracing::debug!("lookup of volume {id} failed: {error}"),
         }
     }
     Err(LookupError::NoMaster(id))
+}
+
+/// Serves a needle that this server's replica may not serve at the moment.
+pub(super) async fn read_around_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
+    // A public read has tried the other members already.
+    if state.caller == Caller::Gateway
+        && let Some(response) = read_from_other_replica(state, request).await
+    {
+        return Some(response);
+    }
+    await_failover(state, request).await
+}
+
+/// Repeats a read at the volume's servers, this one included, for as long as one is expected to serve it:
+/// a master lists a current replica, and a majority of the masters is there to grant it a lease.
+async fn await_failover(state: &PublicPort, request: &Parts) -> Option<Response> {
+    let fid = fid_of(request).filter(|_| forward_count(request) == 0)?;
+    let settings = &state.settings;
+    let deadline = Instant::now() + FAILOVER_LIMIT;
+    while Instant::now() < deadline
+        && !settings.tasks.is_stopping()
+        && 2 * settings.masters.reachable().len() > settings.masters.reported_to().len()
+    {
+        let holders = look_up(state, request, fid.volume).await.ok().filter(|it| !it.is_empty())?;
+        for holder in holders {
+            let response = ask_others(state, request, std::iter::once(holder_ports(holder))).await;
+            if let Some((_, response)) = response.filter(|(_, it)| !lacks_volume(it)) {
+                return Some(response);
+            }
+        }
+        sleep(FAILOVER_PAUSE).await;
+    }
+    None
+}
+
+/// Whether the volume has left the server since the lookup. The 404 of a missing needle has no body.
+fn lacks_volume(response: &Response) -> bool {
+    response.status() == StatusCode::NOT_FOUND
+        && response.headers().contains_key(header::CONTENT_TYPE)
 }
 
 /// Serves a needle that is corrupt here from another replica.

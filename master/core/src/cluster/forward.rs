@@ -1,8 +1,8 @@
 //! Takes a request that only the leader can serve to the leader's cluster port.
 //!
-//! While there is no leader, a request waits for the election, which takes less than a second if a
-//! quorum is running. A request to an unresponsive leader is abandoned as soon as this master no
-//! longer regards it as the leader, and is then retried.
+//! While there is no leader, a request waits for the election: briefly, and longer if a quorum is
+//! running. A request to an unresponsive leader is abandoned as soon as this master no longer
+//! regards it as the leader, and is then retried.
 
 use std::time::Duration;
 
@@ -14,13 +14,15 @@ use dulse_shared::{
     wire::{Code, Problem},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
 
 use super::Cluster;
 
 /// How long a request waits for a leader. An election and the first key grant take less, and a
 /// client that knows other masters should not be kept from them for longer.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
+/// How much longer it waits if a majority of the masters responds. A split vote, slow disks or a long
+/// election timeout then delay the leader, and no other master could do better.
+const SLOW_ELECTION_WAIT: Duration = Duration::from_millis(6_500);
 /// Between two checks of who leads.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A leader that has transferred leadership still responds to the requests that it had accepted.
@@ -83,7 +85,7 @@ where
     H: Future<Output = Result<A, Problem>>,
     T: Future<Output = Result<A, Problem>>,
 {
-    let mut deadline = None;
+    let mut patience = None;
     loop {
         let done = if cluster.log.is_elected() {
             here().await
@@ -95,11 +97,26 @@ where
         if !matches!(&done, Err(problem) if problem.code == Code::NoLeader) {
             return done;
         }
-        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if Instant::now() >= deadline {
-            return done;
+        // Boxed, or the future of every request would be as large.
+        let patience = patience.get_or_insert_with(|| Box::pin(end_of_patience(cluster)));
+        tokio::select! {
+            () = patience => return done,
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+    }
+}
+
+/// Resolves when a request has waited long enough for a leader.
+async fn end_of_patience(cluster: &Cluster) {
+    tokio::time::sleep(LEADER_WAIT).await;
+    // A master that has not joined, or is the only one, awaits no election.
+    if cluster.cluster_id().is_err() || cluster.log.masters().len() < 2 {
+        return;
+    }
+    let masters = cluster.log.reachable_masters().await;
+    let responding = masters.iter().filter(|(_, responds)| *responds).count();
+    if 2 * responding > masters.len() {
+        tokio::time::sleep(SLOW_ELECTION_WAIT).await;
     }
 }
 
