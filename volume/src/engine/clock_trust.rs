@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 const WAIT_AFTER_START: Duration = Duration::from_secs(3600);
 /// How far two clocks may differ.
 const TOLERANCE: Duration = Duration::from_secs(60);
+/// A response that took longer, as across a pause of the process, says little about a master's clock.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 
 /// A server's clock, and the masters' clocks to compare it with.
 #[derive(Debug)]
@@ -54,6 +56,13 @@ impl ClockTrust {
         }
     }
 
+    /// Like [`Self::heard`] for the response to a request that was sent at `sent`, unless it is outdated.
+    pub(crate) fn heard_since(&self, sent: BootTime, master: &str, wall_ns: u64) {
+        if self.clock.since(sent) <= MAX_ROUND_TRIP {
+            self.heard(master, wall_ns);
+        }
+    }
+
     /// Drops a master that is no longer reported to.
     pub fn forget(&self, master: &str) {
         self.masters.lock().remove(master);
@@ -88,6 +97,18 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
     const NOW_SECS: u64 = 1_795_305_600;
+
+    #[test]
+    fn a_response_from_before_a_pause_is_not_taken_for_a_wrong_clock() {
+        let clock = Clock::manual(NOW_SECS * 1_000_000_000);
+        let trust = ClockTrust::new(clock.clone());
+        let sent = clock.boot();
+        let wall_ns = clock.wall_ns();
+        trust.heard_since(sent, "one", wall_ns);
+        clock.advance(12 * SECOND);
+        trust.heard_since(sent, "one", wall_ns);
+        assert_eq!(trust.differences(), [("one".to_owned(), 0.0)]);
+    }
 
     #[test]
     fn nothing_is_deleted_in_the_first_hour_nor_while_a_clock_is_off_by_over_a_minute() {
