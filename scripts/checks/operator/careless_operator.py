@@ -1,24 +1,37 @@
-"""Makes an operator's mistakes at random, and compares the status with the disks and with requests.
+"""Puts small clusters through ordinary events and an operator's mistakes, and checks the status and requests.
 
-    scripts/check operator [--seeds A..B,N,... | --quick] [--minutes N] [--jobs N] [--skip STEP,...] [--verbose]
+    scripts/check operator [--seeds A..B,N,... | --quick] [--only KIND] [--minutes N] [--jobs N] [--skip STEP,...]
+                           [--verbose]
 
-Each seed starts a small cluster in its own network namespace, with loopback addresses as machines, and takes ten
-steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories, misplaced volume
-files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A step may come
-during the repair, drain or remedy of another. After each step, `healthy`, the tolerance, readiness and `wait --servers`
-are compared with what is observed, and `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
-The remedies that the status prints must lead to `healthy` or a named loss, and dulse must never discard the last copy
-of a file unasked.
+Each seed starts a cluster in its own network namespace, with loopback addresses as machines. In all of them, dulse must
+never discard the last copy of a file unasked.
+
+An even seed has four ordinary events: a slow or busy disk, a pause of one or all processes, a cancelled or interrupted
+move or drain, or a planned restart during large S3 uploads. A disk may also be slow during another event. Clients use
+the fid API and S3 throughout, and never retry. After each event, the cluster must become healthy within a minute
+without a command, and must have raised no alarm about its data, directories or clocks. No request to a running server
+may fail while a majority of the masters and enough volume servers run. Two kinds of request are only counted: an S3
+write whose commit is cut off by a pause or a crash of the leader, and one during which this machine was too busy to run
+the servers. If most are of the second kind, lower --jobs.
+
+An odd seed takes ten steps with uploads in between: wrong flags, emptied, copied, swapped and rolled-back directories,
+misplaced volume files, stopped and frozen servers, hung and moved disks, blocked ports, growth, drains and restarts. A
+step may come during the repair, drain or remedy of another. The remedies that the status prints must lead to `healthy`
+or a named loss.
+
+After each event or step, `healthy`, the tolerance, readiness and `wait --servers` are compared with what is observed,
+and in odd seeds `safe-to-stop` with what follows a stop. A claim may be false for 30 seconds.
 
     --seeds A..B   from A up to, but not including, B, or single seeds; 0..300 by default
     --quick        a few seeds, for CI
+    --only KIND    `ordinary` for the even seeds, or `mistakes` for the odd ones
     --minutes N    begin no seed after this time, or after a violation
     --jobs N       seeds at a time; they mostly wait, so the default is 8 for each core
-    --skip STEP    leave out steps, to shorten a failing history
+    --skip STEP    leave out steps or events, to shorten a failing history
     --verbose      print the steps and keep the logs of seeds that pass, too
 
 Exit 1 on a violation, whose steps are printed and whose logs are kept in target/checks/operator/SEED. A seed repeats
-its choices, but not the timing. Needs util-linux, iproute2, strace, and root or user namespaces.
+its choices, but not the timing. Needs Linux 5.8, util-linux, iproute2, strace, and root or user namespaces.
 """
 
 import argparse
@@ -32,6 +45,7 @@ from pathlib import Path
 
 from operator_history import STEPS, play
 from operator_nodes import allow_blocking
+from operator_ordinary import play_ordinary
 from operator_site import Site
 
 from entry import positive
@@ -39,9 +53,13 @@ from launcher import run
 from seeds import Journal, parse_seeds, play_seeds
 
 DEFAULT_SEEDS = range(300)
-# One of each starting shape.
-QUICK_SEEDS = (7, 8, 9, 13)
+# Mistakes in each starting shape, and ordinary events on three servers.
+QUICK_SEEDS = (1, 2, 7, 13, 21)
 JOBS_PER_CORE = 8
+
+
+def is_ordinary(seed: int) -> bool:
+    return seed % 2 == 0
 
 
 def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> None:
@@ -54,7 +72,7 @@ def play_seed(options: argparse.Namespace, journal: Journal, scratch: Path) -> N
     run("mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", root)
     site = Site(journal.seed, root, logs)
     try:
-        play(site, options.skip)
+        (play_ordinary if is_ordinary(journal.seed) else play)(site, options.skip)
     finally:
         site.close()
         journal.steps = [f"  logs: {logs}", *site.journal]
@@ -77,11 +95,17 @@ def parse_options() -> argparse.Namespace:
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--seeds", type=parse_seeds, default=DEFAULT_SEEDS)
     which.add_argument("--quick", dest="seeds", action="store_const", const=QUICK_SEEDS)
+    parser.add_argument("--only", choices=("ordinary", "mistakes"))
     parser.add_argument("--minutes", type=positive(float))
     parser.add_argument("--jobs", type=positive(int), default=JOBS_PER_CORE * len(os.sched_getaffinity(0)))
     parser.add_argument("--skip", type=parse_steps, default=set())
     parser.add_argument("--verbose", action="store_true")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.only:
+        options.seeds = [seed for seed in options.seeds if is_ordinary(seed) == (options.only == "ordinary")]
+    if not options.seeds:
+        parser.error(f"--only {options.only} leaves no seed: even seeds have ordinary events, and odd ones mistakes")
+    return options
 
 
 def main() -> int:

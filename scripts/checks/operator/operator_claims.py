@@ -56,6 +56,8 @@ class Status:
     notices: dict[str, str]
     default_replicas: int
     volume_replicas: dict[int, int]
+    # The addresses of each volume's servers.
+    holders: dict[int, list[str]]
     writable: frozenset[int]
     # By `servers`, `machines` and `masters`; 0 if it is unknown.
     tolerance: dict[str, int]
@@ -72,6 +74,7 @@ class Status:
             notices={notice["code"]: notice["sentence"] for notice in stated["notices"]},
             default_replicas=_replicas(stated["default_replication"]),
             volume_replicas={volume["id"]: _replicas(volume["replication"]) for volume in stated["volumes"]},
+            holders={volume["id"]: volume["servers"] for volume in stated["volumes"]},
             writable=frozenset(volume["id"] for volume in stated["volumes"] if volume["state"] == "writable"),
             tolerance={scope: stated["tolerance"][scope] or 0 for scope in ("servers", "machines", "masters")},
             voters=stated["tolerance"]["of"]["masters"],

@@ -118,11 +118,11 @@ class Ledger:
         self.written_off += len(lost)
 
 
-def send(address: str, path: str, body: bytes | None = None) -> Response:
+def send(address: str, path: str, body: bytes | None = None, limit_s: float = REQUEST_LIMIT_S) -> Response:
     """A GET, or a POST if there is a body."""
     method, headers = ("GET", {}) if body is None else ("POST", {"Content-Type": "application/octet-stream"})
     try:
-        status, received, content = request(address, method, path, body, headers, timeout=REQUEST_LIMIT_S)
+        status, received, content = request(address, method, path, body, headers, timeout=limit_s)
     except (OSError, http.client.HTTPException) as error:
         return Response(None, str(error).encode())
     return Response(status, content, urlsplit(received.get("Location", "")).netloc)

@@ -2,14 +2,17 @@
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
 from operator_hung_disk import HungDisk
+from operator_slow_disk import SlowDisk
 
 from dulse_process import MASTER_PORT, VOLUME_PORT
 from launcher import Process, wait_until
@@ -45,6 +48,8 @@ class Node(Process):
         # A volume server uses it if it exists. It is inside the first, so that both are copied or erased together.
         self.second_disk = self.directory / "disk2"
         self.hung_disk: HungDisk | None = None
+        # Takes effect at the next launch.
+        self.slow_disk: SlowDisk | None = None
         # Volumes whose files have arrived while it ran. It finds them at its next start.
         self.unopened: set[int] = set()
         self.is_frozen = self.is_draining = False
@@ -130,6 +135,11 @@ class Node(Process):
     def volume_files(self, volume: int) -> list[Path]:
         return [path for disk in self.disks for path in disk.glob(f"{volume}.*")]
 
+    def volume_bytes(self, volume: int) -> int:
+        with suppress(FileNotFoundError):
+            return sum(path.stat().st_size for path in self.volume_files(volume))
+        return 0
+
     def set_aside(self) -> list[Path]:
         """The directories of the replicas that it has set aside."""
         return [path for disk in self.disks for path in (disk / SET_ASIDE).glob("*")]
@@ -152,7 +162,13 @@ class Node(Process):
         with self.log_path.open("a") as log:
             print("$", *(f"{name}={value}" for name, value in variables.items()), *command, file=log, flush=True)
         self.command, self.env = command, base_environment(self.directory.parent) | variables
-        super().launch()
+        if self.slow_disk:
+            self.slow_disk.attach(super().launch)
+        else:
+            super().launch()
+
+    def await_announcement(self) -> None:
+        self.wait_until("it prints `ready`", lambda: re.search("^ready$", self.output(), re.MULTILINE), START_LIMIT_S)
 
     def await_port(self) -> None:
         """Returns once it listens or has exited. With a wrong command it may never be ready."""

@@ -104,7 +104,7 @@ def audit(site: Site) -> dict[Node, Status]:
                 site.note_health(statuses)
             return statuses
         found &= set(_contradictions(seen, site.statuses(), _ready_addresses(site)))
-        site.trace(f"{stopwatch.elapsed_s:.0f} s: {sorted(f'{each.kind} {each.subject}' for each in found)}")
+        site.log("contradictions.log", str(sorted(f"{each.kind} {each.subject}" for each in found)))
         since = {each: since.get(each, stopwatch.elapsed_s) for each in found}
         overdue = [each for each, began in since.items() if stopwatch.elapsed_s - began >= DETECTION_S]
         if overdue:

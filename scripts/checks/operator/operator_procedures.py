@@ -18,8 +18,8 @@ from seeds import Violation
 # A drain or a move goes on after its command was interrupted.
 DRAIN_WAIT_S, HASTY_WAIT_S = 8, 1
 LATE_START_S = 6
-# For each command of a shrink.
-SHRINK_LIMIT_S = 30
+# For a command that the cluster has no reason to refuse.
+INSIST_LIMIT_S = 30
 
 
 def restart(turn: Turn) -> bool:
@@ -123,11 +123,11 @@ def shrink(turn: Turn) -> bool:
     if not follow_remedies(site) or len(site.masters()) != 3:
         return True
     kept, *leaving = turn.random.sample(site.masters(), 3)
-    _insist(site, "cluster", "set-replication", "000", "--yes")
+    insist(site, "cluster", "set-replication", "000", "--yes")
     for node in leaving:
         _begin_drain(site, node)
-        _insist(site, "cluster", "drain", node.volume_address)
-        _insist(site, "cluster", "masters", "remove", node.master_address)
+        insist(site, "cluster", "drain", node.volume_address)
+        insist(site, "cluster", "masters", "remove", node.master_address)
         node.halt()
         if only := [file for file, holders in site.ledger.holders(site.nodes).items() if holders == {node}]:
             raise Violation("drain-leaves-last-copy", f"{node} is drained, and only it has {only[0].fid}")
@@ -158,11 +158,11 @@ def _begin_drain(site: Site, node: Node) -> None:
     site.draining |= servers
 
 
-def _insist(site: Site, *words: str) -> None:
+def insist(site: Site, *words: str) -> None:
     stopwatch = Stopwatch(site)
     while (outcome := site.dulse(*words)).code != 0:
-        if outcome.code != 1 or stopwatch.elapsed_s > SHRINK_LIMIT_S:
-            raise Violation("shrink-refused", f"dulse {' '.join(words)}: {outcome.output}")
+        if outcome.code != 1 or stopwatch.elapsed_s > INSIST_LIMIT_S:
+            raise Violation("command-refused", f"dulse {' '.join(words)}: {outcome.output}")
         stopwatch.pause(2)
 
 

@@ -25,7 +25,7 @@ from operator_prose import (
     sparing_last_copies,
     stop_older_copy,
 )
-from operator_site import CONSENT_FLAGS, Site, Undo
+from operator_site import CONSENT_FLAGS, Site, Undo, covered_by
 from operator_stopwatch import Stopwatch
 
 from seeds import Violation
@@ -35,6 +35,7 @@ ESCALATE_S, PATIENCE_S = 4, 60
 RETRY_S, COMMAND_ATTEMPTS, MAX_ACTIONS = 10, 4, 60
 LOSS_CODES = {"VOLUME_MISSING", "VOLUME_UNAVAILABLE"}
 COUNTED_REMEDIES = ("accept-copy", "--from", "--discard")
+REPLACE_FIRST = "start an empty one at its address, then run"
 ASKS_FOR_SERVER = re.compile(r"\badd (a|another|more|one) (volume )?(server|machine)|\bstart one\b|\bor add\b", re.I)
 
 
@@ -184,6 +185,8 @@ def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:
     refused = {ADDRESS.findall(finding.text)[0] for finding in findings if finding.code == "SERVER_COPY"}
     for finding in (_choose_remedy(site, finding) for finding in findings):
         is_premature = any(_presumes_false_loss(site, shlex.split(line), refused) for line in finding.commands)
+        # Once the machine is replaced, another finding has the command.
+        is_premature |= REPLACE_FIRST in finding.text
         if finding.commands and not is_premature:
             yield Action(f"{finding.code}: {'; '.join(finding.commands)}", partial(_run_commands, site, finding))
 
@@ -203,7 +206,7 @@ def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> boo
         case ["dulse", "cluster", "forget", *rest]:
             present |= {identity.server for node in site.nodes if (identity := node.identity())}
             # A pending undo may bring its volumes back.
-            return bool(site.undos or set(rest) & (present - site.lost_addresses))
+            return bool(site.undos or covered_by(rest, present - site.lost_addresses))
         case ["dulse", "cluster", "masters", "remove", *rest]:
             return bool(set(rest) & present)
         case ["dulse", "cluster", "accept-copy", *rest]:

@@ -9,13 +9,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 from operator_claims import Status, status_of
 from operator_ledger import File, Ledger, Response
 from operator_nodes import SET_ASIDE, Flags, Node, Role, base_environment, start
 
-from launcher import attempt
+from launcher import Process, attempt
 from seeds import Violation
 
 COMMAND_LIMIT_S = 60
@@ -41,6 +42,11 @@ class Undo:
     nodes: tuple[Node, ...]
     description: str
     run: Callable[[], None]
+
+
+def covered_by(names: Sequence[str], addresses: set[str]) -> set[str]:
+    """The addresses that a command's arguments name, by themselves or by their machine."""
+    return {address for address in addresses if address in names or address.partition(":")[0] in names}
 
 
 class Site:
@@ -78,13 +84,14 @@ class Site:
         self._machines = self._names = 0
 
     def note(self, text: str) -> None:
-        self.journal.append(f"{time.monotonic() - self.began:5.0f} s {self.step:3}  {text}")
-        with (self.logs / "steps.txt").open("a") as steps:
-            print(self.journal[-1], file=steps)
+        self.journal.append(f"{time.monotonic() - self.began:5.1f} s {self.step:3}  {text}")
+        self.log("steps.txt", text)
 
-    def trace(self, text: str) -> None:
-        with (self.logs / "contradictions.log").open("a") as log:
-            print(f"step {self.step}, {text}", file=log)
+    def log(self, name: str, text: str) -> None:
+        """With the time in UTC too, as in the servers' logs."""
+        with (self.logs / name).open("a") as log:
+            now = f"{datetime.now(UTC):%H:%M:%S.%f}"[:-3]
+            print(f"{now} {time.monotonic() - self.began:5.1f} s {self.step:3}  {text}", file=log)
 
     def new_machine(self) -> str:
         self._machines += 1
@@ -206,12 +213,9 @@ class Site:
 
     def dulse(self, *words: str, limit_s: float = COMMAND_LIMIT_S) -> Outcome:
         """Runs an administrative command, and notes what the operator has given up by it."""
-        masters = ",".join(node.master_address for node in self.speakers() or self.masters(self.lost))
-        env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
-        env |= {"DULSE_MASTER": masters} if masters else {}
         at_stake = self.discarded_by(words)
         try:
-            done = attempt(os.environ["DULSE"], *words, env=env, limit_s=limit_s)
+            done = attempt(os.environ["DULSE"], *words, env=self._command_environment(), limit_s=limit_s)
             outcome = Outcome(done.returncode, (done.stdout + done.stderr).strip())
         except subprocess.TimeoutExpired:
             outcome = Outcome(None, f"still running after {limit_s} s")
@@ -224,6 +228,23 @@ class Site:
         if outcome.code == 0 and "--yes" in words and (lost := LOST_VOLUMES.search(outcome.output)):
             self.ledger.give_up(file for file in self.ledger.files if str(file.volume) in lost[1].split(", "))
         return outcome
+
+    @contextmanager
+    def running(self, *words: str) -> Iterator[Callable[[], bool]]:
+        """Runs a command that gives up nothing, until the context is left. Yields whether it has ended by itself."""
+        command = Process(self.logs / "commands.log", [os.environ["DULSE"], *words], self._command_environment())
+        with command.log_path.open("a") as log:
+            print("$ dulse", *words, "&", file=log)
+        command.launch()
+        try:
+            yield lambda: command.exit_code is not None
+        finally:
+            command.kill9()
+
+    def _command_environment(self) -> dict[str, str]:
+        masters = ",".join(node.master_address for node in self.speakers() or self.masters(self.lost))
+        env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
+        return env | ({"DULSE_MASTER": masters} if masters else {})
 
     def discarded_by(self, words: Sequence[str]) -> set[File]:
         """The files whose last copy a command asks to discard."""
@@ -251,7 +272,7 @@ class Site:
         match words:
             case ("cluster", "forget", *rest):
                 names = {it: {it, at, *self.last_addresses.get(it, ())} for it, at in self.roster.items()}
-                self.roster = {server: at for server, at in self.roster.items() if not names[server] & set(rest)}
+                self.roster = {it: at for it, at in self.roster.items() if not covered_by(rest, names[it])}
             case ("cluster", "accept-copy", address, *_):
                 self._give_up_other_copies(address)
             case ("cluster", "set-replication", "000", *_):

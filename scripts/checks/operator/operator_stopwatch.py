@@ -18,13 +18,16 @@ class Stopwatch:
     def __init__(self, site: Site, least_share: float = LEAST_SHARE) -> None:
         self.site, self.least_share, self.elapsed_s = site, least_share, 0.0
         self._last, self._delays_s = time.monotonic(), _run_delays_s(site)
+        # Of the last round, by the thread that waited longest.
+        self.waiting_share = 0.0
 
     def pause(self, pause_s: float = ROUND_PAUSE_S) -> None:
         time.sleep(pause_s)
         now, delays_s = time.monotonic(), _run_delays_s(self.site)
         longest_s = max((it - self._delays_s.get(thread, 0) for thread, it in delays_s.items()), default=0)
+        self.waiting_share = longest_s / (now - self._last)
         # A request waits for a thread at each end.
-        share = max(1 - 2 * longest_s / (now - self._last), self.least_share)
+        share = max(1 - 2 * self.waiting_share, self.least_share)
         self.elapsed_s += share * min(now - self._last, LONGEST_ROUND_S)
         self._last, self._delays_s = now, delays_s
 
@@ -32,7 +35,7 @@ class Stopwatch:
 def _run_delays_s(site: Site) -> dict[str, float]:
     """How long each thread has been runnable without running."""
     delays_s = {}
-    for process in (node.process for node in site.nodes if node.process and node.is_awake):
+    for process in (node.process for node in site.nodes if node.process and node.is_running):
         try:
             for thread in Path(f"/proc/{process.pid}/task").iterdir():
                 delays_s[thread.name] = int((thread / "schedstat").read_bytes().split()[1]) / 1e9
