@@ -6,6 +6,7 @@ pub mod commands;
 mod crashes;
 mod damage_notes;
 pub mod destinations;
+mod dialect;
 mod fid_restore;
 mod formats;
 mod generations;
