@@ -4,6 +4,8 @@ use std::{
     fs,
     path::Path,
     process::{Child, Command},
+    thread,
+    time::Duration,
 };
 
 use crate::{
@@ -11,7 +13,7 @@ use crate::{
     harness::{Role, Server, eventually},
     health::{await_finding, await_healthy, health},
     http::get,
-    masters::{Addresses, ready},
+    masters::{Addresses, ready, submit},
     needles::{Needles, body},
     several_disks::{LIMIT, admin},
     strace::can_trace,
@@ -74,6 +76,30 @@ fn exhaustive_a_leader_whose_syncs_take_two_seconds_fails_no_upload_and_keeps_ge
     }
     drop(slow_syncs);
     submit_and_read(&slow.master_url(), 1);
+}
+
+/// The follower hears of the first upload's commit only after it has synced the second.
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_slow_follower_serves_an_acknowledged_needle_while_it_syncs_the_next() {
+    if !can_trace() {
+        return;
+    }
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let members = [(); 2].map(|()| master.volume_server().start());
+    grow(&master, "", &members[0]);
+    Needles::default().put(&master, b"begins the epoch");
+    let scratch = tempfile::tempdir().unwrap();
+    let _slow_syncs = SlowSyncs::of(&members[1], 2, &scratch.path().join("trace"));
+    let upload_and_read = || {
+        let fid = submit(&master.master_url(), "acknowledged");
+        assert_eq!(get(&format!("{}/{fid}", members[1].volume_url())).text(), "acknowledged");
+    };
+    thread::scope(|scope| {
+        scope.spawn(upload_and_read);
+        thread::sleep(Duration::from_secs(1));
+        upload_and_read();
+    });
 }
 
 #[test]

@@ -29,6 +29,7 @@ use openraft::{
     },
 };
 use serde::{Deserialize, de::DeserializeOwned};
+use tokio::sync::oneshot;
 
 use super::{
     divergence,
@@ -187,9 +188,10 @@ fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
 /// would then cost the leader its quorum, and stop all reads.
 async fn has_heard(raft: &Raft, vote: Vote) {
     tokio::time::sleep(HEARTBEAT_WAIT).await;
-    // The core takes its messages in order.
-    let follows = raft.core.with_raft_state(move |state| *state.vote_ref() == vote).await;
-    if !follows.unwrap_or(false) {
+    // The core takes its messages in order. `with_raft_state` would log an error whenever this is cancelled.
+    let (sender, follows) = oneshot::channel();
+    let asked = raft.core.external_request(move |state| _ = sender.send(*state.vote_ref() == vote));
+    if asked.await.is_err() || follows.await != Ok(true) {
         std::future::pending().await
     }
 }

@@ -340,6 +340,15 @@ impl Fids {
         self.pool.lock().retire(|batch| batch.fence.batch.first.volume == needle.fid.volume);
     }
 
+    /// Stops using all batches, because others may be on the same stalled disk, and each would cost an attempt. Of
+    /// the uploads that leave that disk together, only the first does this.
+    pub(crate) fn avoid_stalled_disk(&self, now: BootTime) {
+        let mut pool = self.pool.lock();
+        if now >= pool.locality_paused_until {
+            pool.retire(|_| true);
+        }
+    }
+
     /// Takes the next fids from any volumes, because the local ones may all be failing.
     pub(crate) fn pause_locality(&self, now: BootTime) {
         self.pool.lock().locality_paused_until = now.plus(LOCALITY_PAUSE);

@@ -350,7 +350,10 @@ async fn store_needle(
         let stored = tokio::select! {
             biased;
             stored = needles.put(needle.fid, record, body, size) => stored,
-            error = needles.await_detour(needle.fid, &may_leave), if !is_last => Err(error),
+            error = needles.await_detour(needle.fid, &may_leave), if !is_last => {
+                fids.avoid_stalled_disk(store.clock.boot());
+                Err(error)
+            }
         };
         let Err(error) = stored else {
             needle.mark_written(failed);
