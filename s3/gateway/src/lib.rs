@@ -19,3 +19,5 @@ pub mod import;
 #[cfg(test)]
 mod simulation;
 pub mod workers;
+
+pub use dulse_s3_store::audit;

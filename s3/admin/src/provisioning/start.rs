@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use dulse_catalog::Problem;
 use dulse_s3_gateway::gateway::Gateway;
-use dulse_s3_store::metadata::{access_keys::Keys, store::Store};
+use dulse_s3_store::{
+    audit::{self, Source},
+    metadata::{access_keys::Keys, store::Store},
+};
 
 use super::{
     retry::{FEW_REFUSALS, persist},
@@ -34,6 +37,10 @@ impl Provisioning {
     }
 
     pub async fn apply(self, gateway: &Gateway) -> Result<(), String> {
+        audit::attributed(Source::Declaration, Box::pin(self.apply_in_order(gateway))).await
+    }
+
+    async fn apply_in_order(self, gateway: &Gateway) -> Result<(), String> {
         let store = gateway.store();
         let mut in_file = BTreeSet::new();
         if let Some(mut file) = self.file {

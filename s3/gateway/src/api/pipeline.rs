@@ -3,7 +3,12 @@
 use std::sync::Arc;
 
 use axum::{body::Body, response::Response};
-use dulse_s3_store::{auth::policy::document::MAX_POLICY_BYTES, data::spool::Spool, error::Error};
+use dulse_s3_store::{
+    audit::{self, Source},
+    auth::policy::document::MAX_POLICY_BYTES,
+    data::spool::Spool,
+    error::Error,
+};
 use dulse_shared::{memory::Pool, net::tasks::Tasks};
 use futures_util::{StreamExt, TryStreamExt};
 
@@ -26,7 +31,7 @@ use super::{
         operation::{BodyKind, Operation},
         origin::Origin,
         payload::{Content, Data},
-        post_policy,
+        post_policy, slashes,
         spooling::{self, DiskBudget},
     },
     response::{access_log::Entry, keep_alive},
@@ -61,7 +66,17 @@ impl Pipeline {
         Self { gateway, admin, tasks, forms, documents, spools }
     }
 
-    pub(super) async fn serve(
+    /// Whatever the request commits is listed in its line of the access log.
+    pub(super) fn serve(
+        &self,
+        head: Head,
+        body: &RequestBody,
+        entry: &mut Entry,
+    ) -> impl Future<Output = S3Result<Response>> {
+        audit::recorded(entry.recorder(), Source::Request, self.dispatch(head, body, entry))
+    }
+
+    async fn dispatch(
         &self,
         head: Head,
         body: &RequestBody,
@@ -101,7 +116,8 @@ impl Pipeline {
     ) -> S3Result<Response> {
         let form =
             in_time(Form::read(post.header("content-type").unwrap_or_default(), body)).await?;
-        let put = form.to_put(&post)?;
+        let mut put = form.to_put(&post)?;
+        slashes::trim_head(self.gateway.store(), &mut put).await?;
         entry.key.clone_from(&put.key);
         let caller = authenticate_form(&self.gateway, &form).await?;
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
@@ -153,7 +169,7 @@ impl Pipeline {
         Origin { remote: entry.remote, is_tls: entry.is_tls, now_secs, signing: None }
     }
 
-    async fn admit(
+    pub(super) async fn admit(
         &self,
         mut head: Head,
         operation: &'static Operation,
@@ -163,9 +179,10 @@ impl Pipeline {
         entry.set_caller(&principal);
         head.normalize()?;
         // An unknown subresource is not a call of the plain verb, in logs and metrics either.
-        members::check_parameters(&head, operation, entry.principal.is_none())
-            .inspect_err(|_| entry.operation = "Unknown")?;
+        members::check_query(&head, operation).inspect_err(|_| entry.operation = "Unknown")?;
         members::check_headers(&head, operation)?;
+        slashes::trim_head(self.gateway.store(), &mut head).await?;
+        entry.key.clone_from(&head.key);
         let mut context = Context {
             gateway: self.gateway.clone(),
             requester: notifications::requester(&head, entry),
@@ -211,8 +228,9 @@ impl Pipeline {
                 let content = content()?;
                 let size = xml_body::expected_size(&content)?;
                 let reading = xml_body::read(content, size);
-                let (document, _charge) =
+                let (mut document, _charge) =
                     self.documents.buffer(&context.principal, &body, size, reading).await?;
+                slashes::trim_document(context.store(), document.as_mut()).await?;
                 context.document = document;
                 if context.operation.is_authorized_with_body() {
                     authorize(&mut context).await?;
@@ -241,8 +259,9 @@ impl Pipeline {
         }
         let (additions, silence) =
             (context.additions.clone(), keep_alive::silence_for(&context.head));
-        let work = Box::pin(async move { Ok(context.additions.apply(handler(&context).await?)) });
-        keep_alive::respond(work, silence, &additions, &self.tasks).await
+        let work = async move { Ok(context.additions.apply(handler(&context).await?)) };
+        keep_alive::respond(Box::pin(audit::inherited(work)), silence, &additions, &self.tasks)
+            .await
     }
 }
 

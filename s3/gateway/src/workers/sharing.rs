@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use dulse_catalog::FeatureLevel;
 use dulse_s3_store::{
+    audit::{self, Source},
     data::storage::Storage,
     error::Result,
     metadata::{
@@ -41,7 +42,9 @@ impl SharedWork<'_> {
         let tables = match self.work {
             Work::Lifecycle if is_shared => lifecycle::ranges(),
             Work::Garbage if is_shared => self.collector.due_ranges(store).await?,
-            Work::Lifecycle => return lifecycle::expire(store).await,
+            Work::Lifecycle => {
+                return audit::attributed(Source::Lifecycle, lifecycle::expire(store)).await;
+            }
             Work::Garbage => return self.collector.collect(self.storage).await,
         };
         let (unfinished, mut result) = (range_leases::all(store, self.work).await?, Ok(()));
@@ -75,7 +78,10 @@ impl SharedWork<'_> {
         let store = &self.storage.store;
         let slice = TimeSlice::begin(store, !range.is_small && !store.is_only_gateway());
         let result = match self.work {
-            Work::Lifecycle => lifecycle::expire_range(store, &range.keys, &slice).await,
+            Work::Lifecycle => {
+                let expiry = lifecycle::expire_range(store, &range.keys, &slice);
+                audit::attributed(Source::Lifecycle, expiry).await
+            }
             Work::Garbage => self.collector.collect_range(self.storage, &range.keys, &slice).await,
         };
         let Some(start) = slice.stopped_at().filter(|start| *start < range.keys.end) else {

@@ -2,19 +2,25 @@
 //!
 //! Whatever a transaction reads becomes a condition of its commit, absences included, so a decision is
 //! applied only to the state that it was made on. Only a conflict is retried, with fresh reads. A commit
-//! whose outcome is unknown is never sent again.
+//! whose outcome is unknown is never sent again. Every commit passes the audit trail here.
+
+mod changes;
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome, counter};
 use dulse_shared::wire::behind_all;
 
+use self::changes::{RowChange, describe, is_audited};
 use super::{
     codec::{self, Lookup, RowValue, Stored},
     keys::Table,
     walk::Walk,
 };
-use crate::error::{Error, Result};
+use crate::{
+    audit::{self, Change, InFlight},
+    error::{Error, Result},
+};
 
 /// Attempts while other writers keep changing the same rows.
 const MAX_ATTEMPTS: usize = 100;
@@ -69,6 +75,8 @@ pub struct Transaction<'a> {
     /// since, the commit conflicts.
     pub(crate) prefetched: Option<Lookup>,
     conditions: Commit,
+    /// The values of the rows that were looked up, while changes are recorded. They save the commit a read.
+    seen: BTreeMap<String, Option<Arc<str>>>,
     conflicts: usize,
     is_anchored: bool,
 }
@@ -80,6 +88,7 @@ impl<'a> Transaction<'a> {
             writes: Writes::default(),
             prefetched: None,
             conditions: Commit::default(),
+            seen: BTreeMap::new(),
             conflicts: 0,
             is_anchored: false,
         }
@@ -101,6 +110,9 @@ impl<'a> Transaction<'a> {
     /// Makes the commit depend on the result of a lookup, be it a row or an absence.
     pub(crate) fn require_unchanged(&mut self, Lookup { key, row }: &Lookup) {
         self.conditions.expect.push((key.clone(), row.as_ref().map_or(0, |row| row.revision)));
+        if audit::is_recorded() {
+            self.seen.insert(key.clone(), row.as_ref().map(|row| row.value.clone()));
+        }
     }
 
     pub async fn get<T: RowValue>(&mut self, key: String) -> Result<Option<Stored<T>>> {
@@ -163,9 +175,47 @@ impl<'a> Transaction<'a> {
     pub async fn commit(&mut self) -> Result<bool> {
         let rows = mem::take(&mut self.writes).0.into_iter().collect();
         let commit = Commit { rows, ..mem::take(&mut self.conditions) };
-        let outcome = match self.is_anchored {
-            true => self.catalog.commit_anchored(&commit).await?,
-            false => self.catalog.commit(&commit).await?,
+        if audit::is_recorded() {
+            // Boxed, or the future of every write would be as large.
+            return Box::pin(self.send_recorded(&commit)).await;
+        }
+        self.send(&commit).await
+    }
+
+    async fn send_recorded(&mut self, commit: &Commit) -> Result<bool> {
+        let in_flight = InFlight::new(self.changes_of(commit).await?);
+        let result = self.send(commit).await;
+        match &result {
+            Ok(true) => in_flight.committed(),
+            Err(Error::OutcomeUnknown(_)) => drop(in_flight),
+            Ok(false) | Err(_) => in_flight.not_applied(),
+        }
+        result
+    }
+
+    /// Reads the earlier values that no lookup has seen. If one changes meanwhile, the commit conflicts.
+    async fn changes_of(&mut self, commit: &Commit) -> Result<Vec<Change>> {
+        let mut seen = mem::take(&mut self.seen);
+        let audited: Vec<_> = commit.rows.iter().filter(|(key, _)| is_audited(key)).collect();
+        let mut unseen: Vec<String> = audited.iter().map(|(key, _)| key.clone()).collect();
+        unseen.retain(|key| !seen.contains_key(key));
+        if !unseen.is_empty() {
+            let rows = self.catalog.get(&unseen).await?;
+            seen.extend(unseen.into_iter().zip(rows.into_iter().map(|row| Some(row?.value))));
+        }
+        let rows = audited.into_iter().map(|(key, value)| RowChange {
+            key,
+            before: seen.get(key).and_then(Option::as_deref),
+            after: value.as_deref(),
+        });
+        Ok(describe(&rows.collect::<Vec<_>>()))
+    }
+
+    async fn send(&mut self, commit: &Commit) -> Result<bool> {
+        let outcome = if self.is_anchored {
+            self.catalog.commit_anchored(commit).await?
+        } else {
+            self.catalog.commit(commit).await?
         };
         match outcome {
             CommitOutcome::Committed => Ok(true),
@@ -174,10 +224,8 @@ impl<'a> Transaction<'a> {
                 if self.conflicts < MAX_ATTEMPTS { Ok(false) } else { Err(Error::Contention) }
             }
             CommitOutcome::Unknown(problem) if commit.rows.is_empty() => Err(problem.into()),
-            CommitOutcome::Unknown(problem) => match self.is_visible(&commit).await {
-                true => Ok(true),
-                false => Err(Error::OutcomeUnknown(problem)),
-            },
+            CommitOutcome::Unknown(_) if self.is_visible(commit).await => Ok(true),
+            CommitOutcome::Unknown(problem) => Err(Error::OutcomeUnknown(problem)),
         }
     }
 

@@ -1,22 +1,36 @@
-//! The access log: one JSON line per request. A thread writes it, so that a slow disk delays no request.
+//! The access log: one JSON line per request, and per commit that no request made. A thread writes it, so that a slow
+//! disk delays nothing.
 
 use std::{
     fs::OpenOptions,
     io::{self, Write},
+    mem,
     os::unix::fs::OpenOptionsExt,
     path::Path,
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
 };
 
-use dulse_s3_store::auth::principals::Principal;
+use dulse_s3_store::{
+    audit::{Change, Outcome, Recorder, Source},
+    auth::principals::Principal,
+};
+use dulse_shared::clock::Clock;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// Lines that may wait; more are dropped and counted.
 const QUEUE_LINES: usize = 16_384;
+/// Of the waiting lines together. The line of one DeleteObjects can have a megabyte of keys.
+const QUEUE_BYTES: usize = 32 << 20;
 const LINES_PER_WRITE: usize = 256;
 
-/// No text here comes from a query or a header, where signatures and keys are.
+/// No text here is copied from a query or a header, where signatures and keys are.
 #[derive(Default, Serialize)]
 pub struct Entry {
     pub(crate) time: String,
@@ -41,8 +55,16 @@ pub struct Entry {
     pub(crate) bytes_received: u64,
     pub(crate) bytes_sent: u64,
     pub(crate) latency_ms: f64,
+    /// None for a request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<Source>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) changes: Vec<Change>,
     #[serde(skip)]
     pub api: Api,
+    /// Collects the request's changes. None without an access log.
+    #[serde(skip)]
+    pub(crate) line: Option<Arc<PendingLine>>,
 }
 
 /// Each has its own form of error.
@@ -56,6 +78,31 @@ pub enum Api {
 }
 
 impl Entry {
+    /// The line for changes that no request made. It names a bucket or a key if all of them have that one.
+    pub fn of_changes(source: Source, operation: &'static str, changes: Vec<Change>) -> Self {
+        let shared = |field: fn(&Change) -> Option<&str>| {
+            let first = changes.first().and_then(field);
+            let is_shared = changes.iter().all(|change| field(change) == first);
+            first.filter(|_| is_shared).unwrap_or_default().to_owned()
+        };
+        let is_known = changes.iter().all(|change| change.outcome == Outcome::Committed);
+        Self {
+            time: timestamp(&Clock::default()),
+            operation,
+            bucket: shared(|change| change.bucket.as_deref()),
+            key: shared(|change| change.key.as_deref()),
+            status: if is_known { 200 } else { 503 },
+            error: (!is_known).then(|| "OutcomeUnknown".to_owned()),
+            source: Some(source),
+            changes,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn recorder(&self) -> Option<Arc<dyn Recorder>> {
+        self.line.clone().map(|line| line as Arc<dyn Recorder>)
+    }
+
     pub fn set_caller(&mut self, principal: &Principal) {
         self.principal = principal.access_key().map(str::to_owned);
         self.user = principal.user_name().map(str::to_owned);
@@ -64,9 +111,48 @@ impl Entry {
     }
 }
 
-/// Where a port logs its requests.
+pub(super) fn timestamp(clock: &Clock) -> String {
+    let since_epoch = std::time::Duration::from_millis(clock.wall_ns() / 1_000_000);
+    (OffsetDateTime::UNIX_EPOCH + since_epoch).format(&Rfc3339).unwrap_or_default()
+}
+
+/// A request's line, which is written when this is dropped. A copy that outlives its connection thus has its change in
+/// that line too.
+pub(crate) struct PendingLine {
+    log: Arc<AccessLog>,
+    entry: Mutex<Entry>,
+    changes: Mutex<Vec<Change>>,
+}
+
+impl PendingLine {
+    pub(super) fn new(log: Arc<AccessLog>) -> Self {
+        Self { log, entry: Mutex::default(), changes: Mutex::default() }
+    }
+
+    pub(super) fn finish(&self, entry: Entry) {
+        *self.entry.lock() = entry;
+    }
+}
+
+impl Recorder for PendingLine {
+    fn record(&self, _: Source, changes: Vec<Change>) {
+        self.changes.lock().extend(changes);
+    }
+}
+
+impl Drop for PendingLine {
+    fn drop(&mut self) {
+        let entry = self.entry.get_mut();
+        entry.changes = mem::take(self.changes.get_mut());
+        self.log.write(entry);
+    }
+}
+
+/// Where a port logs its requests. A clone writes to the same place.
+#[derive(Clone)]
 pub struct AccessLog {
     lines: SyncSender<String>,
+    queued_bytes: Arc<AtomicUsize>,
     #[doc(hidden)]
     pub dropped: Counter,
 }
@@ -74,33 +160,78 @@ pub struct AccessLog {
 impl AccessLog {
     /// Appends to a file, or for `-` to standard output.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let output: Box<dyn Write + Send> = match path.to_str() {
-            Some("-") => Box::new(io::stdout()),
-            _ => Box::new(OpenOptions::new().create(true).append(true).mode(0o640).open(path)?),
-        };
-        let ((lines, queue), dropped) = (sync_channel(QUEUE_LINES), Counter::default());
-        let log = Self { lines, dropped: dropped.clone() };
+        if path.to_str() == Some("-") {
+            return Self::writing_to(io::stdout());
+        }
+        Self::writing_to(OpenOptions::new().create(true).append(true).mode(0o640).open(path)?)
+    }
+
+    #[doc(hidden)]
+    pub fn writing_to(output: impl Write + Send + 'static) -> io::Result<Self> {
+        let (lines, queue) = sync_channel(QUEUE_LINES);
+        let log = Self { lines, queued_bytes: Arc::default(), dropped: Counter::default() };
+        let queued_bytes = log.queued_bytes.clone();
+        let dropped = log.dropped.clone();
         let thread = std::thread::Builder::new().name("access-log".to_owned());
-        thread.spawn(move || write_lines(&queue, output, &dropped))?;
+        thread.spawn(move || write_lines(&queue, &queued_bytes, output, &dropped))?;
         Ok(log)
     }
 
     #[doc(hidden)]
     pub fn write(&self, entry: &Entry) {
-        let is_queued =
-            serde_json::to_string(entry).is_ok_and(|line| self.lines.try_send(line + "\n").is_ok());
+        let is_queued = serde_json::to_string(entry).is_ok_and(|line| self.enqueue(line));
         if !is_queued && self.dropped.inc() == 0 {
             tracing::warn!("the S3 access log is dropping lines: its output is too slow");
         }
     }
+
+    /// Returns whether the queue had space for the line, which must have no line break.
+    pub(crate) fn enqueue(&self, line: String) -> bool {
+        let line = line + "\n";
+        let bytes = line.len();
+        let has_space =
+            self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES;
+        let is_queued = has_space && self.lines.try_send(line).is_ok();
+        if !is_queued {
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        is_queued
+    }
+
+    /// For a gateway's own work, which gets a line for each commit.
+    #[doc(hidden)]
+    pub fn recorder(&self) -> Arc<dyn Recorder> {
+        Arc::new(OwnWork(self.clone()))
+    }
 }
 
-fn write_lines(queue: &Receiver<String>, mut output: impl Write, dropped: &Counter) {
+struct OwnWork(AccessLog);
+
+impl Recorder for OwnWork {
+    fn record(&self, source: Source, changes: Vec<Change>) {
+        let operation = match source {
+            Source::Declaration => "ApplyDeclaration",
+            Source::Lifecycle => "ApplyLifecycleRule",
+            Source::Import => "Import",
+            Source::Request | Source::Command | Source::Gateway => "Maintain",
+        };
+        self.0.write(&Entry::of_changes(source, operation, changes));
+    }
+}
+
+fn write_lines(
+    queue: &Receiver<String>,
+    queued_bytes: &AtomicUsize,
+    mut output: impl Write,
+    dropped: &Counter,
+) {
     let mut is_failing = false;
     for first in queue {
         let lines: Vec<String> =
             [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
-        let written = output.write_all(lines.concat().as_bytes());
+        let text = lines.concat();
+        let written = output.write_all(text.as_bytes());
+        queued_bytes.fetch_sub(text.len(), Ordering::Relaxed);
         if let Err(error) = &written {
             dropped.inc_by(lines.len() as u64);
             if !is_failing {
@@ -108,5 +239,34 @@ fn write_lines(queue: &Receiver<String>, mut output: impl Write, dropped: &Count
             }
         }
         is_failing = written.is_err();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An output whose writes last until the channel is closed.
+    struct Stalled(Receiver<()>);
+
+    impl Write for Stalled {
+        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+            self.0.recv().map(|()| 0).map_err(io::Error::other)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_stalled_output_holds_a_bounded_number_of_bytes_and_the_rest_is_counted() {
+        let (_release, stall) = sync_channel(0);
+        let log = AccessLog::writing_to(Stalled(stall)).unwrap();
+        let line = "a".repeat(QUEUE_BYTES / 4 - 1);
+        let queued = (0..6).filter(|_| log.enqueue(line.clone())).count();
+        assert_eq!(queued, 4);
+        log.write(&Entry::default());
+        assert_eq!(log.dropped.get(), 1);
     }
 }

@@ -24,9 +24,8 @@ use prometheus_client::metrics::{
     family::Family,
     histogram::{Histogram, exponential_buckets},
 };
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::access_log::{AccessLog, Entry};
+use super::access_log::{AccessLog, Entry, PendingLine, timestamp};
 use crate::api::request::body::RequestBody;
 
 /// As nginx logs a client that left before the response.
@@ -39,7 +38,7 @@ type ByStatus = [(&'static str, u16); 1];
 
 pub(crate) struct Observer {
     clock: Clock,
-    log: Option<AccessLog>,
+    pub(crate) log: Option<Arc<AccessLog>>,
     requests: Family<(ByOperation, ByStatus), Counter>,
     latency: Family<ByOperation, Histogram>,
     received_bytes: Family<ByOperation, Counter>,
@@ -61,7 +60,7 @@ impl Observer {
             Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.000_25, 4.0, 10)));
         let observer = Self {
             clock,
-            log,
+            log: log.map(Arc::new),
             traffic: TrafficCounter::default(),
             client_errors: Counter::default(),
             requests: metrics.add(
@@ -127,6 +126,7 @@ impl Observation {
             remote: info.and_then(|info| info.peer).map(|peer| peer.ip()),
             operation: "Unknown",
             status: CLIENT_CLOSED,
+            line: observer.log.clone().map(|log| Arc::new(PendingLine::new(log))),
             ..Entry::default()
         };
         Self { entry, started: observer.clock.boot(), observer, request, response: Body::empty() }
@@ -211,12 +211,10 @@ impl Drop for Observation {
         observer.received_bytes.get_or_create(&operation).inc_by(entry.bytes_received);
         observer.sent_bytes.get_or_create(&operation).inc_by(entry.bytes_sent);
         observer.count_traffic(entry, latency);
-        if let Some(log) = &observer.log {
-            let now = OffsetDateTime::UNIX_EPOCH
-                + std::time::Duration::from_millis(observer.clock.wall_ns() / 1_000_000);
-            entry.time = now.format(&Rfc3339).unwrap_or_default();
+        if let Some(line) = entry.line.take() {
+            entry.time = timestamp(&observer.clock);
             entry.latency_ms = latency.as_micros() as f64 / 1_000.0;
-            log.write(entry);
+            line.finish(std::mem::take(entry));
         }
     }
 }

@@ -1,0 +1,105 @@
+//! One change, as the access log lists it. The serialized names are a public interface.
+
+use std::{collections::BTreeMap, fmt};
+
+use serde::Serialize;
+use serde_json::Value;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Change {
+    pub action: Action,
+    pub kind: Kind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upload_id: Option<String>,
+    /// Of an identity or a target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The settings that were set, changed or removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// The new values of those settings that can hold no secret.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, Value>,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    Create,
+    /// A null version took the place of another.
+    Replace,
+    Update,
+    Delete,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    Object,
+    DeleteMarker,
+    Upload,
+    Bucket,
+    User,
+    AccessKey,
+    Group,
+    Role,
+    Policy,
+    Provider,
+    Target,
+    MasterKeys,
+    Dialect,
+    /// The catalog as a whole, as in a restore.
+    Catalog,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    Committed,
+    /// The change may have been applied, or may still be.
+    Unknown,
+}
+
+impl Change {
+    /// A change without a subject, whose outcome is not known yet.
+    pub fn new(action: Action, kind: Kind) -> Self {
+        Self {
+            action,
+            kind,
+            bucket: None,
+            key: None,
+            version_id: None,
+            upload_id: None,
+            name: None,
+            fields: Vec::new(),
+            values: BTreeMap::new(),
+            outcome: Outcome::Unknown,
+        }
+    }
+}
+
+/// For messages, as in `update user "wiki" (rights)`.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = serde_json::json!([self.action, self.kind]);
+        let words = [&words[0], &words[1]].map(|word| word.as_str().unwrap_or_default());
+        f.write_str(&words.join(" ").replace('_', " "))?;
+        for subject in [&self.bucket, &self.key, &self.name].into_iter().flatten() {
+            write!(f, " {subject:?}")?;
+        }
+        if !self.fields.is_empty() {
+            write!(f, " ({})", self.fields.join(", "))?;
+        }
+        if self.outcome == Outcome::Unknown {
+            f.write_str(" with an unknown outcome")?;
+        }
+        Ok(())
+    }
+}

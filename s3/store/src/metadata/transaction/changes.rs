@@ -1,0 +1,194 @@
+//! Describes a commit for the audit trail, by comparing its rows with their earlier values. Pure.
+//!
+//! Rows are compared as JSON, so a new setting is listed without any code here. Only the fields in [`SHOWN`] have their
+//! values listed, so a new secret is not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+use crate::{
+    audit::{Action, Change, Kind},
+    metadata::keys::{self, ObjectPath, Table},
+};
+
+/// The tables that hold what users see. A bucket's row has the digest of its policy, and so speaks for that.
+const AUDITED: [(Table, Kind); 13] = [
+    (Table::Objects, Kind::Object),
+    (Table::Versions, Kind::Object),
+    (Table::Uploads, Kind::Upload),
+    (Table::Buckets, Kind::Bucket),
+    (Table::Users, Kind::User),
+    (Table::AccessKeys, Kind::AccessKey),
+    (Table::Groups, Kind::Group),
+    (Table::Roles, Kind::Role),
+    (Table::ManagedPolicies, Kind::Policy),
+    (Table::Providers, Kind::Provider),
+    (Table::Targets, Kind::Target),
+    (Table::MasterKeys, Kind::MasterKeys),
+    (Table::Dialect, Kind::Dialect),
+];
+/// Stored fields whose members count as fields of the row.
+const NESTED: [&str; 3] = ["about", "role", "settings"];
+/// Stored names, and what the commands call them.
+const RENAMED: [(&str, &str); 3] =
+    [("attached", "managed_policies"), ("is_held", "legal_hold"), ("sealed_secret", "secret_key")];
+const SHOWN: [&str; 13] = [
+    "acl",
+    "dialect",
+    "groups",
+    "is_disabled",
+    "is_inactive",
+    "legal_hold",
+    "managed_policies",
+    "owner",
+    "quota",
+    "rights",
+    "root",
+    "user",
+    "versioning",
+];
+
+type Fields = Map<String, Value>;
+/// The versions and delete markers among some rows, by bucket, key, kind and version id.
+type Versions<'a> = BTreeMap<(&'a str, &'a str, Kind, String), Fields>;
+
+/// A row's stored text before and after a commit.
+pub(super) struct RowChange<'a> {
+    pub(super) key: &'a str,
+    pub(super) before: Option<&'a str>,
+    pub(super) after: Option<&'a str>,
+}
+
+pub(super) fn is_audited(key: &str) -> bool {
+    kind_of(key).is_some()
+}
+
+fn kind_of(key: &str) -> Option<Kind> {
+    let (_, kind) = AUDITED.into_iter().find(|(table, _)| table.contains(key))?;
+    // A listener has a row beside the targets, for as long as its request lasts.
+    Some(kind).filter(|kind| *kind != Kind::Target || keys::is_target(key))
+}
+
+/// The stored fields that dulse maintains for itself.
+fn bookkeeping(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::Object | Kind::DeleteMarker => &["origin", "replication"],
+        Kind::Upload => &["closed_by"],
+        Kind::Bucket => &["listeners", "made_ms", "metering", "owner_generation"],
+        Kind::Target => &["generation", "last_error", "link", "subscribed"],
+        Kind::MasterKeys => &["history"],
+        _ => &["created_ms", "generation", "id", "updated_ms", "version"],
+    }
+}
+
+pub(super) fn describe(rows: &[RowChange<'_>]) -> Vec<Change> {
+    let mut changes = describe_versions(rows);
+    for row in rows {
+        let Some(kind) = kind_of(row.key).filter(|kind| *kind != Kind::Object) else { continue };
+        let before = row.before.map(|text| fields_of(kind, text));
+        let after = row.after.map(|text| fields_of(kind, text));
+        let Some(mut change) = compare(kind, before.as_ref(), after.as_ref()) else { continue };
+        let name = Some(keys::name_of(row.key).to_owned());
+        match kind {
+            Kind::Upload => {
+                change.bucket = name;
+                change.key = Some(ObjectPath::of_row(row.key).key.to_owned());
+                change.upload_id = Some(keys::upload_id_of(row.key).to_owned());
+            }
+            Kind::Bucket => change.bucket = name,
+            Kind::MasterKeys | Kind::Dialect => {}
+            _ => change.name = name,
+        }
+        changes.push(change);
+    }
+    changes
+}
+
+/// A version moves between two tables as it stops or begins to be current, which is no change of it.
+fn describe_versions(rows: &[RowChange<'_>]) -> Vec<Change> {
+    let before = versions(rows.iter().filter_map(|row| Some((row.key, row.before?))));
+    let after = versions(rows.iter().filter_map(|row| Some((row.key, row.after?))));
+    let mut changes = Vec::new();
+    for version in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+        let (bucket, key, kind, id) = version;
+        let change = match (before.get(version), after.get(version)) {
+            (Some(old), Some(new)) if old.get("stamp") != new.get("stamp") => {
+                Some(Change::new(Action::Replace, *kind))
+            }
+            (old, new) => compare(*kind, old, new),
+        };
+        changes.extend(change.map(|change| Change {
+            bucket: Some((*bucket).to_owned()),
+            key: Some((*key).to_owned()),
+            version_id: Some(id.clone()),
+            ..change
+        }));
+    }
+    changes
+}
+
+fn versions<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> Versions<'a> {
+    let mut versions = Versions::new();
+    for (row_key, text) in rows.filter(|(key, _)| kind_of(key) == Some(Kind::Object)) {
+        let ObjectPath { bucket, key } = ObjectPath::of_row(row_key);
+        let fields = fields_of(Kind::Object, text);
+        let is_set = |name: &str| fields.get(name) == Some(&Value::Bool(true));
+        let kind = if is_set("is_marker") { Kind::DeleteMarker } else { Kind::Object };
+        let stamp = fields.get("stamp").and_then(Value::as_u64).filter(|_| is_set("is_versioned"));
+        let id = stamp.map_or_else(|| "null".to_owned(), keys::version_id);
+        versions.insert((bucket, key, kind, id), fields);
+    }
+    versions
+}
+
+/// None if nothing differs.
+fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Option<Change> {
+    let Some(after) = after else { return before.map(|_| Change::new(Action::Delete, kind)) };
+    let action = if before.is_some() { Action::Update } else { Action::Create };
+    let mut change = Change::new(action, kind);
+    if before.is_none() && matches!(kind, Kind::Object | Kind::DeleteMarker | Kind::Upload) {
+        return Some(change);
+    }
+    let names: BTreeSet<&String> =
+        before.into_iter().flat_map(Map::keys).chain(after.keys()).collect();
+    for name in names {
+        let value = after.get(name);
+        if before.and_then(|before| before.get(name)) == value {
+            continue;
+        }
+        change.fields.push(name.clone());
+        if SHOWN.contains(&name.as_str()) {
+            change.values.insert(name.clone(), value.cloned().unwrap_or_default());
+        }
+    }
+    Some(change).filter(|change| before.is_none() || !change.fields.is_empty())
+}
+
+/// The fields that are set, under the names that the log gives them. An invalid row has none.
+fn fields_of(kind: Kind, text: &str) -> Fields {
+    let body = text.split_once('\n').map_or(text, |(_, body)| body);
+    let json = body.trim_start_matches(|char: char| char.is_ascii_digit());
+    let mut stored: Fields = serde_json::from_str(json).unwrap_or_default();
+    for name in NESTED {
+        if let Some(Value::Object(members)) = stored.remove(name) {
+            stored.extend(members);
+        }
+    }
+    // A key that has a user has that user's permissions.
+    if stored.contains_key("user") {
+        stored.remove("rights");
+    }
+    stored.retain(|name, value| {
+        let is_unset = value.is_null()
+            || value.as_str() == Some("")
+            || value.as_object().is_some_and(Map::is_empty);
+        !is_unset && !bookkeeping(kind).contains(&name.as_str())
+    });
+    for (old, new) in RENAMED {
+        if let Some(value) = stored.remove(old) {
+            stored.insert(new.to_owned(), value);
+        }
+    }
+    stored
+}
