@@ -7,9 +7,12 @@ use std::{
 };
 
 use dulse_catalog::{Catalog, Problem};
-use dulse_s3_gateway::workers::{
-    bucket_metrics::{self, BucketUsage},
-    recount,
+use dulse_s3_gateway::{
+    api::check_bucket_name,
+    workers::{
+        bucket_metrics::{self, BucketUsage},
+        recount,
+    },
 };
 use dulse_s3_store::{
     auth::{
@@ -29,7 +32,7 @@ use dulse_s3_store::{
         encryption::key_file::KeyFile,
         identity::{self, Entity, IdentityKind::User},
         level::require_access_control,
-        permissions::Permission,
+        permissions::{ALL_BUCKETS, Permission, Rights},
         root_keys,
         rows::Quota,
         store::Store,
@@ -39,7 +42,7 @@ use dulse_s3_store::{
 use dulse_shared::{clock::Clock, wire::Code};
 use rand::{SeedableRng, rngs::StdRng};
 
-use crate::declaration::{self, Declaration};
+use crate::declaration::{self, Declaration, MAX_PERMISSIONS};
 
 /// A user, without its keys.
 #[derive(Clone, Debug)]
@@ -126,7 +129,7 @@ impl AccessAdmin {
     }
 
     /// Creates or updates what is declared, and calls `report` with a line for each entry. An
-    /// invalid declaration changes nothing.
+    /// invalid declaration changes nothing. In a dry run, old and new values follow that line on further ones.
     pub async fn apply(
         &self,
         declaration: &Declaration,
@@ -175,6 +178,24 @@ impl AccessAdmin {
     /// Deletes a user's policy.
     pub async fn delete_policy(&self, user: &str, name: &str) -> Result<(), Problem> {
         Ok(entities::delete_policy(&self.0, (User, user), name).await?)
+    }
+
+    /// Sets the built-in permission that a user or a key without a user has on some buckets, or with None revokes it.
+    /// Those on other buckets stay.
+    pub async fn set_permission(
+        &self,
+        user: &str,
+        buckets: &[String],
+        permission: Option<Permission>,
+    ) -> Result<(), Problem> {
+        let change = |entity: &mut Entity| {
+            let rights = entity.rights.take().unwrap_or_default();
+            // An empty list would let the user create buckets.
+            let changed = changed_rights(rights, buckets, permission).map_err(registry::invalid)?;
+            entity.rights = Some(changed).filter(|rights| !rights.is_empty());
+            Ok(())
+        };
+        Ok(entities::edit(&self.0, User, user, change).await?)
     }
 
     /// All stored access keys, in order.
@@ -336,4 +357,42 @@ impl AccessAdmin {
             session: policy.map(|policy| Session { policy: Some(policy), role: None }),
         }))))
     }
+}
+
+/// Refuses a change that would seem to restrict the user, and would not.
+fn changed_rights(
+    mut rights: Rights,
+    buckets: &[String],
+    permission: Option<Permission>,
+) -> Result<Rights, String> {
+    if buckets.is_empty() {
+        return Err("no bucket is named".to_owned());
+    }
+    let wider = rights.iter().find(|(name, held)| name == ALL_BUCKETS && Some(*held) > permission);
+    if let Some((_, held)) = wider.filter(|_| buckets.iter().all(|name| name != ALL_BUCKETS)) {
+        return Err(format!(
+            "the user has {held} on every bucket: change that first, with --bucket '*'"
+        ));
+    }
+    for bucket in buckets.iter().collect::<BTreeSet<_>>() {
+        let count = rights.len();
+        rights.retain(|(name, _)| name != bucket);
+        match permission {
+            None if rights.len() == count => {
+                return Err(format!("the user has no built-in permission on {bucket:?}"));
+            }
+            None => {}
+            Some(permission) => {
+                if bucket != ALL_BUCKETS {
+                    check_bucket_name(bucket)?;
+                }
+                rights.push((bucket.clone(), permission));
+            }
+        }
+    }
+    if permission.is_some() && rights.len() > MAX_PERMISSIONS {
+        return Err(format!("at most {MAX_PERMISSIONS} permissions are allowed"));
+    }
+    rights.sort();
+    Ok(rights)
 }

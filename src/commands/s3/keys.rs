@@ -108,16 +108,21 @@ enum PermissionLevel {
 
 impl PermissionArgs {
     pub(super) fn read(self) -> Vec<(String, Permission)> {
+        let (buckets, right) = self.into_parts();
+        buckets.into_iter().map(|bucket| (bucket, right)).collect()
+    }
+
+    pub(super) fn into_parts(self) -> (Vec<String>, Permission) {
         let right = match self.right {
             PermissionLevel::Read => Permission::Read,
             PermissionLevel::Write => Permission::Write,
             PermissionLevel::All => Permission::All,
         };
-        self.bucket.into_iter().map(|bucket| (bucket, right)).collect()
+        (self.bucket, right)
     }
 }
 
-fn parse_bucket(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_bucket(text: &str) -> Result<String, &'static str> {
     let name = text.trim();
     match name != "*" && name.contains(['/', '*']) {
         true => Err("expected a bucket name or *; a prefix or a pattern requires a policy"),

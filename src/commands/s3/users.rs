@@ -4,20 +4,20 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use dulse_process::{Exit, request_failed};
-use dulse_s3::{IdentityKind, Question, UserInfo};
+use dulse_s3::{IdentityKind, Permission, Question, UserInfo};
 use dulse_shared::wire::Code;
 use serde_json::json;
 
 use super::{
     identities::NameArgs,
-    keys::{PermissionArgs, connect, describe_permissions},
+    keys::{PermissionArgs, connect, describe_permissions, parse_bucket},
     output::print_line,
 };
 use crate::flags::{OutputArgs, S3AdminArgs, read_text};
 
 const DEFAULT_POLICY: &str = "default";
 
-/// List, create or delete users, and set their policies.
+/// List, create or delete users, and set their permissions and policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
     List(UsersArgs),
@@ -66,28 +66,38 @@ pub(crate) struct DeleteUserArgs {
     admin: S3AdminArgs,
 }
 
-/// Add or replace a policy of a user, or of an access key that has no user.
+/// Add or replace a policy of a user or of an access key that has no user, or its permission on some buckets.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse s3 user set-policy app app.json")]
+#[command(before_help = "Examples:\n  \
+    dulse s3 user set-policy app app.json\n  \
+    dulse s3 user set-policy backup --bucket backups --right read")]
 pub(crate) struct SetPolicyArgs {
     user: String,
     /// The policy, in AWS's JSON.
-    file: PathBuf,
+    #[arg(required_unless_present = "bucket", conflicts_with_all = ["bucket", "right"])]
+    file: Option<PathBuf>,
     /// The policy's name.
-    #[arg(long, default_value = DEFAULT_POLICY)]
+    #[arg(long, default_value = DEFAULT_POLICY, conflicts_with = "bucket")]
     name: String,
+    #[command(flatten)]
+    rights: PermissionArgs,
     #[command(flatten)]
     admin: S3AdminArgs,
 }
 
-/// Delete a policy of a user.
+/// Delete a policy of a user, or revoke its permission on some buckets.
 #[derive(Debug, Args)]
-#[command(before_help = "Example:\n  dulse s3 user delete-policy app")]
+#[command(before_help = "Examples:\n  \
+    dulse s3 user delete-policy app\n  \
+    dulse s3 user delete-policy backup --bucket backups")]
 pub(crate) struct DeletePolicyArgs {
     user: String,
     /// The policy's name.
-    #[arg(long, default_value = DEFAULT_POLICY)]
+    #[arg(long, default_value = DEFAULT_POLICY, conflicts_with = "bucket")]
     name: String,
+    /// Revoke the built-in permission on this bucket instead; * is the one on all.
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
+    bucket: Vec<String>,
     #[command(flatten)]
     admin: S3AdminArgs,
 }
@@ -136,16 +146,37 @@ pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
         UserCommand::Delete(DeleteUserArgs { name, admin }) => {
             connect(&admin)?.delete_user(&name).await.map_err(request_failed)
         }
-        UserCommand::SetPolicy(SetPolicyArgs { user, file, name, admin }) => {
+        UserCommand::SetPolicy(SetPolicyArgs { user, file: Some(file), name, admin, .. }) => {
             let text = read_text(&file)?;
             connect(&admin)?.put_policy(&user, &name, &text).await.map_err(request_failed)
         }
-        UserCommand::DeletePolicy(DeletePolicyArgs { user, name, admin }) => {
+        UserCommand::SetPolicy(SetPolicyArgs { user, rights, admin, .. }) => {
+            let (buckets, right) = rights.into_parts();
+            set_permission(&admin, &user, &buckets, Some(right)).await
+        }
+        UserCommand::DeletePolicy(DeletePolicyArgs { user, name, bucket, admin }) => {
+            if !bucket.is_empty() {
+                return set_permission(&admin, &user, &bucket, None).await;
+            }
             connect(&admin)?.delete_policy(&user, &name).await.map_err(request_failed)
         }
         UserCommand::Disable(args) => args.set_disabled(IdentityKind::User, true).await,
         UserCommand::Enable(args) => args.set_disabled(IdentityKind::User, false).await,
     }
+}
+
+/// Prints the user afterwards, because its policies and groups may still allow more.
+async fn set_permission(
+    admin: &S3AdminArgs,
+    name: &str,
+    buckets: &[String],
+    permission: Option<Permission>,
+) -> Result<(), Exit> {
+    let admin = connect(admin)?;
+    admin.set_permission(name, buckets, permission).await.map_err(request_failed)?;
+    let users = admin.users().await.map_err(request_failed)?;
+    users.iter().filter(|user| user.name == name).for_each(|user| print_user(user, false));
+    Ok(())
 }
 
 pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
