@@ -110,3 +110,41 @@ fn a_declaration_with_one_error_changes_nothing() {
     assert_eq!(root.get("/photos").status, 404);
     assert_eq!(s3(&site.0, &["users"]), (true, String::new()));
 }
+
+#[test]
+fn a_dry_run_shows_old_and_new_values_and_names_mistakes_in_the_terms_of_its_file() {
+    let site = Site::start();
+    let file = |filter: &str, right: &str, origin: &str| {
+        format!(
+            "[[users]]\nname = 'app'\nsecret-key-file = 'app.secret'\npermissions = {{ photos = '{right}' }}\n\
+             [[targets]]\nname = 'hook'\nwebhook = '{}/{right}?first-secret'\n\
+             [[buckets]]\nname = 'photos'\ncors = [{{ AllowedOrigins = ['{origin}'], AllowedMethods = ['GET'] }}]\n\
+             [[buckets.lifecycle]]\nStatus = 'Enabled'\nFilter = {{ Prefix = 'kept/' }}\nExpiration = {{ Days = 9 }}\n\
+             [[buckets.lifecycle]]\nStatus = 'Enabled'\nFilter = {{ {filter} }}\nExpiration = {{ Days = 7 }}",
+            site.0.s3_url()
+        )
+    };
+    let origin = "https://app.example.com";
+    let created = site.apply("s3.toml", &file("Prefix = 'tmp/'", "read", origin), &[]).unwrap();
+    assert!(!created.contains("never matches"), "{created}");
+
+    site.set_secret("second-secret");
+    let edited = file("", "all", &format!("{origin}/"));
+    let preview = site.apply("s3.toml", &edited, &["--dry-run"]).unwrap();
+    let has_line = |start: &str, text: &str| {
+        preview.lines().any(|line| line.starts_with(start) && line.contains(text))
+    };
+    assert!(has_line("  - lifecycle:", "Filter = { Prefix = \"tmp/\" }"), "{preview}");
+    assert!(has_line("  + lifecycle:", "Days") && !has_line("  +", "tmp/"), "{preview}");
+    assert!(
+        has_line("  - permissions:", "read") && has_line("  + permissions:", "all"),
+        "{preview}"
+    );
+    assert!(has_line("  - webhook:", "/read?") && has_line("  + webhook:", "/all?"), "{preview}");
+    assert!(!preview.contains("kept/") && !preview.contains("-secret"), "{preview}");
+    assert!(has_line("", "\"https://app.example.com/\" never matches"), "{preview}");
+
+    let error = site.apply("s3.toml", &file("Prefx = 'tmp/'", "read", origin), &[]).unwrap_err();
+    assert!(error.contains("bucket \"photos\": invalid lifecycle rules"), "{error}");
+    assert!(error.contains("Filter/Prefx") && !error.contains("XML"), "{error}");
+}

@@ -19,8 +19,9 @@ use super::{
         Declaration, DeclaredBucket, DeclaredGroup, DeclaredPolicy, DeclaredProvider, DeclaredRole,
         DeclaredTarget, DeclaredUser,
     },
+    diff,
     entity::Plan,
-    user,
+    origins, user,
 };
 
 #[derive(Clone, Copy)]
@@ -81,6 +82,19 @@ impl<'a> Entry<'a> {
         })
     }
 
+    /// The old and new values of an existing entry's settings.
+    async fn diff(self, store: &Store, all: &Declaration) -> Result<Vec<String>, Problem> {
+        Ok(match self {
+            Self::Policy(it) => it.diff(store).await?,
+            Self::Group(it) => it.diff(store).await?,
+            Self::User(it) => user::diff(store, it).await?,
+            Self::Role(it) => it.diff(store).await?,
+            Self::Provider(it) => it.diff(store, all).await?,
+            Self::Bucket(it) => diff::of_bucket(store, it).await?,
+            Self::Target(it) => it.diff(store).await?,
+        })
+    }
+
     async fn apply(self, store: &Store, identities: &Identities) -> Result<(), Problem> {
         match self {
             Self::Policy(it) => it.apply(store).await?,
@@ -95,7 +109,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Calls `report` with one line for each entry.
+/// Calls `report` with one line for each entry. In a dry run, old and new values follow it on further lines.
 pub(crate) async fn apply(
     store: &Store,
     declaration: &Declaration,
@@ -121,11 +135,18 @@ pub(crate) async fn apply(
         if !is_dry_run && !changes.is_empty() {
             entry.apply(store, &identities).await.map_err(about(kind, name))?;
         }
+        if let Entry::Bucket(DeclaredBucket { cors: Some(rules), .. }) = entry {
+            origins::warn_of_unmatchable(&format!("{kind} {name}"), rules);
+        }
         let mut line = summary(kind, name, &changes, &notes);
         if let Entry::Role(role) = entry {
             line.extend(
                 role.notices(store).await?.iter().map(|notice| format!(" (notice: {notice})")),
             );
+        }
+        if is_dry_run && !changes.is_empty() && !changes.contains(&"create") {
+            let values = entry.diff(store, declaration).await.map_err(about(kind, name))?;
+            line.extend(values.iter().map(|value| format!("\n{value}")));
         }
         report(line);
     }

@@ -23,6 +23,7 @@ use dulse_s3_store::{
 
 use super::{
     declared::{Declaration, DeclaredGroup, DeclaredPolicy, DeclaredRole},
+    diff::{self, Settings},
     entity::{Access, Plan, those_that_hold},
 };
 
@@ -51,6 +52,11 @@ impl DeclaredPolicy {
         ))
     }
 
+    pub(super) async fn diff(&self, store: &Store) -> Result<Vec<String>> {
+        let stored = managed_policies::require(store, &self.name).await?;
+        Ok(Settings::of_policy(&stored.document).diff(&Settings::of_policy(&self.document)))
+    }
+
     pub(super) async fn apply(&self, store: &Store) -> Result<()> {
         managed_policies::put(store, &self.name, &self.document, None).await
     }
@@ -67,6 +73,14 @@ impl DeclaredGroup {
         let plan =
             self.access().plan(store, all, Group, &stored.clone().unwrap_or_default()).await?;
         Ok(if stored.is_some() { plan } else { creation() })
+    }
+
+    pub(super) async fn diff(&self, store: &Store) -> Result<Vec<String>> {
+        let set = |group: &mut Entity| {
+            self.access().set(group);
+            Ok(())
+        };
+        diff::of_entity(store, Group, &self.name, set).await
     }
 
     pub(super) async fn apply(&self, store: &Store) -> Result<()> {
@@ -164,6 +178,15 @@ impl DeclaredRole {
             Ok(())
         };
         entities::edit(store, Role, &self.name, set).await
+    }
+
+    pub(super) async fn diff(&self, store: &Store) -> Result<Vec<String>> {
+        let bindings = self.settings().bindings(store).await?;
+        let set = |role: &mut Entity| {
+            self.set(role, &bindings);
+            Ok(())
+        };
+        diff::of_entity(store, Role, &self.name, set).await
     }
 
     pub(super) async fn notices(&self, store: &Store) -> Result<Vec<String>> {

@@ -6,9 +6,11 @@
 mod apply;
 mod bucket;
 mod declared;
+mod diff;
 mod entity;
 mod identities;
 pub mod minio_webhook;
+mod origins;
 mod provider;
 mod rules;
 mod target;
@@ -22,3 +24,4 @@ pub use declared::{
 };
 pub use rules::default_cors;
 pub(crate) use target::{find_target, validate_target};
+pub(crate) use user::MAX_PERMISSIONS;

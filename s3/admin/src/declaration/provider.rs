@@ -19,6 +19,7 @@ use dulse_s3_store::{
 
 use super::{
     declared::{Declaration, DeclaredProvider, DeclaredRole},
+    diff::Settings,
     entity::{Plan, those_that_hold},
     identities::{creation, set_tag},
 };
@@ -103,6 +104,13 @@ impl DeclaredProvider {
         let keeps_claim = self.policy_claim.is_none() && stored.policy_claim.is_some();
         let undeclared = keeps_claim.then(|| "policy claim".to_owned());
         Ok((those_that_hold([(wanted != stored, "update")]).collect(), Vec::from_iter(undeclared)))
+    }
+
+    pub(super) async fn diff(&self, store: &Store, all: &Declaration) -> Result<Vec<String>> {
+        let mut provider = self.stored(store).await?.unwrap_or_default();
+        let old = Settings::of_provider(&provider);
+        self.set(&mut provider, self.wanted_claim(store, &all.roles).await?);
+        Ok(old.diff(&Settings::of_provider(&provider)))
     }
 
     pub(super) async fn apply(&self, store: &Store) -> Result<()> {

@@ -20,6 +20,7 @@ use dulse_s3_store::{
 
 use super::{
     declared::{Declaration, DeclaredTarget},
+    diff::Settings,
     entity::{Plan, those_that_hold},
 };
 
@@ -68,6 +69,12 @@ impl DeclaredTarget {
         ];
         let pause = stored.paused_by.map(|_| "paused".to_owned());
         Ok((those_that_hold(changes).collect(), Vec::from_iter(pause)))
+    }
+
+    pub(super) async fn diff(&self, store: &Store) -> Result<Vec<String>> {
+        let stored = find_target(store, &self.name).await?;
+        let old = stored.map(|it| Settings::of_target(&it.settings)).unwrap_or_default();
+        Ok(old.diff(&Settings::of_target(&self.settings)))
     }
 
     pub(super) async fn apply(&self, store: &Store) -> Result<()> {

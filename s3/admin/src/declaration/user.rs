@@ -7,7 +7,7 @@ use dulse_s3_store::{
     auth::{
         accounts, entities,
         registry::{invalid, now_ms},
-        service_accounts::check_access_key,
+        service_accounts::check_plain_access_key,
     },
     error::{AccountFault, Error, Result},
     metadata::{
@@ -22,12 +22,13 @@ use dulse_s3_store::{
 
 use super::{
     declared::{Declaration, DeclaredUser},
+    diff,
     entity::{Access, Plan},
 };
 
 const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
 /// With the policies, the user's row still fits a commit.
-const MAX_PERMISSIONS: usize = 200;
+pub(crate) const MAX_PERMISSIONS: usize = 200;
 
 fn access(declared: &DeclaredUser) -> Access<'_> {
     let DeclaredUser { policies, managed_policies, groups, .. } = declared;
@@ -75,6 +76,10 @@ pub(super) async fn plan(
         undeclared.push(format!("key {id} {state}; declare another access key to replace it"));
     }
     Ok((changes, undeclared))
+}
+
+pub(super) async fn diff(store: &Store, declared: &DeclaredUser) -> Result<Vec<String>> {
+    diff::of_entity(store, User, &declared.name, |user| set_access(user, declared)).await
 }
 
 pub(super) async fn apply(store: &Store, declared: &DeclaredUser) -> Result<()> {
@@ -147,7 +152,7 @@ async fn stage_key(
 }
 
 fn check_form(Keys { access_key, secret_key }: &Keys) -> Result<()> {
-    check_access_key(access_key)?;
+    check_plain_access_key(access_key)?;
     match SECRET_KEY_BYTES.contains(&secret_key.len())
         && secret_key.bytes().all(|byte| byte.is_ascii_graphic())
     {
