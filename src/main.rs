@@ -5,11 +5,13 @@
 //! - [`roles`]: the servers: `dulse server`, `master`, `volume` and `s3`.
 //! - [`admin`]: access to a running cluster's S3 data.
 //! - [`flags`]: the flags of the roles, shared flags, and the parsers of their values.
+//! - [`command_log`]: takes what a command changes in S3 to the access log.
 //!
 //! Storage, replication and S3 are implemented in the other crates.
 
 mod admin;
 mod cli;
+mod command_log;
 mod commands;
 mod flags;
 mod roles;

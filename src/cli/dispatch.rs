@@ -6,9 +6,10 @@ use dulse_shared::net::telemetry;
 
 use super::{
     parser::{Cli, Command},
-    service_links, unknown_variables,
+    relative_dir, service_links, unknown_variables,
 };
 use crate::{
+    command_log,
     commands::{MinioArgs, benchmark, run_interruptible, run_with_signals},
     roles,
 };
@@ -25,7 +26,9 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
     }
     if cli.command.is_role() {
         service_links::log_ignored();
+        relative_dir::warn(&cli);
     }
+    command_log::set_command(cli.name);
     match cli.command {
         Command::Server(args) => roles::run_server(*args),
         Command::Master(args) => roles::run_master(args),

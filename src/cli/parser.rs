@@ -53,6 +53,9 @@ pub(crate) struct Cli {
     pub(crate) log_format: String,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// The command's words without its arguments, as `dulse s3 user add`.
+    #[arg(skip)]
+    pub(crate) name: String,
 }
 
 #[derive(Debug, Subcommand)]
@@ -103,7 +106,9 @@ impl Command {
 impl Cli {
     /// Reads the arguments (program name first), the environment and the configuration file.
     pub(crate) fn read(args: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
-        Self::from_arg_matches(&Self::merge(args)?).map_err(Exit::Clap)
+        let matches = Self::merge(args)?;
+        let cli = Self::from_arg_matches(&matches).map_err(Exit::Clap)?;
+        Ok(Self { name: innermost(&matches).0, ..cli })
     }
 
     /// Parses the arguments together with the settings that they leave open.

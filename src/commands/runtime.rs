@@ -5,6 +5,8 @@ use std::io::ErrorKind;
 use dulse_client::{ClientError, command::Outcome};
 use dulse_process::{Exit, Signals, one_line};
 
+use crate::command_log;
+
 /// The signal that ends other programs when their output is closed.
 pub(super) const SIGPIPE: i32 = 13;
 
@@ -28,7 +30,8 @@ pub(crate) fn run_with_signals(
         .enable_all()
         .build()
         .map_err(|error| Exit::Failed(format!("cannot start the async I/O runtime: {error}")))?;
-    let outcome = runtime.block_on(async { command(Signals::listen()?).await });
+    let command = Box::pin(async { command(Signals::listen()?).await });
+    let outcome = runtime.block_on(command_log::logged(command));
     // A read from a terminal may block its thread indefinitely.
     runtime.shutdown_background();
     outcome

@@ -10,6 +10,7 @@ use dulse_process::Exit;
 use dulse_shared::text_file;
 
 use super::{AdminArgs, TokenArgs};
+use crate::command_log;
 
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
 const FILE_VARIABLE: &str = "DULSE_CATALOG_URL_FILE";
@@ -92,7 +93,9 @@ impl CatalogArgs {
     }
 
     fn select(&self, admin: &AdminArgs) -> Result<SelectedCatalog, Exit> {
-        let masters = Arc::new(S3Catalog::from(admin.connect()?));
+        let client = admin.connect()?;
+        command_log::report_to(&client);
+        let masters = Arc::new(S3Catalog::from(client));
         Ok(SelectedCatalog::new(masters, self.database()?))
     }
 }

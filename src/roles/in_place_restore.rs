@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use crate::{
     admin::quarantine_orphans,
+    command_log,
     flags::{AdminArgs, CatalogArgs, DataArgs, ListenArgs, S3AdminArgs},
 };
 
@@ -89,7 +90,11 @@ impl StartedRestore {
                     tracing::error!("{message}");
                 }
             }
-            restore.import().complete().await?;
+            let completion = async {
+                command_log::report_to(&restore.client);
+                command_log::announced("restore a backup", restore.import().complete()).await
+            };
+            command_log::logged(Box::pin(completion)).await?;
             match quarantine_orphans(&self.data).await {
                 Ok(orphans) => tracing::info!("{orphans} unreferenced needles were quarantined"),
                 Err(error) => tracing::error!(

@@ -1,4 +1,4 @@
-//! The answers that the cluster page and `dulse status` both show, and what a backup tells the masters.
+//! The answers that the cluster page and `dulse status` both show, and what backups and commands tell the masters.
 //!
 //! Masters word the answers, so that the page and the command cannot disagree.
 
@@ -176,4 +176,41 @@ pub struct SharedFileSystem {
 /// Whether a master is unreachable, by the leader's report of it.
 pub fn is_silent(master: &MasterReport) -> bool {
     !master.is_this_one && master.heard_ms.is_none_or(|ms| ms > MASTER_SILENCE_MS)
+}
+
+/// What a command has changed in S3. The leader passes its line to a gateway, which no command can call.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CommandReport {
+    /// For the access log: JSON, without a line break.
+    pub line: String,
+    /// For the leader's own log. None if only objects have changed.
+    pub summary: Option<String>,
+    /// For the cluster's events, which are public. None unless the command is destructive.
+    pub event: Option<String>,
+}
+
+impl CommandReport {
+    /// `POST` on a master's cluster port, which returns a [`LineDelivery`].
+    pub const ROUTE: &str = "/admin/command-report";
+}
+
+/// What has become of the line in a [`CommandReport`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LineDelivery {
+    /// A gateway has taken it.
+    Logged,
+    /// A gateway had an access log recently, but none has taken the line yet.
+    Pending,
+    NoAccessLog,
+}
+
+/// The text of a destructive command's event.
+pub fn command_event(command: &str, is_outcome_known: bool) -> String {
+    if is_outcome_known {
+        format!("an operator's command was carried out: {command}")
+    } else {
+        format!("an operator's command has an unknown outcome: {command}")
+    }
 }

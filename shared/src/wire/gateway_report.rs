@@ -1,7 +1,8 @@
 //! What an S3 gateway reports to every master once a second, and the response.
 //!
 //! Only gateways know the S3 keys, and a master may be unable to connect to one. So the signatures that
-//! a master needs verified travel in its response, and the verdicts in the next report.
+//! a master needs verified travel in its response, and the verdicts in the next report. The lines that commands
+//! add to the access log travel the same way.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,10 @@ pub struct GatewayReport {
     pub is_stopping: bool,
     /// By [`SignatureCheck::id`], whether an administrator made the signature.
     pub verdicts: Vec<(u64, bool)>,
+    /// Whether it writes an access log, and so takes the lines of commands.
+    pub has_access_log: bool,
+    /// The ids of the [`GatewayOrders::log_lines`] that it has taken.
+    pub logged: Vec<u64>,
 }
 
 impl GatewayReport {
@@ -58,6 +63,8 @@ pub struct GatewayOrders {
     /// The `host:port` of the other masters' cluster ports.
     pub other_masters: Vec<String>,
     pub checks: Vec<SignatureCheck>,
+    /// Lines for the access log, each with an id.
+    pub log_lines: Vec<(u64, String)>,
 }
 
 /// The signature of an action on the admin pages.

@@ -16,6 +16,7 @@ use dulse_shared::{id::ReplicaPlacement, wire::RestoreVolume};
 use super::upload::{request_for, send_volume};
 use crate::{
     admin::quarantine_orphans,
+    command_log::announced,
     flags::{DataArgs, parse_replication},
 };
 
@@ -78,7 +79,7 @@ impl RestoreArgs {
         for request in &requests {
             await_served(&restore.client, request.volume.id).await?;
         }
-        let own_keys = restore.import().complete().await?;
+        let own_keys = announced("restore a backup", restore.import().complete()).await?;
         if own_keys > 0 {
             println!(
                 "restored the backup's access keys, and removed the {own_keys} that this cluster had: see `dulse s3 key list`"

@@ -8,7 +8,10 @@ use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progres
 use dulse_process::{Exit, request_failed};
 
 use super::{catalog_test::TestArgs, migration_progress::MigrationProgress, output::print_line};
-use crate::flags::{OutputArgs, S3AdminArgs};
+use crate::{
+    command_log::{self, announced},
+    flags::{OutputArgs, S3AdminArgs},
+};
 
 /// Show where the catalog is, or move it between the masters and PostgreSQL.
 #[derive(Debug, Subcommand)]
@@ -112,7 +115,9 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
             if !yes {
                 return Err(unconfirmed(&format!("delete the stale copy in {retired}")));
             }
-            let rows = migration.prune(&print_progress).await.map_err(request_failed)?;
+            let pruning = migration.prune(&print_progress);
+            let pruning = announced("delete the stale copy of the S3 catalog", pruning);
+            let rows = pruning.await.map_err(request_failed)?;
             print_line(&format!("deleted {rows} rows from {retired}"));
         }
         CatalogCommand::Replace { with, yes, admin } => {
@@ -122,7 +127,9 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
                     "give up the current catalog and use {with} without a copy"
                 )));
             }
-            connect(&admin)?.replace(with).await.map_err(request_failed)?;
+            let migration = connect(&admin)?;
+            let replacement = announced("give up the S3 catalog", migration.replace(with));
+            replacement.await.map_err(request_failed)?;
             print_line(&format!("{with} is current, and marked as outdated"));
             eprintln!("{}, then run `dulse s3 rebuild --replace`", restart_advice(with));
         }
@@ -131,7 +138,9 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
 }
 
 fn connect(admin: &S3AdminArgs) -> Result<Migration, Exit> {
-    Ok(Migration::new(Arc::new(S3Catalog::from(admin.cluster.connect()?)), admin.url.database()?))
+    let client = admin.cluster.connect()?;
+    command_log::report_to(&client);
+    Ok(Migration::new(Arc::new(S3Catalog::from(client)), admin.url.database()?))
 }
 
 async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {

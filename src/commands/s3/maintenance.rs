@@ -11,7 +11,10 @@ use dulse_s3::{OnConflict, OrphanAction, RebuildReport, check_bucket_name, check
 use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
 
 use super::output::print_line;
-use crate::admin::{S3Data, Scanned, with_progress};
+use crate::{
+    admin::{S3Data, Scanned, with_progress},
+    command_log::announced,
+};
 
 /// What a rebuild restores.
 #[derive(Debug, Args)]
@@ -65,7 +68,12 @@ impl S3Data {
         {
             let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
             let commit = Commit { expect, rows, ..Commit::default() };
-            self.catalog.commit(&commit).await.map_err(failed)?;
+            let ending = self.catalog.commit(&commit);
+            if faults > 0 {
+                announced("accept the loss of S3 data", ending).await.map_err(failed)?;
+            } else {
+                ending.await.map_err(failed)?;
+            }
         }
         Ok((rows, faults))
     }
@@ -116,10 +124,8 @@ impl S3Data {
         run.undelete = options.undelete;
         run.restores_nothing = options.restore_nothing;
         self.scan(OrphanAction::QuarantineForRebuild, drop).await?;
-        let report = self
-            .over_rows("rebuilt from", self.admin.finish_rebuild(&run))
-            .await
-            .map_err(request_failed)?;
+        let rebuild = announced("rebuild the S3 catalog", self.admin.finish_rebuild(&run));
+        let report = self.over_rows("rebuilt from", rebuild).await.map_err(request_failed)?;
         if !run.undelete.is_empty() {
             print_line(&format!(
                 "{} uploads that counted as deleted or overwritten match --undelete",
@@ -154,8 +160,8 @@ impl S3Data {
     }
 
     pub(super) async fn purge(&self) -> Result<(), Exit> {
-        let report =
-            self.over_rows("examined", self.admin.purge()).await.map_err(request_failed)?;
+        let purge = announced("purge the S3 quarantine", self.admin.purge());
+        let report = self.over_rows("examined", purge).await.map_err(request_failed)?;
         print_line(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
             print_line(&format!(
@@ -187,7 +193,8 @@ impl S3Data {
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
         if is_confirmed {
-            self.admin.confirm_clock().await.map_err(request_failed)?;
+            let setting = announced("set the trusted time of S3", self.admin.confirm_clock());
+            setting.await.map_err(request_failed)?;
             print_line("trusted time is now this machine's time");
         } else {
             eprintln!("nothing was changed: check this machine's `date`, then add --yes");

@@ -1,5 +1,7 @@
 //! What operators see of requests: the access log, the server's log and metrics.
 
+mod changes;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -18,9 +20,11 @@ fn each_request_is_logged_and_counted_without_its_secrets() {
     store.ok("PUT /bucket/a%0Ab", &[], "text");
     let presigned = store.presign("GET /bucket/a%0Ab", &[]);
     let id = store.unsigned(&presigned, &[], "").header("x-amz-request-id").unwrap();
-    let log = eventually("three lines", Duration::from_secs(30), || {
-        std::fs::read_to_string(file.path()).ok().filter(|log| log.matches('\n').count() == 3)
+    let log = eventually("the last line", Duration::from_secs(30), || {
+        let log = std::fs::read_to_string(file.path()).ok();
+        log.filter(|log| log.contains(&id) && log.ends_with('\n'))
     });
+    assert_eq!(log.lines().filter(|line| !line.contains(r#""source":"#)).count(), 3, "{log}");
     let line: Value =
         serde_json::from_str(log.lines().find(|line| line.contains(&id)).unwrap()).unwrap();
     let fields = ["principal", "operation", "bucket", "key", "status", "bytes_sent", "remote"]

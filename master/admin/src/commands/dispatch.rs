@@ -1,4 +1,5 @@
-//! Routes each operator request of `/admin/copies` and `/admin/cluster` to the file that handles it.
+//! Routes each operator request of `/admin/copies` and `/admin/cluster` to the file that handles it, and
+//! announces those that are destructive.
 
 use dulse_master_core::cluster::Cluster;
 use dulse_shared::{
@@ -7,6 +8,7 @@ use dulse_shared::{
 };
 
 use super::{
+    announcement::announce_result,
     copies::accept_copy,
     lowering::{Request, set_replication},
     maintenance::set_maintenance,
@@ -19,6 +21,53 @@ use super::{
 
 /// Serves an operator's request. The caller has checked that this master leads.
 pub(crate) async fn change(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCopies,
+) -> Result<CopiesChanged, Problem> {
+    let result = change_replicas(cluster, peers, request).await;
+    let destructive = match request {
+        ChangeCopies::GoOnWith { volume, server, .. } => {
+            format!("keep only the replica of volume {volume} on {server}")
+        }
+        ChangeCopies::Forget { server, .. } => format!("forget {server}"),
+        ChangeCopies::DeleteVolume { volume, .. } => format!("delete volume {volume}"),
+        ChangeCopies::DeleteCollection { collection, .. } => {
+            format!("delete collection {collection:?}")
+        }
+        ChangeCopies::WaitFor { .. }
+        | ChangeCopies::Replicate { .. }
+        | ChangeCopies::Move { .. }
+        | ChangeCopies::Balance { .. }
+        | ChangeCopies::Drain { .. } => return result,
+    };
+    announce_result(cluster, peers, &destructive, result, |changed| !changed.is_asked).await
+}
+
+/// Like [`change`], for the requests that need feature level 4.
+pub(crate) async fn change_cluster(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCluster,
+) -> Result<CopiesChanged, Problem> {
+    let result = change_at_level_4(cluster, peers, request).await;
+    let destructive = match request {
+        ChangeCluster::AcceptCopy { server, .. } => format!("accept the copy on {server}"),
+        ChangeCluster::DiscardReplica { volume, replica, .. } => {
+            format!("discard the replica {replica} of volume {volume}")
+        }
+        ChangeCluster::SetReplication { collection: Some(name), placement, .. } => {
+            format!("set the replication of collection {name:?} to {placement}")
+        }
+        ChangeCluster::SetReplication { collection: None, placement, .. } => {
+            format!("set the default replication to {placement}")
+        }
+        _ => return result,
+    };
+    announce_result(cluster, peers, &destructive, result, |changed| !changed.is_asked).await
+}
+
+async fn change_replicas(
     cluster: &Cluster,
     peers: &PeerClient,
     request: &ChangeCopies,
@@ -57,8 +106,7 @@ pub(crate) async fn change(
     summary.map(completed)
 }
 
-/// The same for the requests that need feature level 4.
-pub(crate) async fn change_cluster(
+async fn change_at_level_4(
     cluster: &Cluster,
     peers: &PeerClient,
     request: &ChangeCluster,

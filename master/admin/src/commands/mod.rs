@@ -5,6 +5,7 @@
 //! and progress to them, for the admin pages.
 
 pub(crate) mod actions;
+pub(crate) mod announcement;
 pub mod colocation;
 mod copies;
 pub(crate) mod dispatch;

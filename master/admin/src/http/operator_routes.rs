@@ -14,6 +14,7 @@ use dulse_master_core::{
         state::{HttpState, Serving},
     },
 };
+use dulse_protocol::status::{CommandReport, LineDelivery};
 use dulse_shared::wire::{
     ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, CodingStatus, CopiesChanged,
     FinalizedUpgrade, Masters, RecoveryOutcome, StartRecovery, route,
@@ -22,11 +23,15 @@ use dulse_shared::wire::{
 use super::actions::{self, MAX_ACTION_BYTES};
 use crate::{
     commands::{
+        announcement::{self, announce_result},
         colocation::{self, COLOCATIONS, MOVE_MASTER},
         dispatch,
     },
     recovery::{continuation, takeover},
 };
+
+/// A command's line has about 128 KiB of changes, which are escaped once more here.
+const MAX_REPORT_BYTES: usize = 1 << 20;
 
 pub fn operator_routes() -> Router<HttpState> {
     Router::new()
@@ -38,6 +43,7 @@ pub fn operator_routes() -> Router<HttpState> {
         .route(ChangeCluster::ROUTE, post(change_cluster))
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
+        .route(announcement::ROUTE, post(receive_announcement))
         .merge(super::backup::routes())
         .merge(super::restart::cluster_routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
@@ -45,6 +51,27 @@ pub fn operator_routes() -> Router<HttpState> {
             actions::LEADER_ROUTE,
             post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
         )
+        .route(
+            CommandReport::ROUTE,
+            post(report_command).layer(DefaultBodyLimit::max(MAX_REPORT_BYTES)),
+        )
+}
+
+async fn receive_announcement(
+    State(state): State<HttpState>,
+    body: JsonBody<String>,
+) -> JsonReply<()> {
+    let text: String = parsed(body, "announcement")?;
+    announcement::record(&state.cluster, &text);
+    Ok(Json(()))
+}
+
+async fn report_command(
+    State(state): State<HttpState>,
+    body: JsonBody<CommandReport>,
+) -> JsonReply<LineDelivery> {
+    let report = parsed(body, "command report")?;
+    announcement::report_command(&state.cluster, &state.peers, report).await.map(Json)
 }
 
 async fn move_master(State(state): State<HttpState>, body: JsonBody<String>) -> JsonReply<()> {
@@ -62,7 +89,10 @@ async fn finalize_upgrade(
     body: JsonBody<()>,
 ) -> JsonReply<FinalizedUpgrade> {
     parsed(body, "upgrade finalization")?;
-    upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
+    let Serving { cluster, peers, .. } = &*state;
+    let result = upgrade::finalize(cluster, peers).await;
+    let is_raised = |done: &FinalizedUpgrade| done.feature_level != done.previous_level;
+    announce_result(cluster, peers, "finalize the upgrade", result, is_raised).await.map(Json)
 }
 
 /// Changes the masters. Operators' commands find the leader by themselves.
@@ -71,7 +101,15 @@ async fn change_masters(
     body: JsonBody<ChangeMasters>,
 ) -> JsonReply<Masters> {
     let request = parsed(body, "membership change")?;
-    state.cluster.log.change_masters(request).await?;
+    let removal = match &request {
+        ChangeMasters::Remove(address) => Some(format!("remove master {}", address.public())),
+        ChangeMasters::Add(_) | ChangeMasters::Transfer(_) => None,
+    };
+    let mut result = state.cluster.log.change_masters(request).await;
+    if let Some(command) = removal {
+        result = announce_result(&state.cluster, &state.peers, &command, result, |_| true).await;
+    }
+    result?;
     Ok(masters(State(state)).await)
 }
 
@@ -83,7 +121,12 @@ async fn change_replicas(
     if let ChangeCopies::Forget { server, is_sure } = &request
         && state.cluster.log.is_recovering()
     {
-        return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
+        let Serving { cluster, peers, .. } = &*state;
+        let result = continuation::forget(cluster, server, *is_sure).await;
+        let command = format!("forget {server}");
+        return announce_result(cluster, peers, &command, result, |it| !it.is_asked)
+            .await
+            .map(Json);
     }
     state.cluster.log.require_leadership()?;
     dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
@@ -114,7 +157,12 @@ async fn recover(
     State(state): State<HttpState>,
     body: JsonBody<StartRecovery>,
 ) -> JsonReply<RecoveryOutcome> {
-    let request = parsed(body, "recovery")?;
+    let request: StartRecovery = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
-    takeover::recover(cluster, assigner, peers, &request).await.map(Json)
+    let result = takeover::recover(cluster, assigner, peers, &request).await;
+    if request.dry_run {
+        return result.map(Json);
+    }
+    let command = "recover the masters' state from the volume servers";
+    announce_result(cluster, peers, command, result, |_| true).await.map(Json)
 }

@@ -46,7 +46,7 @@ pub const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// The routes of the cluster port that are not Raft's.
 pub fn cluster_routes(state: HttpState, administration: Router<HttpState>) -> Router {
-    let for_gateways = Router::new().route("/dir/assign", any(super::assign::assign));
+    let for_gateways = lookup::detour_route().route("/dir/assign", any(super::assign::assign));
     let heartbeats = Router::new()
         .route(dulse_protocol::heartbeat::ROUTE, post(heartbeat))
         .route(dulse_protocol::legacy_heartbeat::ROUTE, post(legacy_heartbeat))
@@ -116,6 +116,7 @@ async fn gateway_report(
         cluster.log.other_masters().filter_map(|it| it.address.parse::<ServerAddress>().ok());
     let mut orders = GatewayOrders::default();
     orders.other_masters = others.map(|address| address.cluster()).collect();
+    orders.log_lines = cluster.gateways.command_lines.exchange(&report, cluster.clock.boot());
     orders.checks = cluster.gateways.receive(report, cluster.clock.boot());
     Ok(Json(orders))
 }

@@ -1,4 +1,5 @@
-//! Reports this gateway to every master, and verifies the S3 keys that sign actions on their pages.
+//! Reports this gateway to every master, verifies the S3 keys that sign actions on their pages, and adds the lines of
+//! commands to the access log.
 //!
 //! No S3 request depends on these reports.
 
@@ -15,6 +16,7 @@ use dulse_s3_store::{
     error::{Error, Result},
 };
 use dulse_shared::{
+    clock::BootTime,
     net::{
         admin_key::AdminKey,
         listening::Listening,
@@ -26,12 +28,17 @@ use dulse_shared::{
     wire::{GatewayOrders, GatewayReport, SignatureCheck},
 };
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{port::GatewayPort, response::observation::Observer};
 use crate::gateway::Gateway;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A command waits until its line is taken. A script's next command or an import's next line waits only this long.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+/// How long that interval applies after a command's line.
+const BUSY_PERIOD: Duration = Duration::from_secs(3);
 /// For a report, and for the lookup of a key.
 const LIMIT: Duration = Duration::from_secs(2);
 /// The last report delays a stop by at most this.
@@ -46,6 +53,7 @@ impl GatewayPort {
             tls: at.tls.clone(),
             address: format!("{}:{port}", at.advertise),
             run: rand::random(),
+            last_line_at: Mutex::default(),
         };
         tasks.spawn("gateway reports", reporter.run(masters, tasks.clone()));
     }
@@ -58,6 +66,7 @@ struct Reporter {
     tls: Option<PublicTls>,
     address: String,
     run: u64,
+    last_line_at: Mutex<Option<BootTime>>,
 }
 
 impl Reporter {
@@ -72,7 +81,7 @@ impl Reporter {
             if !learned.is_empty() {
                 masters = given.iter().cloned().chain(learned).collect();
             }
-            if !tasks.pause(self.gateway.storage.store.clock.until_tick(INTERVAL)).await {
+            if !tasks.pause(self.next_pause()).await {
                 break;
             }
         }
@@ -82,16 +91,33 @@ impl Reporter {
         join_all(masters.iter().map(|master| self.send(master, &last, LAST_REPORT_LIMIT))).await;
     }
 
+    fn next_pause(&self) -> Duration {
+        let clock = &self.gateway.store().clock;
+        let is_busy = self.last_line_at.lock().is_some_and(|at| clock.since(at) < BUSY_PERIOD);
+        if is_busy { BUSY_INTERVAL } else { clock.until_tick(INTERVAL) }
+    }
+
     /// Returns all masters that this one knows, including itself.
     async fn exchange(&self, master: &str) -> Option<Vec<String>> {
         let orders = self.send(master, &self.report(), LIMIT).await?;
-        if !orders.checks.is_empty() {
+        let logged = self.log_lines(orders.log_lines);
+        if !orders.checks.is_empty() || !logged.is_empty() {
             let verdicts = join_all(orders.checks.iter().map(|check| self.verdict(check))).await;
             let mut report = self.report();
             report.verdicts = verdicts.into_iter().flatten().collect();
+            report.logged = logged;
             self.send(master, &report, LIMIT).await;
         }
         Some(orders.other_masters.into_iter().chain([master.to_owned()]).collect())
+    }
+
+    /// Returns the ids of the lines that the access log had space for. The master offers the others again.
+    fn log_lines(&self, lines: Vec<(u64, String)>) -> Vec<u64> {
+        let Some(log) = self.observer.log.as_ref().filter(|_| !lines.is_empty()) else {
+            return Vec::new();
+        };
+        *self.last_line_at.lock() = Some(self.gateway.store().clock.boot());
+        lines.into_iter().filter_map(|(id, line)| log.enqueue(line).then_some(id)).collect()
     }
 
     async fn send(
@@ -108,6 +134,7 @@ impl Reporter {
     fn report(&self) -> GatewayReport {
         let mut report = GatewayReport::default();
         report.run = self.run;
+        report.has_access_log = self.observer.log.is_some();
         report.address.clone_from(&self.address);
         version::current().clone_into(&mut report.version);
         report.certificate_expires_at_secs = self.tls.as_ref().and_then(PublicTls::expires_at_secs);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::oneshot;
 
-use super::masters::ProcessInfo;
+use super::{command_lines::CommandLines, masters::ProcessInfo};
 
 /// A gateway reports every second, or every three while another master does not respond.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
@@ -62,6 +62,7 @@ pub struct GatewayBoard {
     traffic: Mutex<Traffic>,
     latest: Mutex<Option<Measurement>>,
     checks: Mutex<BTreeMap<u64, PendingCheck>>,
+    pub command_lines: CommandLines,
 }
 
 impl GatewayBoard {

@@ -4,6 +4,7 @@
 
 mod coding;
 mod colocation;
+mod command_lines;
 mod commits;
 mod convergence;
 mod events;
