@@ -1,5 +1,6 @@
 //! How soon a master notices that a volume server is not there any more, and what requests make of it.
 
+mod pauses;
 mod stops;
 pub(crate) mod uploads;
 

@@ -46,7 +46,8 @@ use crate::{
     http::{HttpState, Relay, Serving, cluster_routes},
 };
 
-/// How often heartbeat timeouts are checked, and so the most by which one is detected late.
+/// How often heartbeat timeouts are checked, and so the most by which one is detected late. A timeout also takes
+/// four ticks.
 const TICK: Duration = Duration::from_millis(500);
 /// How often the leader checks for interrupted creations and expired volumes.
 const UNFINISHED_TICK: Duration = Duration::from_secs(1);

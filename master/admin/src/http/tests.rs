@@ -817,8 +817,10 @@ async fn lookup_says_exactly_what_strict_clients_accept() {
         let problem = rig.fetch(&format!("/dir/lookup?{query}")).await.unwrap_err();
         assert_eq!(problem.code, code, "{query}");
     }
-    rig.clock.advance(std::time::Duration::from_secs(3));
-    rig.cluster.tick();
+    for _ in 0..6 {
+        rig.clock.advance(std::time::Duration::from_millis(500));
+        rig.cluster.tick();
+    }
     let problem = rig.fetch(&format!("/dir/lookup?volumeId={id}")).await.unwrap_err();
     assert_eq!(problem.code, Code::VolumeUnavailable, "its server is silent");
     assert!(problem.message.contains("no server with a current replica"), "{}", problem.message);

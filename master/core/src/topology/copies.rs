@@ -12,7 +12,7 @@ use dulse_shared::{
     wire::Heartbeat,
 };
 
-use super::server::entry_of;
+use super::{server::entry_of, ticks::Ticks};
 
 /// A refused server tries again every second.
 const SILENCE_LIMIT: Duration = Duration::from_secs(4);
@@ -87,8 +87,8 @@ impl RefusedCopies {
         self.0.remove(url);
     }
 
-    pub(super) fn expire(&mut self, now: BootTime) {
-        self.0.retain(|_, copy| now.since(copy.last_seen) < SILENCE_LIMIT);
+    pub(super) fn expire(&mut self, ticks: Ticks) {
+        self.0.retain(|_, copy| !ticks.is_silent(copy.last_seen, SILENCE_LIMIT));
     }
 
     /// Another copy of the same directory that has more of its history.

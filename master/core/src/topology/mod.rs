@@ -15,6 +15,7 @@ pub mod replicas;
 mod server;
 mod servers;
 mod stalls;
+mod ticks;
 
 pub(crate) use copies::{DirectoryFacts, Fork, RefusedCopy};
 pub use dulse_shared::net::public_url::host_of;
@@ -24,3 +25,5 @@ pub(crate) use server::{
 };
 pub use servers::Topology;
 pub(crate) use servers::{Received, Rejection, SILENCE_LIMIT};
+#[cfg(test)]
+pub(crate) use ticks::SILENT_TICKS;

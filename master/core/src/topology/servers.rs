@@ -18,6 +18,7 @@ use dulse_shared::{
 use super::{
     copies::RefusedCopies,
     server::{Change, Loss, ServerDetails, Unreachable, VolumeServer, replica_bytes},
+    ticks::Ticks,
 };
 
 /// The heartbeat timeout: four heartbeat intervals.
@@ -33,6 +34,7 @@ pub struct Topology {
     /// As last applied.
     roster: Arc<Roster>,
     pub copies: RefusedCopies,
+    ticks: Ticks,
 }
 
 /// The result of recording a heartbeat.
@@ -157,19 +159,19 @@ impl Topology {
         }
     }
 
-    /// Declares silent servers dead, and returns them. Drops those that have been dead for a day,
-    /// unless they are in the roster.
+    /// Counts a tick, declares silent servers dead, and returns them. Drops those that have been
+    /// dead for a day, unless they are in the roster.
     pub(crate) fn expire(&mut self, now: BootTime) -> Vec<ServerId> {
-        self.copies.expire(now);
+        self.ticks.note(now);
+        self.copies.expire(self.ticks);
         self.servers.retain(|id, server| {
             server.is_alive
                 || now.since(server.last_seen) < REMEMBER_DEAD
                 || self.roster.entry(*id).is_some()
         });
-        let silent = self
-            .servers
-            .values_mut()
-            .filter(|server| server.is_alive && now.since(server.last_seen) >= SILENCE_LIMIT);
+        let silent = self.servers.values_mut().filter(|server| {
+            server.is_alive && self.ticks.is_silent(server.last_seen, SILENCE_LIMIT)
+        });
         silent
             .map(|server| {
                 lose(server, Loss::Silent);
@@ -208,10 +210,9 @@ impl Topology {
 
     pub(crate) fn note_disks(&mut self, server: ServerId, mut disks: Vec<DiskState>) -> Change {
         let Some(server) = self.servers.get_mut(&server) else { return Change::None };
-        let was_stalled = server.is_stalled();
         disks.truncate(server.dirs.len());
-        server.disks = disks;
-        if was_stalled == server.is_stalled() { Change::None } else { Change::Layout }
+        let before = std::mem::replace(&mut server.disks, disks);
+        if before == server.disks { Change::None } else { Change::Layout }
     }
 
     pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {
@@ -306,7 +307,7 @@ impl Received {
 /// Resets a server's entry when a new run reports, because its deltas do not build on the old
 /// run's.
 ///
-/// An older run, or one at another address, is accepted only once the current one is silent. Either
+/// An older run, or one at another address, is accepted only once the current one is dead. Either
 /// a clock went back, or a second process runs on a copy of the directory.
 fn begin_incarnation(
     server: &mut VolumeServer,
@@ -316,9 +317,8 @@ fn begin_incarnation(
     if heartbeat.incarnation == server.incarnation {
         return Ok(Change::None);
     }
-    let is_present_alive = server.is_alive && now.since(server.last_seen) < SILENCE_LIMIT;
     let is_doubtful = heartbeat.incarnation < server.incarnation || heartbeat.url != server.url;
-    if is_doubtful && is_present_alive {
+    if is_doubtful && server.is_alive {
         return Err(Rejection::Twin { server: server.id, url: server.url.clone() });
     }
     *server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);

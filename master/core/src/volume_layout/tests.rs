@@ -184,7 +184,9 @@ fn exactly_the_volumes_that_take_writes_are_picked() {
             let heartbeat = Heartbeat { stopping: rng.random_bool(0.1), ..heartbeat(n, reports) };
             topology.receive(heartbeat, BootTime::default().plus(last_seen)).unwrap();
         }
-        topology.expire(BootTime::default().plus(Duration::from_millis(3000)));
+        for _ in 0..crate::topology::SILENT_TICKS {
+            topology.expire(BootTime::default().plus(Duration::from_millis(3000)));
+        }
         let layouts = Layouts::build(&state, &topology, LIMIT);
         let writable = layouts.layouts.get(&plain_layout()).map(|l| l.writable.ids().to_vec());
         let expected = state.volumes.values().filter(|c| takes_writes(c, &topology));

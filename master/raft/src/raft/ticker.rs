@@ -35,6 +35,7 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     let mut wait = election_delay(raft, attempts);
     let mut role = raft.core.server_metrics();
     let mut last_vote = role.borrow_watched().vote;
+    let mut was_suspended = false;
     while !is_leader(raft) {
         let (now, vote) = (Instant::now(), role.borrow_watched().vote);
         let has_voted = std::mem::replace(&mut last_vote, vote) != vote;
@@ -45,6 +46,11 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
             (since, wait) = (now, election_delay(raft, 0));
         } else if let Some(heard) = heard.filter(|heard| *heard > since + CLOCK_SLACK) {
             (since, wait, attempts) = (heard, election_delay(raft, 0), 0);
+            was_suspended = false;
+        } else if now >= since + wait + status.timing.election_timeout && !was_suspended {
+            // This master did not run, so it could not hear the leader. It listens once more.
+            since = now;
+            was_suspended = true;
         } else if now >= since + wait {
             if raft.sole_voter.allows_election() && !status.is_sidelined() {
                 raft.core.trigger().elect(true).await?;

@@ -25,13 +25,13 @@ use dulse_shared::{
 use super::facts::{
     cannot_resume, configure_requests, has_all_members, has_leaving, is_being_created,
     is_growing_its_log, is_in_maintenance, is_move_complete, is_move_impossible, is_stuck,
-    lacks_replica, replica_servers,
+    is_usable, lacks_replica, replica_servers,
 };
 use crate::{
     cluster::Cluster,
     placement::{ReplicaTarget, TargetFinder},
     plan::replication::{CopyView, VolumeView, plan_epoch_with_stale},
-    topology::{Topology, has_healthy_replica},
+    topology::Topology,
 };
 
 /// Volumes in one round. More are served round-robin.
@@ -312,15 +312,13 @@ impl RepairPlanner {
         let is_new_leader = self.tenure.is_none_or(|(_, since)| now.since(since) < LEASE);
         let view = |id: ServerId| {
             let server = topology.server(id);
-            let is_target = config.state == VolumeState::Repairing { target: id };
-            let has_replica =
-                is_target || server.is_some_and(|s| has_healthy_replica(s, config.id));
             CopyView {
                 run: server.map_or(Incarnation::default(), |server| server.incarnation),
-                is_present: has_replica
-                    && !degraded.has_refused(id, now)
+                is_present: !degraded.has_refused(id, now)
                     && server.is_some_and(|server| {
-                        server.is_alive && !cannot_resume(server, config, topology)
+                        server.is_alive
+                            && is_usable(server, config, topology)
+                            && !cannot_resume(server, config, topology)
                     }),
                 is_leaving: state.is_leaving(config.id, id),
                 may_have_lease: !server.is_some_and(|server| lacks_replica(server, config.id))
@@ -402,7 +400,7 @@ mod tests {
         replicas.find_degraded(clock.boot());
         let whole_at = clock.boot();
         clock.advance(Duration::from_secs(9));
-        cluster.tick();
+        (0..crate::topology::SILENT_TICKS).for_each(|_| cluster.tick());
         replicas.find_degraded(clock.boot());
         assert_eq!(replicas.degraded[&volume(1)].since, whole_at);
     }

@@ -67,9 +67,29 @@ fn a_silent_server_is_dead_until_it_speaks_again() {
     let received = topology.receive(delta(2, 1, vec![], vec![]), at(3000));
     assert_eq!(received.unwrap().change, Change::Layout);
     assert!(topology.live_report(server(1), volume(1)).is_some());
-    assert_eq!(topology.expire(at(9000)), [server(1)]);
+    let ticks = [3500, 4000, 4500, 5000].map(|millis| topology.expire(at(millis)).len());
+    assert_eq!(ticks, [0, 0, 0, 1], "the ticks of a running master delay nothing");
     topology.expire(at(100_000_000));
     assert_eq!(topology.servers().count(), 0, "forgotten after a day");
+}
+
+#[test]
+fn a_master_that_was_suspended_declares_nobody_dead_before_it_has_listened() {
+    let mut topology = Topology::default();
+    for n in [1, 2] {
+        topology.receive(heartbeat(n, vec![]), at(100)).unwrap();
+    }
+    let twin = Heartbeat {
+        url: "127.0.0.1:1".to_owned(),
+        incarnation: Incarnation(2),
+        ..heartbeat(1, vec![])
+    };
+    assert!(matches!(topology.receive(twin, at(60_000)), Err(Rejection::Twin { .. })));
+    for millis in [60_000, 60_500, 61_000] {
+        assert_eq!(topology.expire(at(millis)), []);
+    }
+    topology.receive(delta(2, 1, vec![], vec![]), at(61_100)).unwrap();
+    assert_eq!(topology.expire(at(61_500)), [server(2)]);
 }
 
 #[test]
@@ -92,6 +112,9 @@ fn a_new_run_starts_from_nothing_and_an_old_one_is_turned_away_while_it_lives() 
     let twin = topology.receive(copied, at(300)).unwrap_err();
     assert!(matches!(twin, Rejection::Twin { .. }), "it runs on a copy of the directory");
     assert_eq!(topology.server(server(1)).unwrap().incarnation, Incarnation(6));
+    for millis in [1000, 1500, 2000, 2500] {
+        topology.expire(at(millis));
+    }
     assert!(topology.receive(with(5, 0), at(5000)).is_ok(), "its clock went back");
 }
 
