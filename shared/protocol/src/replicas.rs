@@ -62,6 +62,9 @@ pub struct SetAsideReplica {
 /// Part of the reason why a volume is not served, if its id means nothing in this cluster.
 pub const OF_OTHER_CLUSTER: &str = "the volume belongs to cluster";
 
+/// Part of the reason why a volume is not served, if its files are intact but protected.
+pub const NOT_WRITABLE: &str = "cannot be opened for writing";
+
 /// What an operator needs to choose between replicas. It is stored beside those that are set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Contents {

@@ -61,7 +61,8 @@ fn scenario_a_stub_that_a_reset_leaves_behind_is_set_aside_with_its_shards() {
     // A whole encoding gives the old shards every chance to be retired.
     cluster.encode();
     assert_eq!(cluster.all_files(".shard").len(), 6);
-    let discard = finding.split('`').nth(3).unwrap().split(' ').skip(1);
+    let discard =
+        finding.split('`').find(|it| it.contains("--discard")).unwrap().split(' ').skip(1);
     cluster.run(&discard.chain(["--may-lose"]).collect::<Vec<_>>(), 0);
     eventually("the old shards go", LIMIT, || {
         (cluster.all_files(".shard").len() == 3).then_some(())

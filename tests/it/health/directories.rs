@@ -402,8 +402,24 @@ fn scenario_the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_servi
     production.await_finding(0, "SERVER_COPY", "rehearsal");
     assert!(server.terminate().success());
     production.await_finding(0, "SERVER_COPY", "start that one instead");
+    // A master that has restarted hears the copy first.
+    master.kill9();
+    master.restart();
+    production.await_finding(0, "SERVER_COPY", "start that one instead");
     server.restart();
     production.await_readable(&files);
+
+    // Under a new identity it is accepted as a server, but its volume is only kept.
+    copy_dir(&rehearsal.dir(1), &production.dir(3));
+    fs::remove_file(production.dir(3).join("dulse.json")).unwrap();
+    let _renamed = production.volume_server(3, 3).start();
+    eventually("production passes the rehearsal's epoch", LIMIT, || {
+        assert!(server.terminate().success());
+        server.restart();
+        production.await_readable(&files);
+        production.health(0)?["findings"].to_string().contains("REPLICA_SET_ASIDE").then_some(())
+    });
+    production.await_finding(0, "REPLICA_SET_ASIDE", "(14 files");
 
     // Its log is longer and has the same epochs, but another run wrote them.
     copy.kill9();

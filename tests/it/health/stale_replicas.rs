@@ -25,6 +25,11 @@ use crate::{
 
 type Files = Vec<(String, String)>;
 
+/// The command with this flag that a finding's sentence quotes.
+fn quoted<'a>(sentence: &'a str, flag: &str) -> &'a str {
+    sentence.split('`').find(|part| part.contains(flag)).unwrap()
+}
+
 /// Neither the master nor place 1 denies or serves the file.
 #[track_caller]
 fn assert_unavailable(machines: &Machines, (fid, _): &(String, String)) {
@@ -142,14 +147,14 @@ fn scenario_a_replica_that_returns_after_a_reset_is_set_aside_and_either_history
     current.restart();
     let finding =
         machines.await_finding(0, "REPLICA_SET_ASIDE", "(41 files, last written Wed, 30 Dec 2026");
-    machines.confirm(sentence(&finding).split('`').nth(1).unwrap(), "--may-lose");
+    machines.confirm(quoted(sentence(&finding), "--from"), "--may-lose");
     machines.await_readable(&[later]);
     assert!(!Path::new(entry).exists());
 
     for n in [1, 2] {
         let replica = format!("{} --discard {}/", volume_of(&diverged), machines.volume(n));
         let finding = machines.await_finding(0, "REPLICA_SET_ASIDE", &replica);
-        machines.confirm(sentence(&finding).split('`').nth(3).unwrap(), "--may-lose");
+        machines.confirm(quoted(sentence(&finding), "--discard"), "--may-lose");
         assert!(fs::read_dir(machines.dir(n).join("trash")).unwrap().count() >= VOLUME_FILES.len());
     }
     machines.await_readable(&kept);
@@ -291,7 +296,7 @@ fn scenario_a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     machines.succeed(&[&restore[..], &["--may-lose"]].concat());
     machines.await_readable(&files);
     let finding = machines.await_finding(0, "REPLICA_SET_ASIDE", volume);
-    machines.confirm(sentence(&finding).split('`').nth(3).unwrap(), "--may-lose");
+    machines.confirm(quoted(sentence(&finding), "--discard"), "--may-lose");
     machines.await_healthy(1);
 
     // The files that the backup replaced have one more.

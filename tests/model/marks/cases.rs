@@ -3,8 +3,8 @@
 use super::{
     scenario::{
         Incident::{
-            Checkpoint, Crash, Forget, LateReport, MastersRollback, Outage, Reset, Revert,
-            Rollback, Vacuum, Write,
+            CancelDrain, Checkpoint, Crash, Forget, LateReport, MastersRollback, Outage, Reset,
+            Revert, Rollback, Vacuum, Write,
         },
         Scenario, Window,
     },
@@ -29,6 +29,11 @@ fn crashes_and_outages_raise_no_alarm_and_need_no_operator() {
     holds(Scenario::new(2, &[Write, Crash, Crash]));
     holds(Scenario::new(2, &[Write, Crash]).with_spare());
     holds(Scenario::new(1, &[Write, Crash]).with_drain());
+}
+
+#[test]
+fn a_cancelled_drain_leaves_no_replica_behind() {
+    holds(Scenario::new(1, &[Write, Write, CancelDrain]).with_drain());
 }
 
 #[test]
@@ -149,4 +154,12 @@ fn exhaustive_a_rollback_of_the_masters_and_other_faults_lose_nothing() {
 #[ignore = "exhaustive"]
 fn exhaustive_masters_that_have_lost_epochs_discard_no_write() {
     holds(Scenario::new(1, &[Write, MastersRollback, Outage, Crash]).with_drain());
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_cancelled_drain_and_another_event_lose_nothing() {
+    for other in [CancelDrain, Crash, Outage, Vacuum, Reset, Revert, MastersRollback] {
+        holds(Scenario::new(1, &[Write, CancelDrain, other]).with_drain());
+    }
 }

@@ -26,6 +26,7 @@ impl Search {
                 offer(steps, Step::Reset { at, set_aside }, self.reset(world, at, set_aside));
             }
         }
+        offer(steps, Step::CancelDrain, world.spend(Incident::CancelDrain));
         let next = World { snapshot: None, ..*world };
         match world.snapshot {
             None => self.take_snapshot(world, steps),

@@ -116,6 +116,7 @@ impl Machine {
         &mut self,
         mark: VolumeMark,
         member: &Self,
+        must_be_contained: bool,
         scenario: &Scenario,
     ) -> Option<()> {
         self.learn(mark);
@@ -124,6 +125,10 @@ impl Machine {
         let disposal = match scenario.broken {
             Some(Rule::SurplusCompares) => Disposal::Trash,
             Some(Rule::UncommittedTailIsTrashed) if has_tail => Disposal::SetAside,
+            Some(Rule::SingleReplicaIsContained) => own.disposal(member)?,
+            _ if must_be_contained && !own.is_prefix_of(member) => {
+                own.disposal(member).and(Some(Disposal::SetAside))?
+            }
             _ => own.disposal(member)?,
         };
         self.dispose(disposal);

@@ -30,6 +30,7 @@ pub(super) struct Topology {
     pub(super) unreachable: u8,
     pub(super) with_replica: u8,
     pub(super) is_stuck: bool,
+    pub(super) is_draining: bool,
     /// Whether the repair delay is still running.
     pub(super) waits: bool,
 }
@@ -119,7 +120,7 @@ impl Masters {
 
     fn view(&self, topology: Topology, polls: &Polls, scenario: &Scenario) -> VolumeView<'_> {
         let (config, servers) = (&self.config, 0..scenario.servers);
-        let is_leaving = |at| scenario.drains && at == 0;
+        let is_leaving = |at| topology.is_draining && at == 0;
         let is_target = |at| config.names(server_id(at)) && !config.has_member(server_id(at));
         let replica = |at: usize| CopyView {
             run: Incarnation(topology.runs[at].into()),

@@ -1,5 +1,5 @@
 //! Marks, checked in every order of events within bounds: rollbacks of a disk, of a running process or of the
-//! masters, `forget`, and resets.
+//! masters, `forget`, cancelled drains, and resets.
 //!
 //! Replicas, the planner, epoch changes and the rule for commit reports are the product's code. The calls between
 //! them are modelled: heartbeats, polls, transfers, the removal of surplus replicas, and the two commands.

@@ -4,6 +4,7 @@ use super::{
     faults::EPOCHS_PER_RESET,
     scenario::{Incident, Window},
     search::Search,
+    tables::NO_STATUS,
     world::{Ledger, SERVERS, Step, World, has, servers_where},
 };
 use crate::world::bit;
@@ -25,7 +26,11 @@ impl Search {
     ) -> Option<&'static str> {
         let is_rollback = matches!(step, Step::RestoreDisk(_) | Step::RestoreMemory(_));
         let discarded = self.kept(before) & !self.kept(world);
-        if !is_rollback && discarded & world.ledger.acknowledged & !world.ledger.exposed != 0 {
+        let excused = match step {
+            Step::RemoveSurplus(at) if self.must_be_contained(before, at) => 0,
+            _ => world.ledger.exposed,
+        };
+        if !is_rollback && discarded & world.ledger.acknowledged & !excused != 0 {
             Some(DESTROYED)
         } else if world.ledger.are_masters_behind {
             None
@@ -67,17 +72,24 @@ impl Search {
             && has(volume.last_open & !world.ledger.rolled_back, at)
     }
 
+    /// After a cancelled drain, an uncommitted write that no replica has is kept too.
     fn is_falsely_set_aside(&self, world: &World) -> bool {
         let causes = [Incident::Rollback, Incident::Revert, Incident::Reset];
-        (0..SERVERS).any(|at| self.machine(world, at).set_aside_count > 0)
+        let in_place = (0..SERVERS).fold(0, |set, at| set | self.machine(world, at).writes);
+        let is_excused = |at: usize| {
+            self.count(world, Incident::CancelDrain) > 0
+                && self.machine(world, at).kept & !in_place != 0
+        };
+        (0..SERVERS).any(|at| self.machine(world, at).set_aside_count > 0 && !is_excused(at))
             && causes.into_iter().all(|cause| self.count(world, cause) == 0)
     }
 
-    /// At rest, all members serve the same committed log, and it is writable if there are enough servers.
+    /// At rest, all members serve the same committed log, and it is writable if there are enough servers. A cancelled
+    /// drain has left no replica behind.
     fn needs_operator(&self, world: &World) -> bool {
         let volume = self.volume(world);
         let intact = volume.last_open & !world.ledger.rolled_back & !world.forgotten;
-        let unusable = world.forgotten | u8::from(self.scenario.drains);
+        let unusable = world.forgotten | u8::from(self.is_draining(world));
         let has_capacity =
             self.scenario.servers - unusable.count_ones() as usize >= self.scenario.members;
         let members =
@@ -85,7 +97,10 @@ impl Search {
         let writes = members().fold(0, |set, member| set | member.writes);
         let is_served =
             members().all(|it| it.serves_reads && !it.is_stuck && it.committed == writes);
-        let has_recovered = is_served && (volume.is_writable || !has_capacity);
+        let with_replica = servers_where(|at| self.machine(world, at).status != NO_STATUS);
+        let has_leftover = self.count(world, Incident::CancelDrain) > 0
+            && with_replica & !volume.members & !world.forgotten != 0;
+        let has_recovered = is_served && !has_leftover && (volume.is_writable || !has_capacity);
         intact != 0 && !world.is_lost && !has_recovered
     }
 

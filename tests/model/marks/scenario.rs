@@ -22,6 +22,8 @@ pub(super) enum Incident {
     Vacuum,
     /// A commit report is delayed for any time.
     LateReport,
+    /// The drain is cancelled, as is a move whose target is unreachable. The next one begins it again.
+    CancelDrain,
 }
 
 /// How often each [`Incident`] can still happen, in four bits each.
@@ -56,6 +58,10 @@ pub(super) enum Rule {
     TransferCompares,
     SurplusCompares,
     UncommittedTailIsTrashed,
+    /// The surplus replica of an unreplicated volume is discarded only if the member has every record.
+    SingleReplicaIsContained,
+    /// That does not hold for the source of a move.
+    SourceMayHaveTail,
     LostVolumeIsKept,
     RevertEndsRun,
 }
@@ -76,7 +82,7 @@ pub(super) struct Scenario {
     /// The replica count. The first servers are the initial members.
     pub(super) members: usize,
     pub(super) servers: usize,
-    /// Whether the first server is being drained.
+    /// Whether the first server is being drained at the start.
     pub(super) drains: bool,
     /// Whether a sync is a step of its own, so that a crash can lose records.
     pub(super) has_slow_syncs: bool,

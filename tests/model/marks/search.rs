@@ -8,7 +8,7 @@ use dulse_volume::replica::MessageBody;
 use super::{
     machine::Machine,
     masters::Masters,
-    scenario::{Incident, Scenario},
+    scenario::{Incident, Rule, Scenario},
     tables::{Input, MachineFacts, Proposal, Tables, VolumeFacts},
     world::{SERVERS, Step, World, has},
 };
@@ -46,6 +46,17 @@ impl Search {
     /// How often the incident has happened.
     pub(super) fn count(&self, world: &World, incident: Incident) -> u64 {
         self.scenario.budget.left(incident) - world.budget.left(incident)
+    }
+
+    /// Whether the first server is being drained.
+    pub(super) fn is_draining(&self, world: &World) -> bool {
+        self.scenario.drains && self.count(world, Incident::CancelDrain).is_multiple_of(2)
+    }
+
+    /// Whether a surplus replica on server `at` goes to the trash only if the member has every record.
+    pub(super) fn must_be_contained(&self, world: &World, at: usize) -> bool {
+        let is_source = at == 0 && self.is_draining(world);
+        self.scenario.members == 1 && !(is_source && self.scenario.keeps(Rule::SourceMayHaveTail))
     }
 
     pub(super) fn act(&mut self, world: &World, at: usize, input: Input) -> Option<World> {

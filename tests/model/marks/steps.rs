@@ -156,8 +156,9 @@ impl Search {
             return None;
         }
         let member = world.machines[volume.members.trailing_zeros() as usize];
-        let mut next =
-            self.act(world, at, Input::RemoveSurplus { masters: world.masters, member })?;
+        let must_be_contained = self.must_be_contained(world, at);
+        let input = Input::RemoveSurplus { masters: world.masters, member, must_be_contained };
+        let mut next = self.act(world, at, input)?;
         next.polls[at] = NO_STATUS;
         Some(next)
     }
@@ -172,7 +173,8 @@ impl Search {
             machine.is_stuck && machine.epoch == self.volume(world).epoch
         });
         let is_stuck = stuck & !unreachable != 0;
-        Topology { runs: world.runs, unreachable, with_replica, is_stuck, waits }
+        let is_draining = self.is_draining(world);
+        Topology { runs: world.runs, unreachable, with_replica, is_stuck, is_draining, waits }
     }
 
     fn plan(&mut self, world: &World, unreachable: u8, waits: bool, steps: &mut Steps) {

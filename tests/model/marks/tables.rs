@@ -29,7 +29,7 @@ pub(super) enum Input {
     Learn { masters: u32 },
     Configure { masters: u32 },
     Transfer { source: u32 },
-    RemoveSurplus { masters: u32, member: u32 },
+    RemoveSurplus { masters: u32, member: u32, must_be_contained: bool },
     Trash,
     NoteStuck,
     DisconnectClients,
@@ -202,8 +202,9 @@ impl Tables {
                 return machine.transfer(self.machines.value(source), scenario);
             }
             Input::Learn { masters } => machine.learn(mark(masters)),
-            Input::RemoveSurplus { masters, member } => {
-                machine.remove_surplus(mark(masters), self.machines.value(member), scenario)?;
+            Input::RemoveSurplus { masters, member, must_be_contained } => {
+                let member = self.machines.value(member);
+                machine.remove_surplus(mark(masters), member, must_be_contained, scenario)?;
             }
             Input::Trash => machine.dispose(Disposal::Trash),
             Input::NoteStuck => machine.note_stuck(),

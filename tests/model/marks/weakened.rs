@@ -91,6 +91,18 @@ fn keeping_every_tail_raises_a_false_alarm() {
 }
 
 #[test]
+fn the_tail_of_a_single_replica_must_not_pass_for_uncommitted() {
+    let scenario = Scenario::new(1, &[Write, Rollback]).with_drain();
+    is_needed(Rule::SingleReplicaIsContained, scenario, DESTROYED);
+}
+
+#[test]
+fn keeping_the_tail_of_a_drained_replica_raises_a_false_alarm() {
+    let scenario = Scenario::new(1, &[Write]).with_drain();
+    is_needed(Rule::SourceMayHaveTail, scenario, FALSELY_SET_ASIDE);
+}
+
+#[test]
 fn the_replicas_of_a_lost_volume_must_be_kept() {
     let scenario = Scenario::new(1, &[Write, Forget, Reset]);
     is_needed(Rule::LostVolumeIsKept, scenario, DESTROYED);

@@ -85,6 +85,7 @@ pub(super) enum Step {
     RestoreMemory(usize),
     CopyMasters,
     RestoreMasters,
+    CancelDrain,
     Forget(usize),
     Return(usize),
     Reset {

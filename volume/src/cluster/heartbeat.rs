@@ -47,7 +47,7 @@ use super::{
 use crate::{
     config::check_volume_size_limit,
     replication::{Replicator, remove_surplus},
-    store::{Store, StoreError, Witness, stalls::avoid_stalled_disks},
+    store::{Store, StoreError, Witness},
 };
 
 /// The heartbeat interval. A change triggers one earlier.
@@ -299,7 +299,8 @@ impl Reporter {
             self.base = None;
             return Err(self.fail(REVERTED.to_owned()));
         }
-        self.context.store.shared().clock_trust.heard(&self.master.to_string(), response.wall_ns);
+        let clock_trust = &self.context.store.shared().clock_trust;
+        clock_trust.heard_since(sent, &self.master.to_string(), response.wall_ns);
         if response.has_lease {
             self.context.store.shared().lease.extend(sent);
         }
@@ -316,7 +317,6 @@ impl Reporter {
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
         self.marks.add(std::mem::take(&mut orders.marks));
-        avoid_stalled_disks(&self.context.store, orders.avoids_stalled_disks);
         // Before volumes are admitted, because they may hold S3 needles that the level protects.
         if !self.adopt_settings(&orders).await? {
             return Ok(pause);
@@ -325,6 +325,7 @@ impl Reporter {
         if let Some(token) = orders.run_token {
             self.context.tokens.confirm(token);
         }
+        remove_surplus(&self.context.replicator, &orders);
         let is_ready = response.is_leader && orders.unreachable.is_none();
         if response.is_leader {
             self.context.store.level().confirm();
@@ -332,7 +333,6 @@ impl Reporter {
             self.context.numbers.note_received(response.acknowledged);
             self.context.masters.note_reachability(orders.unreachable);
         }
-        remove_surplus(&self.context.replicator, orders.surplus_replicas);
         self.apply_volume_orders(response, is_ready).await;
         if let Some(position) = orders.catalog_position {
             let record = move |store: &Store| Witness::of(store).record(position);

@@ -153,6 +153,18 @@ pub(crate) fn is_contained_in(volume: &Volume, member: &LogExtent) -> io::Result
     Ok(!is_damaged(volume) && replica.log().shared_end(member) >= replica.log().end)
 }
 
+/// Like [`is_contained_in`], for a replica of any origin. `digest` is the member's. It decides where the histories
+/// prove nothing, as with imported needles, which belong to no epoch.
+pub(crate) fn is_duplicate(volume: &Volume, member: &LogExtent, digest: u64) -> io::Result<bool> {
+    let report = volume.report();
+    let is_proven = {
+        let replica = &volume.try_lock_log()?.replica;
+        let is_imported = replica.log().tip().epoch == Epoch::default() && report.live_needles > 0;
+        !is_imported && replica.is_prefix_of(member)
+    };
+    Ok((is_proven || report.digest == digest) && is_contained_in(volume, member)?)
+}
+
 /// Like [`Volume::withdraw`], but the files are set aside.
 pub(crate) fn set_aside(volume: &Volume) -> io::Result<()> {
     let contents = Contents { base: base_of(volume), ..Contents::from(&volume.report()) };

@@ -108,6 +108,24 @@ impl Replica {
         is_current.then(|| standing.disposal(&self.log, self.log.shared_end(member)))
     }
 
+    /// Whether `member`, a member's log, has all of this log. If only this one knows who wrote its last record, that
+    /// is unproven: restored masters reuse epochs.
+    #[doc(hidden)]
+    pub fn is_prefix_of(&self, member: &LogExtent) -> bool {
+        let last = self.log.position_at(self.log.end);
+        member.contains(last)
+            && (last.writer.is_none() || member.position_at(self.log.end).writer == last.writer)
+    }
+
+    /// A repair sends records without their writer. The mark of the epoch that follows has that of the last ones.
+    fn adopt_writer_of_mark(&mut self) {
+        if let Some(Position { tip, writer: Some(writer) }) = self.mark().map(|it| it.mark.position)
+            && self.log.history.newest() == Some(tip.epoch)
+        {
+            self.log.history.note_writer(writer);
+        }
+    }
+
     /// Whether an epoch after the accepted one has made it a member for its log, even if a restart missed that epoch.
     /// A seal does not count: it may name a replica before its staleness is known.
     fn is_chosen_by(&self, config: &VolumeConfig) -> bool {
@@ -350,8 +368,11 @@ impl Replica {
                 actions.push(Action::Sync);
             }
         }
-        if begins_committed(config) && self.members.contains(&self.me) && !self.is_stale() {
-            self.commit(self.log.end, actions);
+        if begins_committed(config) && config.has_member(self.me.server) && !self.is_stale() {
+            self.adopt_writer_of_mark();
+            if self.members.contains(&self.me) {
+                self.commit(self.log.end, actions);
+            }
         }
         if self.role == Role::Joiner {
             self.send_to_first(MessageBody::Follow { log: self.log.clone() }, actions);
@@ -589,6 +610,32 @@ mod tests {
         let run = Segment { written: Epoch(2), first: LogIndex(1), count: 1 };
         let batch = MessageBody::Batch { run, committed: LogIndex(0) };
         assert_eq!(receive(&mut second, 1, 2, batch), []);
+    }
+
+    #[test]
+    fn a_repaired_replica_vouches_for_its_source_but_not_for_another_history() {
+        let written_by = |run| {
+            let me = Member { run: Incarnation(run), ..member(1) };
+            let config = VolumeConfig { members: vec![me], ..config(1, &[1]) };
+            let mut alone = Replica::recovered(me, &config, LogExtent::default());
+            alone.recover_standing(StoredStanding::default());
+            step(&mut alone, Event::Write { count: 1 });
+            alone
+        };
+        let [source, rehearsal] = [1, 2].map(written_by);
+        let mut received = source.log().clone();
+        received.history.forget_writers();
+        let mut target = Replica::recovered(member(2), &config(2, &[1]), received);
+        assert!(target.is_prefix_of(source.log()));
+        assert!(!rehearsal.is_prefix_of(target.log()));
+
+        let open = config(3, &[2]);
+        let position = source.log().position_at(LogIndex(1));
+        let mark = dulse_protocol::marks::Mark { position, reset: Epoch(0) };
+        target.learn_mark(VolumeMark { volume: open.id, epoch: open.epoch, mark });
+        step(&mut target, Event::Configured(Box::new(open)));
+        assert!(source.is_prefix_of(target.log()));
+        assert!(!rehearsal.is_prefix_of(target.log()));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::{io, time::Duration};
 
 use axum::{Json, extract::State};
 use dulse_protocol::{
+    heartbeat::Orders,
     json_request::JsonRequest,
     replicas::{ChosenReplica, NamedReplica, SurplusReplica},
 };
@@ -17,7 +18,10 @@ use super::{send::Replicator, transfer::download};
 use crate::{
     io::blocking::on_blocking_pool,
     replica::{Disposal, LogExtent},
-    store::{Store, disposal},
+    store::{
+        Store,
+        disposal::{self, Expendable},
+    },
 };
 
 /// A member describes its log between two commits.
@@ -25,16 +29,22 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compares surplus replicas with their members and removes them, in the background. Each heartbeat repeats the
 /// orders that remain.
-pub(crate) fn remove_surplus(replicator: &Replicator, orders: Vec<SurplusReplica>) {
+pub(crate) fn remove_surplus(replicator: &Replicator, orders: &Orders) {
+    let with_tail =
+        orders.surplus_replicas.iter().map(|it| (it.clone(), Expendable::UncommittedTail));
+    let contained = orders.surplus_if_contained.iter().map(|it| (it.clone(), Expendable::Nothing));
+    let orders: Vec<_> = with_tail.chain(contained).collect();
     if orders.is_empty() {
         return;
     }
     let Ok(turn) = replicator.removing.clone().try_lock_owned() else { return };
     let (tasks, replicator) = (&replicator.tasks, replicator.clone());
     tasks.spawn_in_background(async move {
-        for order in orders.into_iter().take_while(|_| !replicator.tasks.is_stopping()) {
+        for (order, expendable) in
+            orders.into_iter().take_while(|_| !replicator.tasks.is_stopping())
+        {
             let id = order.mark.volume;
-            if let Err(error) = remove_one(&replicator, order).await {
+            if let Err(error) = remove_one(&replicator, order, expendable).await {
                 tracing::warn!(
                     "cannot remove the surplus replica of volume {id}, will retry: {error}"
                 );
@@ -44,10 +54,14 @@ pub(crate) fn remove_surplus(replicator: &Replicator, orders: Vec<SurplusReplica
     });
 }
 
-async fn remove_one(replicator: &Replicator, order: SurplusReplica) -> io::Result<()> {
+async fn remove_one(
+    replicator: &Replicator,
+    order: SurplusReplica,
+    expendable: Expendable,
+) -> io::Result<()> {
     let member = member_log(replicator, &order.member, order.mark.volume).await?;
     let store = replicator.store.clone();
-    on_blocking_pool(move || disposal::remove_surplus(&store, &order, &member)).await
+    on_blocking_pool(move || disposal::remove_surplus(&store, &order, expendable, &member)).await
 }
 
 /// The log of a volume on the server with the cluster port `member`.

@@ -28,19 +28,29 @@ pub(super) fn dispose(store: &Store, volume: &Arc<Volume>, disposal: Disposal) -
     Ok(())
 }
 
+/// Which records of a surplus replica may go to the trash although the member lacks them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Expendable {
+    Nothing,
+    UncommittedTail,
+}
+
 /// Removes a surplus replica, unless it has accepted a newer epoch. `member` is the log of a member.
 pub(crate) fn remove_surplus(
     store: &Store,
     order: &SurplusReplica,
+    expendable: Expendable,
     member: &LogExtent,
 ) -> io::Result<()> {
     let _changing = store.0.changing.lock(order.mark.volume);
     let Some(volume) = store.open_volume(order.mark.volume) else { return Ok(()) };
     marks::learn_mark(&volume, order.mark)?;
     let disposal = match marks::disposal(&volume, member)? {
-        disposal if !volume.is_foreign() => disposal,
         // It lost its history with its sidecar.
-        _ if volume.report().digest == order.digest => Disposal::Trash,
+        _ if volume.is_foreign() && volume.report().digest == order.digest => Disposal::Trash,
+        _ if volume.is_foreign() => Disposal::SetAside,
+        disposal if expendable == Expendable::UncommittedTail => disposal,
+        disposal if marks::is_duplicate(&volume, member, order.digest)? => disposal,
         _ => Disposal::SetAside,
     };
     if volume.dir().liveness().is_in_service() && give_up(&volume, order.epoch) {

@@ -17,15 +17,15 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use crate::topology::VolumeServer;
+use crate::topology::{VolumeServer, contradiction::is_removable};
 
 /// When this master last granted a lease to each server.
 #[derive(Debug, Default)]
 pub struct Leases(Mutex<HashMap<ServerId, BootTime>>);
 
 impl Leases {
-    /// Grants a lease if the server has accepted the latest epoch of each of its replicated
-    /// volumes. Returns whether it did.
+    /// Grants a lease if the server has accepted the latest epoch of each of its volumes, except
+    /// those of which it is the sole member. Returns whether it did.
     pub fn grant(&self, state: &ClusterState, server: &VolumeServer, now: BootTime) -> bool {
         let is_current = server.volumes.values().all(|report| {
             let config = state.volume(report.id);
@@ -34,7 +34,7 @@ impl Leases {
                 matches!(config.members.as_slice(), [only] if only.server == server.id)
             };
             let is_concerned = |config: &&VolumeConfig| {
-                config.names(server.id) || state.may_have_had(config, server.id)
+                config.names(server.id) || is_removable(state, config, server.id, report)
             };
             let others = config.filter(|c| is_concerned(c) && !is_alone(c));
             others.is_none_or(|config| report.epoch >= config.epoch)

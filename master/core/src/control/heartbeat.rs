@@ -25,14 +25,16 @@ use futures_util::future::join_all;
 
 use super::{
     enrollment, marks,
-    surplus::{removal_order, surplus_replicas},
+    surplus::{must_be_contained, removal_order, surplus_replicas},
 };
 use crate::{
     cluster::Cluster,
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer, full_address,
-        replicas::{is_former_replica, may_be_replica, needs_sidecar},
+        Change, Received, ServerDetails, Topology, Unreachable, VolumeServer,
+        contradiction::is_removable,
+        full_address,
+        replicas::{may_be_replica, needs_sidecar},
     },
 };
 
@@ -113,12 +115,12 @@ fn add_volume_orders(
     let HeartbeatResponse { answer, orders } = response;
     cluster.read_marks(|state, topology, marks| {
         let Some(server) = topology.server(server) else { return };
-        answer.configs.extend(newer_configs(state, marks, server));
+        answer.configs.extend(newer_configs(state, server));
         answer.configs.truncate(MAX_CONFIGS);
         // Only the leader orders deletions: a follower's state may be stale.
         if answer.is_leader {
             answer.deleted = deleted_volumes(state, marks, server);
-            answer.surplus = surplus_replicas(state, topology, marks, server);
+            answer.surplus = surplus_replicas(state, topology, server);
             let survey = cluster.coding.survey();
             let may_go =
                 |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
@@ -126,8 +128,9 @@ fn add_volume_orders(
         }
         if state.feature_level >= FeatureLevel::MARKS {
             let surplus = answer.surplus.drain(..);
-            orders.surplus_replicas =
-                surplus.filter_map(|it| removal_order(state, topology, marks, it)).collect();
+            (orders.surplus_if_contained, orders.surplus_replicas) = surplus
+                .filter_map(|it| removal_order(state, topology, marks, it))
+                .partition(|order| must_be_contained(state, order.mark.volume, server.id));
             let mut ids: BTreeSet<_> = answer.configs.iter().map(|config| config.id).collect();
             if is_full {
                 ids.extend(server.volumes.keys());
@@ -158,7 +161,6 @@ fn orders_for(cluster: &Cluster, server: ServerId) -> Orders {
             codes_by_default: knows_default.then_some(state.codes_by_default),
             run_token: enrollment::token_of(topology, server),
             unreachable: unreachable.map(|it| it.reason.clone()),
-            avoids_stalled_disks: topology.avoids_stalled_disks(server),
             ..Orders::default()
         }
     })
@@ -365,16 +367,13 @@ struct Admitted {
 /// The committed configurations that are newer than what a server reports. Members of replicated
 /// volumes are left out: [`super::replication`] sends theirs, together with the addresses of the
 /// other members.
-pub(crate) fn newer_configs(
-    state: &ClusterState,
-    marks: &Marks,
-    server: &VolumeServer,
-) -> Vec<VolumeConfig> {
+pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeConfig> {
     let newer = server.volumes.values().filter_map(|report| {
         let config = state.volume(report.id)?;
-        let is_told = match config.has_member(server.id) {
-            true => !config.is_shared(),
-            false => is_former_replica(state, marks, config, server, report),
+        let is_told = if config.has_member(server.id) {
+            !config.is_shared()
+        } else {
+            is_removable(state, config, server.id, report)
         };
         (is_told && config.epoch > report.epoch).then(|| config.clone())
     });

@@ -104,7 +104,7 @@ impl Watches {
     fn has_update(&self, server: ServerId) -> bool {
         self.cluster.read_marks(|state, topology, marks| {
             topology.server(server).is_some_and(|server| {
-                !newer_configs(state, marks, server).is_empty()
+                !newer_configs(state, server).is_empty()
                     || !deleted_volumes(state, marks, server).is_empty()
             })
         })

@@ -3,14 +3,11 @@
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
 use dulse_protocol::replicas::SurplusReplica;
 use dulse_shared::{
-    id::VolumeId,
+    id::{ServerId, VolumeId},
     wire::{Epoch, ForeignVolume, VolumeReport, VolumeState},
 };
 
-use crate::topology::{
-    Topology, VolumeServer, contradiction::is_same_kind, has_healthy_replica,
-    replicas::is_former_replica,
-};
+use crate::topology::{Topology, VolumeServer, contradiction::is_removable, has_healthy_replica};
 
 /// In one response. A server removes only a few at a time.
 const MAX_SURPLUS: usize = 64;
@@ -30,13 +27,20 @@ pub(super) fn removal_order(
     Some(SurplusReplica { mark, epoch, member, digest: report.digest })
 }
 
+/// Whether a surplus replica goes to the trash only if the member has every record. A sole member acknowledges whatever
+/// it has synced, so no tail passes for uncommitted. The source of a move is exempt: it shares an epoch with its
+/// successor, and the end of that epoch can leave it such a tail.
+pub(super) fn must_be_contained(state: &ClusterState, id: VolumeId, server: ServerId) -> bool {
+    let is_unreplicated = state.volume(id).is_some_and(|config| config.placement.copies() == 1);
+    is_unreplicated && !state.is_leaving(id, server)
+}
+
 /// The replicas that a server may remove, each with the epoch of that decision:
-/// - a former member's, once all members report intact replicas in the current, writable epoch;
+/// - a non-member's, once all members report intact replicas in the current, writable epoch;
 /// - one that lost its sidecar, while a member has a healthy replica to copy from.
 pub(super) fn surplus_replicas(
     state: &ClusterState,
     topology: &Topology,
-    marks: &Marks,
     server: &VolumeServer,
 ) -> Vec<(VolumeId, Epoch)> {
     let is_surplus = |report: &&VolumeReport| {
@@ -44,8 +48,7 @@ pub(super) fn surplus_replicas(
             let mut members = config.members.iter().map(|member| member.server);
             config.state == VolumeState::Writable
                 && !config.has_member(server.id)
-                && is_former_replica(state, marks, config, server, report)
-                && is_same_kind(config, report)
+                && is_removable(state, config, server.id, report)
                 && report.epoch == config.epoch
                 && members.all(|member| {
                     // A needle that is corrupt on a member may be intact here. A report from an
@@ -85,11 +88,16 @@ mod tests {
     use std::sync::Arc;
 
     use dulse_master_raft::cluster_state::Command;
-    use dulse_shared::{clock::Clock, wire::Incarnation};
+    use dulse_shared::{
+        clock::Clock,
+        wire::{FeatureLevel, Incarnation},
+    };
+    use futures_util::FutureExt;
 
     use super::*;
     use crate::{
         cluster::Cluster,
+        control::heartbeat::{Sender, receive},
         testing::{LIMIT, LoneLog, heartbeat, plain_layout, report_of, server, volume},
     };
 
@@ -117,16 +125,80 @@ mod tests {
                 });
             }
             cluster.read(|state, topology| {
-                surplus_replicas(
-                    state,
-                    topology,
-                    &Marks::default(),
-                    topology.server(server(3)).unwrap(),
-                )
+                surplus_replicas(state, topology, topology.server(server(3)).unwrap())
             })
         };
         assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);
         assert_eq!(surplus(|report| report.has_bad_needles = true), []);
         assert_eq!(surplus(|report| report.epoch = Epoch(0)), []);
+    }
+
+    /// What the leader does about a replica of an unreplicated volume on a server that is not its member.
+    #[derive(PartialEq, Debug, Default)]
+    struct Treatment {
+        is_sent_epoch: bool,
+        lacks_lease: bool,
+        is_surplus: bool,
+        is_surplus_if_contained: bool,
+        is_contradiction: bool,
+    }
+
+    fn treatment(level: FeatureLevel, is_leaving: bool, edit: fn(&mut VolumeReport)) -> Treatment {
+        let log = Arc::new(LoneLog::founded(true));
+        let layout = plain_layout();
+        let run = Incarnation(1);
+        log.apply(&Command::RaiseFeatureLevel { level });
+        log.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: layout.placement,
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), run)]],
+        });
+        log.apply(&Command::RenewEpochs { server: server(1), run, volumes: vec![volume(1)] });
+        log.apply(&Command::DrainServer { server: server(2), is_leaving });
+        let cluster = Cluster::new(log, Some(LIMIT), Clock::manual(1));
+        let mut report = cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
+        report.live_needles = 1;
+        let beat = |n, report| {
+            let response = receive(&cluster, heartbeat(n, vec![report]), Sender::default());
+            response.now_or_never().unwrap().unwrap()
+        };
+        beat(1, report.clone());
+        edit(&mut report);
+        let response = beat(2, report);
+        cluster.rebuild_if_stale();
+        let has_lease = cluster.read(|state, topology| {
+            cluster.leases.grant(state, topology.server(server(2)).unwrap(), cluster.clock.boot())
+        });
+        Treatment {
+            is_sent_epoch: !response.answer.configs.is_empty(),
+            lacks_lease: !has_lease,
+            is_surplus: response.orders.surplus_replicas.len() + response.answer.surplus.len() > 0,
+            is_surplus_if_contained: !response.orders.surplus_if_contained.is_empty(),
+            is_contradiction: !cluster.layouts().contradictions.is_empty(),
+        }
+    }
+
+    #[test]
+    fn a_second_replica_of_an_unreplicated_volume_is_compared_once_it_has_accepted_the_epoch() {
+        let with_marks = |edit| treatment(FeatureLevel::MARKS, false, edit);
+        let fenced = Treatment { is_sent_epoch: true, lacks_lease: true, ..Treatment::default() };
+        assert_eq!(with_marks(|report| report.epoch = Epoch(1)), fenced);
+        let compared = Treatment { is_surplus_if_contained: true, ..Treatment::default() };
+        assert_eq!(with_marks(|_| {}), compared);
+        let moved = Treatment { is_surplus: true, ..Treatment::default() };
+        assert_eq!(treatment(FeatureLevel::MARKS, true, |_| {}), moved);
+
+        let reported = Treatment { is_contradiction: true, ..Treatment::default() };
+        assert_eq!(with_marks(|report| report.epoch = Epoch(3)), reported);
+        let of_other_kind = |report: &mut VolumeReport| {
+            report.epoch = Epoch(1);
+            report.ttl = "1d".parse().unwrap();
+        };
+        assert_eq!(with_marks(of_other_kind), reported);
+        assert_eq!(treatment(FeatureLevel::ROSTER, false, |_| {}), reported);
+        let behind = treatment(FeatureLevel::ROSTER, false, |report| report.epoch = Epoch(1));
+        assert_eq!(behind, reported);
     }
 }

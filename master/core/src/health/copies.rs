@@ -55,14 +55,16 @@ fn valuable_copy_finding(
     let commands: Vec<_> =
         copy.dirs.iter().map(|dir| move_aside(&format!("{dir}/dulse.json"))).collect();
     let separation = format!(
-        "stop {url}, run `{}` there, and start it as a new server; the status then gives the command that \
+        "stop {url}, run `{}` there, and start it as a new server. The status then gives the command that \
          serves its volumes",
         commands.join("` and `")
     );
     let needed = needed_from(state, topology, marks, copy);
     if !needed.is_empty() {
-        let sentence =
-            format!("{fact}, but no server in service has its {}: {separation}", named(needed));
+        let sentence = format!(
+            "{fact}. No server in service has its {}, so it may be the last copy: {separation}",
+            named(needed)
+        );
         return Some(
             Finding::new(FindingCode::ServerCopy, sentence)
                 .with_commands(commands)
@@ -71,9 +73,9 @@ fn valuable_copy_finding(
     }
     let unique = at_stake(cluster_view, coding, copy);
     (!unique.is_empty()).then(|| {
-let sentence = format!(
-            "{fact}, and it may have data of {} that the cluster lacks. If that is from a rehearsal, stop \
-             {url}. If it is wanted, {separation}",
+        let sentence = format!(
+            "{fact}. It may have data of {} that the cluster lacks: to keep that, {separation}. If it is \
+             from a rehearsal, only stop {url}",
             named(unique)
         );
         Finding::new(FindingCode::ServerCopy, sentence)
@@ -103,20 +105,21 @@ pub(super) fn finding(
         {
             return finding;
         }
-        let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
+        let reversed = format!("If {url} is the original, stop {original} instead, and accept it");
         // An earlier release does not say, and a master of another process may be in there too.
         let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
         if copy.facts.is_beside_master || has_master {
             let sentence = format!(
-                "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
-                 directory named master; {reversed}",
+                "{fact} of {original}, so it serves nothing: stop {url}, and move the files of {} aside, \
+                 except for a directory named master. {reversed}",
                 copy.dirs.join(" and ")
             );
             return Finding::new(FindingCode::ServerCopy, sentence);
         }
         let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
         let sentence = format!(
-            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there; {reversed}",
+            "{fact} of {original}, so it serves nothing: stop {url}. To add it as a new server, first run \
+             `{}` there. {reversed}",
             commands.join("` and `")
         );
         let finding = Finding::new(FindingCode::ServerCopy, sentence);
@@ -124,16 +127,16 @@ pub(super) fn finding(
     }
     if let Some(newer) = topology.copies.newer_than(copy) {
         let sentence = format!(
-            "{fact} that last ran at {original}, and {} runs on a newer one: stop {url}, unless you \
-             can start it on the original",
+            "{fact} that last ran at {original}, and {} runs on a newer one, so it may lack files: stop \
+             {url}, unless you can start it on the original",
             newer.entry.url
         );
         return Finding::new(FindingCode::ServerCopy, sentence);
     }
     let sentence = older_files(copy).unwrap_or_else(|| {
         format!(
-            "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
-             permanently lost"
+            "{fact} that last ran at {original}, so it may lack files: start that one instead. Run \
+             `{accept}` if it is permanently lost"
         )
     });
     Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_master_raft::{
-    cluster_state::marks::Marks,
+    cluster_state::{ClusterState, marks::Marks},
     finding::{Finding, Verdict, named, shell_word},
 };
+use dulse_protocol::replicas::NOT_WRITABLE;
 use dulse_shared::{
     id::VolumeId,
     wire::{FeatureLevel, FindingCode, VolumeConfig},
@@ -14,9 +15,12 @@ use dulse_shared::{
 use super::Report;
 use crate::{
     coding::ClusterView,
-    topology::replicas::{
-        FoundReplica, Standing, absent_holders, find_replicas, find_set_aside, is_former_replica,
-        needed_from, needs_sidecar, out_of_service,
+    topology::{
+        contradiction::is_removable,
+        replicas::{
+            FoundReplica, Standing, absent_holders, find_replicas, find_set_aside, needed_from,
+            needs_sidecar, out_of_service,
+        },
     },
 };
 
@@ -35,7 +39,8 @@ enum Cause {
     Lost,
 }
 
-/// Returns the volumes that have no replica in service, and whose remedy these findings or `SERVER_COPY` give.
+/// Returns the volumes that have no replica in service, and whose remedy these findings, `SERVER_COPY` or
+/// `VOLUME_NOT_SERVED` give.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
@@ -43,10 +48,13 @@ pub(super) fn examine(
     is_leader: bool,
 ) -> BTreeSet<VolumeId> {
     let ClusterView { state, topology } = cluster_view;
-    let (mut explained, mut choices) = (BTreeSet::new(), Vec::new());
+    let unserved = topology.alive().flat_map(|server| &server.unserved);
+    let mut explained: BTreeSet<_> =
+        unserved.filter(|it| it.reason.contains(NOT_WRITABLE)).map(|it| it.id).collect();
     if state.feature_level < FeatureLevel::MARKS {
         return explained;
     }
+    let mut choices = Vec::new();
     let mut groups = BTreeMap::<_, Vec<&VolumeConfig>>::new();
     let ids: BTreeSet<_> = topology.alive().flat_map(|it| out_of_service(state, it)).collect();
     for id in ids {
@@ -63,6 +71,8 @@ pub(super) fn examine(
                 Standing::Current => continue,
                 // This master may have missed the epoch that left it out.
                 Standing::Stale if !is_leader && replica.has_sidecar => continue,
+                // It may also have missed the epoch that made the replica a member.
+                Standing::Unassigned if !is_leader && is_ahead(config, replica) => continue,
                 // It is about to be imported.
                 Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
                 Standing::Stale if current.is_some() => Cause::AwaitsRepair,
@@ -71,9 +81,7 @@ pub(super) fn examine(
                 Standing::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
                 Standing::Unassigned if is_best => Cause::Unassigned,
                 Standing::Stale => continue,
-                Standing::Unassigned
-                    if current.is_none() || is_routine(cluster_view, marks, config, replica) =>
-                {
+                Standing::Unassigned if current.is_none() || is_routine(state, config, replica) => {
                     continue;
                 }
                 Standing::Unassigned | Standing::SetAside(_) => {
@@ -94,19 +102,15 @@ pub(super) fn examine(
     explained
 }
 
+fn is_ahead(config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {
+    replica.server.volumes.get(&config.id).is_some_and(|report| report.epoch > config.epoch)
+}
+
 /// Whether an unassigned replica needs no operator: it is being filled or removed, or is the duplicate of an import.
-fn is_routine(
-    cluster_view: ClusterView<'_>,
-    marks: &Marks,
-    config: &VolumeConfig,
-    replica: &FoundReplica<'_>,
-) -> bool {
+fn is_routine(state: &ClusterState, config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {
     let server = replica.server;
     match server.volumes.get(&config.id) {
-        Some(report) => {
-            config.names(server.id)
-                || is_former_replica(cluster_view.state, marks, config, server, report)
-        }
+        Some(report) => config.names(server.id) || is_removable(state, config, server.id, report),
         None => config.closed,
     }
 }
@@ -122,14 +126,17 @@ fn describe(
     let (code, fact) = match cause {
         Cause::AwaitsRepair => {
             let sentence = format!(
-                "{url} has older files of {volumes}: they are repaired from the current replicas"
+                "{url} has older files of {volumes}, so they are not served: they are being repaired \
+                 from the current replicas"
             );
-            return Finding::new(FindingCode::VolumeStale, sentence).at_most(Verdict::AtRisk);
+            let finding = Finding::new(FindingCode::VolumeStale, sentence);
+            return finding.at_most(Verdict::AtRisk).in_progress();
         }
         Cause::Lost => {
             let sentence = format!(
-                "{url} has files of {volumes}, given up as lost with a forgotten server: put them back in \
-                 service with `{accept}`, or delete each with `dulse volume delete ID`"
+                "{url} has files of {volumes}, given up as lost with a forgotten server, so they are not \
+                 served, and may be the last copy: put them back in service with `{accept}`. If they are \
+                 not wanted, delete each with `dulse volume delete ID`"
             );
             let finding = Finding::new(FindingCode::ReplicaUnassigned, sentence);
             return finding.at_most(Verdict::AtRisk).with_commands([accept]);
@@ -153,8 +160,9 @@ fn describe(
         absent => format!("bring back {} with the current files", absent.join(" and ")),
     };
     let sentence = format!(
-        "{volumes} cannot be read, because the files on {url} {fact}: {remedy}, or continue with these by \
-         `{accept}`, unless you have a newer backup (see docs/reference/old-copies.md)"
+        "the files on {url} {fact}, so {volumes} cannot be read: {remedy}. If those are lost and you have no \
+         newer backup, run `{accept}`, which gives up the writes that these lack (see \
+         docs/reference/old-copies.md)"
     );
     Finding::new(code, sentence).with_commands([accept])
 }
@@ -185,10 +193,16 @@ fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<
             (format!("it is not newer than the one in service, {current}"), Some(&discard))
         }
     };
+    let step = if command == Some(&keep) {
+        format!("continue with it by `{keep}`. To give it up instead, run `{discard}`")
+    } else {
+        format!(
+            "save them with `dulse export`, then run `{discard}`. To continue with it instead, run `{keep}`"
+        )
+    };
     let sentence = format!(
-        "volume {id} has a replica that is {place}, {other}, and {comparison}. Each may have files that the \
-         other lacks: continue with it by `{keep}`, or give it up with `{discard}`. `dulse export` reads \
-         its files"
+        "volume {id} has a replica that is {place}, {other}, and {comparison}, so it may have files that \
+         are not served: {step}"
     );
     Finding::new(code, sentence).at_most(Verdict::AtRisk).with_commands(command.cloned())
 }
@@ -196,8 +210,8 @@ fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<
 fn without_volume(id: VolumeId, replica: &FoundReplica<'_>) -> Finding {
     let discard = repair_command(id, "discard", replica);
     let sentence = format!(
-        "volume {id} no longer exists, but a replica is set aside, {replica}: read its files with `dulse \
-         export`, or give it up with `{discard}`"
+        "volume {id} no longer exists, but a replica is set aside, {replica}, so it may have the last copy \
+         of some files: save them with `dulse export`, then run `{discard}`"
     );
     Finding::new(FindingCode::ReplicaSetAside, sentence).with_commands([discard])
 }

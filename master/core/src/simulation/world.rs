@@ -19,7 +19,7 @@ use super::{
 use crate::{
     control::heartbeat::{deleted_volumes, newer_configs},
     testing::LIMIT,
-    topology::Topology,
+    topology::{SILENT_TICKS, Topology},
     volume_layout::{LayoutKey, Layouts, ServerLocation},
 };
 
@@ -247,7 +247,7 @@ impl World {
             return;
         };
         let (newer, deleted) = (
-            newer_configs(&self.machines[0], &Default::default(), known),
+            newer_configs(&self.machines[0], known),
             deleted_volumes(&self.machines[0], &Default::default(), known),
         );
         for config in newer {
@@ -261,7 +261,9 @@ impl World {
     /// Advances time, declares silent servers dead, and rebuilds the layouts.
     pub(super) fn tick(&mut self) {
         for topology in self.topologies.iter_mut().chain([&mut self.echo]) {
-            topology.expire(self.now);
+            for _ in 0..SILENT_TICKS {
+                topology.expire(self.now);
+            }
         }
         let built = Layouts::build(&self.machines[0], &self.topologies[LEADER], LIMIT);
         let before = std::mem::replace(&mut self.layouts, built);

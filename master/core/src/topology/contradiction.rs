@@ -8,7 +8,7 @@ use std::fmt;
 use dulse_master_raft::cluster_state::ClusterState;
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{Epoch, VolumeConfig, VolumeReport},
+    wire::{Epoch, FeatureLevel, VolumeConfig, VolumeReport},
 };
 
 use super::{Topology, VolumeServer};
@@ -30,7 +30,7 @@ pub struct Contradiction {
 pub(crate) enum Disagreement {
     /// The cluster state has no such volume.
     UnknownVolume,
-    /// The volume's members are other servers, and this one cannot have a former replica.
+    /// The volume's only replica is on another server, and this one cannot be compared with it.
     NotAMember,
     /// The server reports an epoch that the masters never committed.
     EpochAhead {
@@ -89,7 +89,9 @@ fn contradictions_of<'a>(
             None if state.deleted.contains(report.id) => return None,
             None => Disagreement::UnknownVolume,
             Some(c)
-                if !c.names(server.id) && !may_be_former_replica(state, c, server.id, report) =>
+                if !c.names(server.id)
+                    && !state.may_have_had(c, server.id)
+                    && !is_removable(state, c, server.id, report) =>
             {
                 Disagreement::NotAMember
             }
@@ -103,16 +105,19 @@ fn contradictions_of<'a>(
     })
 }
 
-/// Whether the file that a non-member reports can be a replica of this same volume. That includes
-/// the empty replica of an aborted move.
-pub(crate) fn may_be_former_replica(
+/// Whether a non-member's replica is sent the volume's epochs, and is removed without an operator once the volume has
+/// all its members. Its server compares the logs first, and sets it aside if it has records that the members lack.
+pub(crate) fn is_removable(
     state: &ClusterState,
     config: &VolumeConfig,
     server: ServerId,
     report: &VolumeReport,
 ) -> bool {
-    let was_move_target = report.was_never_written() && report.epoch > Epoch(1);
-    state.may_have_had(config, server) || (was_move_target && report.epoch <= config.epoch)
+    // Lower levels compare no logs, so the replica must be a former member's, or the empty one of an aborted move.
+    let is_safe = state.feature_level >= FeatureLevel::MARKS
+        || state.may_have_had(config, server)
+        || (report.was_never_written() && report.epoch > Epoch(1));
+    is_safe && report.epoch <= config.epoch && is_same_kind(config, report)
 }
 
 /// Whether the reported file has the volume's collection and TTL.

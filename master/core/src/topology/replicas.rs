@@ -11,13 +11,11 @@ use dulse_protocol::replicas::{Contents, SetAsideReplica};
 use dulse_shared::{
     id::VolumeId,
     plural::counted,
-    wire::{Condition, Epoch, ForeignVolume, VolumeConfig, VolumeReport},
+    wire::{Condition, Epoch, ForeignVolume, VolumeConfig},
 };
 
 use super::{
-    RefusedCopy, Topology, VolumeServer,
-    contradiction::{is_same_kind, may_be_former_replica},
-    has_healthy_replica,
+    RefusedCopy, Topology, VolumeServer, contradiction::is_same_kind, has_healthy_replica,
 };
 
 /// The last second that an HTTP date can express.
@@ -194,20 +192,6 @@ pub(crate) fn may_be_replica(config: &VolumeConfig, file: &ForeignVolume) -> boo
 /// Whether a volume's mark is in its log, where only a sidecar can show that files contain it.
 pub fn needs_sidecar(marks: &Marks, id: VolumeId) -> bool {
     marks.of(id).position.tip.epoch > Epoch::default()
-}
-
-/// Whether a non-member's replica is removed without an operator, once the volume has all its members. Otherwise the
-/// masters cannot explain it: it was copied by hand, or they were rolled back.
-pub(crate) fn is_former_replica(
-    state: &ClusterState,
-    marks: &Marks,
-    config: &VolumeConfig,
-    server: &VolumeServer,
-    report: &VolumeReport,
-) -> bool {
-    let was_reset = marks.of(config.id).reset > Epoch(1);
-    report.epoch <= config.epoch
-        && (was_reset || may_be_former_replica(state, config, server.id, report))
 }
 
 /// The volumes of which a server has a replica that is not current.

@@ -209,14 +209,15 @@ impl World {
                     .unwrap()
                     .unwrap();
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
-            let surplus = orders.surplus_replicas.iter().map(|order| order.mark.volume);
+            let compared = orders.surplus_replicas.iter().chain(&orders.surplus_if_contained);
+            let surplus = compared.map(|order| order.mark.volume);
             let surplus = surplus.chain(response.surplus.iter().map(|(id, _)| *id));
             for volume in response.deleted.into_iter().chain(surplus) {
                 self.fleet[at].discard_replica(volume);
                 self.fleet.changes += 1;
             }
         }
-        self.cluster().tick();
+        (0..crate::topology::SILENT_TICKS).for_each(|_| self.cluster().tick());
     }
 
     fn poll_shards(&mut self) {
