@@ -118,17 +118,20 @@ fn without_room_assign_says_so_until_another_server_brings_some() {
 }
 
 #[test]
-fn a_full_volume_takes_no_overwrites_and_still_deletes() {
+fn a_full_volume_takes_assigned_fids_within_a_margin_and_deletes_but_no_overwrites() {
     let server = Server::builder().flag(LIMIT).flag("--max-volumes=1").start();
     let mut needles = Needles::default();
-    let stored =
-        try_put(&server, &mut needles, 7).unwrap_or_else(|answer| panic!("{}", answer.text()));
-    fill(&server, &mut needles);
-    let fresh = format!("{}/{}_4000", server.volume_url(), stored.fid);
-    let refused = send(Method::PUT, &fresh, &[], body(8, NEEDLE_BYTES));
-    refused.error(507, "volume_full");
-    let changed = send(Method::PUT, &stored.url, &[], body(9, NEEDLE_BYTES));
-    changed.error(507, "volume_full");
+    let assigned = try_assign(&server, "count=6").unwrap_or_else(|it| panic!("{}", it.text()));
+    let stored = needles.put(&server, &body(7, NEEDLE_BYTES));
+    needles.put(&server, &body(8, 3 * NEEDLE_BYTES));
+    let put = |url: &str| send(Method::PUT, url, &[], body(9, NEEDLE_BYTES));
+    put(&stored.url).error(507, "volume_full");
+    // Three more take the volume to twice its limit.
+    for n in 1..=3 {
+        assert_eq!(put(&format!("{}_{n}", assigned.url)).status, 201);
+        needles.note(&format!("{}_{n}", assigned.fid), &body(9, NEEDLE_BYTES));
+    }
+    put(&assigned.url).error(507, "volume_full");
     // The same bytes again need no room.
     assert_eq!(send(Method::PUT, &stored.url, &[], body(7, NEEDLE_BYTES)).status, 204);
     assert_eq!(send(Method::DELETE, &stored.url, &[], Vec::new()).status, 202);

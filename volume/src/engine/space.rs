@@ -1,12 +1,31 @@
-//! Disk space across the replicas of a volume: a new replica claims space before it receives the
-//! log, and the primary refuses uploads for which another replica has none.
+//! A volume's space: a new replica claims it before it receives the log, the primary refuses
+//! uploads for which another replica has none, and a full volume has a margin for assigned fids.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
-use dulse_shared::{capacity::Work, wire::Epoch};
+use dulse_shared::{
+    capacity::Work,
+    wire::{Condition, Epoch},
+};
 
 use super::volume::Volume;
-use crate::disk::NoSpace;
+use crate::{config::check_volume_size_limit, disk::NoSpace, format::OffsetWidth};
+
+/// The margin is the size limit again, but at most this: the default size of the largest needle, which an upload in
+/// progress can add anyway.
+const MAX_MARGIN_BYTES: u64 = 256 << 20;
+
+/// Whether a volume has reached its size limit, but still takes new needles. Their fids were assigned before it
+/// filled, because the masters assign none in a full volume.
+pub(crate) fn is_within_margin(volume: &Volume) -> bool {
+    let end = volume.published().end;
+    let limit = volume.shared.volume_size_limit_bytes.load(Ordering::Relaxed);
+    let is_large = volume.width == OffsetWidth::Five;
+    volume.condition() == Condition::Full
+        && volume.config().coding.is_none()
+        && end < limit.saturating_add(limit.min(MAX_MARGIN_BYTES))
+        && check_volume_size_limit(end, volume.shared.max_needle_bytes, is_large).is_ok()
+}
 
 /// Sets space aside for the log that `volume` is sent in `epoch`, until that epoch ends. `bytes` is the size of
 /// the whole replica.

@@ -29,7 +29,7 @@ use super::{
     upload::{self, Upload},
 };
 use crate::{
-    engine::{log::WriteError, needle_data::NeedleData, volume::Volume},
+    engine::{log::WriteError, needle_data::NeedleData, space::is_within_margin, volume::Volume},
     format::{DataLen, NeedleMeta, NewNeedle},
     io::writer::{self, PutOutcome},
     replication::SendAhead,
@@ -150,9 +150,12 @@ fn target<'a>(
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let options = Options::parse(query)?;
     options.refuse_to_outlive(&volume)?;
+    // A gateway takes fids by the thousand, and would use up every margin. It retries in another volume.
+    let is_promised = || state.caller == Caller::Public && is_within_margin(&volume);
     // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
         && volume.locate(path.fid.key).is_none()
+        && !is_promised()
     {
         return Err(write_problem(path.fid, &refusal.into()));
     }
