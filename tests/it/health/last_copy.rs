@@ -1,8 +1,14 @@
 //! Commands and findings go by the replicas that exist, wherever they turn up.
 
-use std::{fs, thread};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    process::Stdio,
+    thread,
+};
 
-use rustix::process::Signal;
+use reqwest::Method;
+use rustix::process::{Signal, geteuid};
 
 use super::{
     LIMIT,
@@ -10,8 +16,13 @@ use super::{
         Machines, VOLUME_FILES, copy_dir, copy_volume, remove_volume, roll_back, sentence,
         volume_of,
     },
+    stale_replicas::upload_beside,
 };
-use crate::{harness::eventually, http::get, masters::try_submit};
+use crate::{
+    harness::{Server, ServerBuilder, dulse, eventually},
+    http::{get, send},
+    masters::try_submit,
+};
 
 fn forget(machines: &Machines, n: usize) -> String {
     machines.await_finding(0, "SERVER_GONE", &machines.volume(n));
@@ -205,4 +216,155 @@ fn forgetting_the_partner_of_a_stale_replica_needs_confirmation() {
     let (is_done, warning) = machines.command(&["cluster", "forget", &machines.volume(2)]);
     assert!(!is_done && warning.contains("only current replica"), "{warning}");
     assert!(forget(&machines, 2).contains("keep its disks"));
+}
+
+type Files = Vec<(String, String)>;
+
+/// Runs a command that copies the only volume of place 1 to place 2, and interrupts it early.
+fn begin_slow_copy(machines: &Machines, words: &[&str]) -> ([Server; 3], Files) {
+    let master = machines.only_master().start();
+    let source = machines.volume_server(1, 1).flag("--max-volumes=1");
+    let source = source.flag("--repair-rate=500kB").start();
+    let mut files = machines.upload(0, 1);
+    for letter in 'a'..='t' {
+        let body = letter.to_string().repeat(700_000);
+        files.push((try_submit(&machines.url(0), &body).unwrap(), body));
+    }
+    let target = machines.volume_server(2, 2).start();
+    let mut command = dulse();
+    command.args(words).env("DULSE_MASTER", machines.master(0)).stdout(Stdio::null());
+    command.env("DULSE_CLUSTER_SECRET_FILE", machines.dir(0).with_file_name("secret"));
+    let mut running = command.spawn().unwrap();
+    // After several batches, the master has heard that the new replica has records.
+    eventually("a part arrives", LIMIT, || {
+        (fs::metadata(machines.dir(2).join("1.dat")).ok()?.len() > 2_500_000).then_some(())
+    });
+    running.kill().unwrap();
+    running.wait().unwrap();
+    ([master, source, target], files)
+}
+
+#[track_caller]
+fn await_single_replica(machines: &Machines, files: &Files) {
+    eventually("one replica", LIMIT, || (machines.places_of(&files[0]).len() == 1).then_some(()));
+    machines.await_healthy(2);
+    machines.await_readable(files);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_drain_that_is_cancelled_during_a_copy_leaves_nothing_behind() {
+    let machines = Machines::new();
+    let drain = ["cluster", "drain", &machines.volume(1)];
+    let (_servers, files) = begin_slow_copy(&machines, &drain);
+    machines.succeed(&[&drain[..], &["--cancel"]].concat());
+    await_single_replica(&machines, &files);
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_move_whose_target_has_paused_can_be_repeated() {
+    let machines = Machines::new();
+    let command = ["volume", "move", "1", "--to", &machines.volume(2)];
+    let ([_master, mut source, target], files) = begin_slow_copy(&machines, &command);
+    target.signal(Signal::STOP);
+    let url = format!("http://{}/{}", machines.volume(1), files[0].0);
+    eventually("the move is given up", LIMIT, || {
+        (send(Method::DELETE, &format!("{url}_99"), &[], Vec::new()).status == 404).then_some(())
+    });
+    target.signal(Signal::CONT);
+    await_single_replica(&machines, &files);
+    // Without the low rate.
+    assert!(source.terminate().success());
+    let _source = machines.volume_server(1, 1).start();
+    machines.await_healthy(2);
+    machines.succeed(&command);
+    await_single_replica(&machines, &files);
+    assert_eq!(machines.places_of(&files[0]), [2].into());
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_files_that_were_copied_by_hand_are_discarded_only_if_the_volume_has_all_their_writes() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut server = machines.volume_server(1, 1).start();
+    let mut files = machines.upload(0, 1);
+    let volume = volume_of(&files[0]).to_owned();
+    assert!(server.terminate().success());
+    copy_volume(&volume, &VOLUME_FILES, &machines.dir(1), &machines.dir(2));
+    server.restart();
+    files.push(upload_beside(&machines, &files[0]));
+    let _older = machines.volume_server(2, 2).start();
+    await_single_replica(&machines, &files);
+
+    // The other history goes on under a copy of the master, in the same epoch.
+    let rehearsal = Machines::new();
+    [0, 1].into_iter().for_each(|n| copy_dir(&machines.dir(n), &rehearsal.dir(n)));
+    let mut copies = [rehearsal.only_master().start(), rehearsal.volume_server(1, 1).start()];
+    upload_beside(&rehearsal, &files[0]);
+    assert!(copies[1].terminate().success() && server.terminate().success());
+    server.restart();
+    files.extend([(); 2].map(|()| upload_beside(&machines, &files[0])));
+    copy_volume(&volume, &VOLUME_FILES, &rehearsal.dir(1), &machines.dir(3));
+    let _other = machines.volume_server(3, 3).start();
+    machines.await_finding(0, "REPLICA_SET_ASIDE", "(3 files");
+    machines.await_readable(&files);
+}
+
+/// A server that file modes bind, even if root starts it.
+fn bound_by_modes(server: ServerBuilder) -> ServerBuilder {
+    if geteuid().is_root() {
+        server.run_by(&["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"])
+    } else {
+        server
+    }
+}
+
+fn set_mode(machines: &Machines, file: &str, mode: u32) {
+    fs::set_permissions(machines.dir(1).join(file), Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn the_only_replica_is_served_read_only_if_its_file_cannot_be_written() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut server = bound_by_modes(machines.volume_server(1, 1)).flag("--max-volumes=1").start();
+    let files = machines.upload(0, 3);
+    // A crash leaves records after the checkpoint, and preallocated space.
+    server.kill9();
+    let dat = fs::read(machines.dir(1).join("1.dat")).unwrap();
+    set_mode(&machines, "1.dat", 0o444);
+    server.restart();
+    machines.await_readable(&files);
+    machines.await_finding(0, "VOLUME_FAILED", "1.dat cannot be opened for writing");
+    assert!(!machines.health(0).unwrap()["findings"].to_string().contains("volume delete"));
+    let url = format!("http://{}/{}", machines.volume(1), files[0].0);
+    send(Method::DELETE, &url, &[], Vec::new()).error(503, "volume_read_only");
+    assert!(server.terminate().success());
+    assert!(fs::read(machines.dir(1).join("1.dat")).unwrap() == dat);
+
+    set_mode(&machines, "1.dat", 0o644);
+    server.restart();
+    machines.await_healthy(1);
+    machines.await_readable(&[files, machines.upload(0, 1)].concat());
+}
+
+#[test]
+#[ignore = "scenario"]
+fn scenario_a_replica_that_cannot_be_written_joins_no_epoch_and_is_not_called_missing() {
+    let machines = Machines::new();
+    let _master = machines.only_master().flag("--default-replication=001").start();
+    let mut server = bound_by_modes(machines.volume_server(1, 1)).start();
+    let mut partner = machines.volume_server(2, 2).start();
+    let files = machines.upload(0, 1);
+    server.kill9();
+    partner.kill9();
+    set_mode(&machines, &format!("{}.dat", volume_of(&files[0])), 0o444);
+    server.restart();
+    machines.await_finding(0, "VOLUME_NOT_SERVED", "cannot be opened for writing");
+    assert!(!machines.health(0).unwrap()["findings"].to_string().contains("volume delete"));
+    assert_eq!(get(&format!("http://{}/{}", machines.volume(1), files[0].0)).status, 503);
+    partner.restart();
+    machines.await_readable(&files);
 }

@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use dulse_protocol::replicas::NOT_WRITABLE;
 use dulse_shared::disk::parent;
 
 use crate::{
@@ -53,6 +54,8 @@ pub struct Files {
     pub width: OffsetWidth,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
+    /// Why the files of a volume that is to be served are open only for reading, and the remedy.
+    pub(super) write_denial: Option<String>,
 }
 
 impl Files {
@@ -69,6 +72,21 @@ impl Files {
         let mut files = Self::at(disk, dir, name, paths, default_width, mode)?;
         files.width = files.find_width(default_width)?;
         Ok(files)
+    }
+
+    /// Opens the files for writing, or for reading if this process may not write one of them.
+    pub(super) fn open_to_serve(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        default_width: OffsetWidth,
+    ) -> Result<Self, OpenError> {
+        let open = |mode| Self::open(disk, dir, name, default_width, mode);
+        open(OpenMode::Write).or_else(|error| {
+            let paths = [name.dat(dir), name.idx(dir)];
+            let denial = paths.iter().find_map(|path| write_denial(&**disk, path)).ok_or(error)?;
+            Ok(Self { write_denial: Some(denial), ..open(OpenMode::Read)? })
+        })
     }
 
     /// A `.dat` and an `.idx` that are already open, such as a backup's. `dat_path` is for errors.
@@ -88,6 +106,7 @@ impl Files {
             idx,
             width,
             dir: parent(dat_path).to_owned(),
+            write_denial: None,
         })
     }
 
@@ -134,6 +153,7 @@ impl Files {
             superblock,
             width,
             dir: dir.to_owned(),
+            write_denial: None,
         })
     }
 
@@ -218,6 +238,17 @@ impl Files {
         })?;
         Ok((rows_end == idx_len).then_some(extent))
     }
+}
+
+fn write_denial(disk: &dyn Disk, path: &Path) -> Option<String> {
+    let error = disk.open(path, OpenMode::Write).err()?;
+    (error.kind() == io::ErrorKind::PermissionDenied).then(|| {
+        format!(
+            "{} {NOT_WRITABLE}, so it takes no uploads or deletes: correct its owner or mode, and \
+             restart the server",
+            path.display()
+        )
+    })
 }
 
 fn read_superblock(dat: &dyn VolumeFile, path: &Path) -> Result<Superblock, OpenError> {

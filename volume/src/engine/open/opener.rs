@@ -23,7 +23,7 @@ use super::{
     walk::BadRecord,
 };
 use crate::{
-    disk::{DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file},
+    disk::{DataDir, Disk, VolumeName, replace_file, staged_path, write_file},
     engine::{
         compact::finish_swap,
         displaced::Displacement,
@@ -39,7 +39,7 @@ use crate::{
         volume::{Served, Shared, Volume},
     },
     format::{CURRENT_VERSION, OffsetWidth, Superblock, vif},
-    replica::{LogExtent, Replica},
+    replica::{Event, LogExtent, Replica},
 };
 
 /// The first log index of a file that another program wrote.
@@ -70,8 +70,8 @@ impl Opener {
             return Err(OpenError::at(&name.dat(dir.path()))(reason));
         }
         finish_swap(&**dir.files(), dir.path(), name)?;
-        let files =
-            Files::open(dir.files(), dir.path(), name, self.default_width, OpenMode::Write)?;
+        let files = Files::open_to_serve(dir.files(), dir.path(), name, self.default_width)?;
+        require_writable_if_shared(&files, sidecar.as_ref())?;
         let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
         let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
         let sidecar = sidecar.unwrap_or_else(|| {
@@ -243,7 +243,6 @@ impl Opener {
             published: RwLock::new(published),
             queue: Queue::default(),
             progress: Progress::default(),
-            syncing_since: Mutex::default(),
             stuck_in: AtomicU64::new(u64::MAX),
             obstacle: Obstacle::default(),
             displacement: Displacement::default(),
@@ -255,6 +254,7 @@ impl Opener {
         };
         note_expiry(&volume, has_expired);
         note_damage(&volume, damage, bad);
+        note_write_denial(&volume, files);
         Arc::new(volume)
     }
 }
@@ -270,6 +270,26 @@ fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
             "cannot clean up after a failed volume creation: {error}; the files are removed at \
              the next start"
         );
+    }
+}
+
+/// A replica that cannot be written can join no epoch, and without one only a sole member may serve reads.
+fn require_writable_if_shared(files: &Files, sidecar: Option<&Sidecar>) -> Result<(), OpenError> {
+    let is_replicated = files.superblock.placement.copies() > 1;
+    let is_shared = sidecar.map_or(is_replicated, |sidecar| sidecar.config.is_shared());
+    match &files.write_denial {
+        Some(denial) if is_shared => Err(OpenError::at(&files.dir)(denial)),
+        _ => Ok(()),
+    }
+}
+
+fn note_write_denial(volume: &Volume, files: &Files) {
+    let Some(denial) = &files.write_denial else { return };
+    tracing::error!(volume = %volume.id(), "{denial}");
+    volume.log().replica.step(Event::DiskFailed, &mut Vec::new());
+    // A failure would hide that the volume is damaged or has expired.
+    if volume.obstacle.condition().is_none() {
+        volume.obstacle.set(Condition::Failed, Some(denial));
     }
 }
 

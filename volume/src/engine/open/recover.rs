@@ -85,7 +85,11 @@ impl Files {
             return self.rebuild(&subject, trash, now_ns);
         }
         if dat_len <= self.dat_len {
-            return self.replay(&subject, facts, walked, trash, now_ns);
+            return match self.replay(&subject, facts, walked, trash, now_ns) {
+                // An index that lacks rows and is not open for writing can still be replaced.
+                Err(_) if self.write_denial.is_some() => self.rebuild(&subject, trash, now_ns),
+                replayed => replayed,
+            };
         }
         let found = self.dat_len;
         let damage = format!(
@@ -254,7 +258,8 @@ impl Files {
     }
 
     /// Truncates the file after the last record. Zeros are dropped, and a torn tail in our own log
-    /// is first saved to the trash. Returns the reason if the volume cannot be appended to.
+    /// is first saved to the trash. A read-only file keeps both. Returns the reason if the volume
+    /// is too damaged to append to.
     fn truncate_tail(
         &self,
         subject: &Subject<'_>,
@@ -276,8 +281,10 @@ impl Files {
         let data_end =
             end_of_data(&*self.dat, walked.end, self.dat_len).map_err(OpenError::at(&dat_path))?;
         let torn = walked.end..data_end;
+        let is_read_only = self.write_denial.is_some();
         let kept = match subject.facts {
             _ if torn.is_empty() => Ok(()),
+            Some(facts) if facts.own_from <= walked.end && is_read_only => Ok(()),
             Some(facts) if facts.own_from <= walked.end => {
                 self.save_torn_tail(torn.clone(), trash, now_ns)
             }
@@ -286,6 +293,9 @@ impl Files {
         if let Err(reason) = kept {
             let len = torn.end - torn.start;
             return Ok(Some(format!("cannot truncate {len} invalid trailing bytes: {reason}")));
+        }
+        if is_read_only {
+            return Ok(None);
         }
         let truncated = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
         truncated.map(|()| None).map_err(OpenError::at(&dat_path))
