@@ -81,7 +81,8 @@ class Connection:
         return response
 
     def _exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
-        self.http.request(method, target, body or None, headers)
+        # An access key may be any UTF-8, and http.client would send Latin-1.
+        self.http.request(method, target, body or None, {name: value.encode() for name, value in headers.items()})
         response = self.http.getresponse()
         content = response.read().decode(errors="replace")
         return Response(response.status, {name.lower(): value for name, value in response.getheaders()}, content)

@@ -1,48 +1,54 @@
-"""Imports keys with random policies from MinIO, and compares what they can do in both stores.
+"""Replaces a MinIO that has random policies by `dulse minio`, and compares what clients can do in both stores.
 
-    scripts/check minio-policies [--seed N] [--policies N] [--only N...]
+    scripts/check minio-policies [--seed N] [--policies N] [--only N...] [--minio oldest|newest]
 
     --seed N      seed of the policies (default 1)
     --policies N  how many (default 200)
     --only N...   only the policies with these numbers, to repeat a failure
+    --minio       which of conda-forge's releases with this format (default newest)
 
-Users, groups and service accounts hold the policies. After `dulse s3 import --users`, each key sends every operation
-of the route table to both stores, and then an anonymous client tries what the key may have shared. dulse must allow
-nothing that MinIO denies. If it denies what MinIO allows, the import must have named that operation for one of the
-key's policies, or reported the key as not copied or disabled. Operations that MinIO does not implement are counted,
-and judged by the anonymous requests. That a bucket does not exist is public, as on AWS, and is also counted apart.
+Users, groups, service accounts and buckets hold the policies, under names that only MinIO accepts too. Each key, or for
+a bucket's policy an anonymous client, sends every operation of the route table to both stores, some with a leading
+slash. Then an anonymous client tries what the key may have shared. dulse must allow nothing that MinIO denies. If it
+denies what MinIO allows, the import must have named that operation for one of the key's policies, or reported the key
+as not copied or disabled. After the same decisions, both buckets must have the same keys. Operations that MinIO does
+not implement are counted, and judged by the anonymous requests. That a bucket does not exist is public, as on AWS, and
+is also counted apart.
 
-MinIO evaluates NotAction, but cannot export it. Such a policy is imported with a list of the other actions, and then
+MinIO evaluates NotAction, but cannot store it. Such a policy is imported with a list of the other actions, and then
 replaced in both stores through MinIO's admin API.
 
-Needs iproute2, and root or user namespaces: everything runs in a network namespace that has only loopback. MINIO and
-MC name MinIO's server and client; missing ones are installed with micromamba.
+Needs iproute2, and root or user namespaces: everything runs in a network namespace that has only loopback. MINIO,
+MINIO_OLDEST and MC name MinIO's programs; missing ones are installed with micromamba.
 """
 
 import argparse
 import json
 import re
+from collections.abc import Iterable
 from pathlib import Path
+from urllib.parse import quote
 
 from connection import ALLOWED, ANONYMOUS, ROOT, Connection
 from policy_driver import Stores, drive
-from tenant_probes import ANONYMOUS_PROBES, DATA, PROBES, WITH_LOCK
+from tenant_probes import ACCESS_PROBES, ANONYMOUS_PROBES, DATA, PROBES, SHARING_PROBES, Probe
+from tenant_takeover import CONTROL, take_over
 from tenant_trial import Trial
 from tenant_verdict import EVERY_OPERATION, Notices, Verdict, read_notices
-from tenants import PLACEHOLDER, Tenant, has_not_action, iam_archive, random_tenant
+from tenants import Holder, Tenant, has_not_action
 
-from dulse_process import Dulse
+from aws_clients import Credentials
 from entry import positive
 from expectations import Expectations
-from launcher import output_of
 from process import ScriptError
+from programs import MINIO_RELEASES
 
 ROUTES = Path(__file__).resolve().parents[3] / "s3/gateway/src/api/routes.rs"
 FULL_RUN = 200
 # Without a limit, an import that copied nothing, or warned of everything, would pass.
 MAX_EXCUSED_SHARE = 0.05
-# Names the buckets in which root sends the probes.
-CONTROL = "control"
+# It serves the first as GetObject, and has only a stub for the second.
+NOT_IN_RELEASE = {"oldest": {"GetObjectAttributes", "GetBucketCors"}, "newest": set()}
 
 
 def require_all_operations() -> None:
@@ -53,31 +59,17 @@ def require_all_operations() -> None:
     print(f"{len(operations)} operations, {len(PROBES)} signed and {len(ANONYMOUS_PROBES)} anonymous probes")
 
 
-def populate(minio: Connection, tenants: list[Tenant]) -> None:
-    response = minio.send(ROOT, "PUT", "minio/admin/v3/import-iam-v2", body=iam_archive(tenants))
-    if response.status != 200 or '"failed":{}' not in response.body:
-        raise ScriptError(f"MinIO refused identities: {response.status} {response.body[-2000:]}")
-    for name in (CONTROL, *(tenant.name for tenant in tenants)):
-        Trial(minio, name).as_root("PUT", DATA, WITH_LOCK)
-
-
-def import_users(stores: Stores, dulse: Dulse, tenants: list[Tenant]) -> list[Notices]:
-    # The buckets come first, so that the second exit status is about the identities.
-    output_of(stores.import_into(dulse))
-    done = stores.import_into(dulse, "--users", PLACEHOLDER.sub(CONTROL, DATA))
-    notices = [read_notices(done.stdout, tenant) for tenant in tenants]
-    if done.returncode != int(any(notice.refusals for notice in notices)):
-        raise ScriptError(f"the import exited with {done.returncode}:\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-    return notices
-
-
 def probe_as_root(dulse: Connection, minio: Connection, expect: Expectations) -> None:
     """Root can do everything, except in MinIO what is declared as not implemented there."""
     our_trial, their_trial = Trial(dulse, CONTROL), Trial(minio, CONTROL)
     for probe in PROBES:
         ours, theirs = our_trial.decide(ROOT, probe), their_trial.decide(ROOT, probe)
-        if ours != ALLOWED or (theirs == ALLOWED) != probe.is_in_minio:
+        # MinIO acknowledges that one to everybody, and does nothing.
+        is_acknowledged = probe.is_in_minio or probe.name == "DeleteBucketWebsite"
+        if ours != ALLOWED or (theirs == ALLOWED) != is_acknowledged:
             expect.fail(f"in root's buckets, {probe.name}: dulse: {ours}; MinIO: {theirs}")
+    if different := our_trial.keys() ^ their_trial.keys():
+        expect.fail(f"in root's bucket, only one store has {sorted(different)}")
     for probe in ANONYMOUS_PROBES:
         if (ours := our_trial.decide(ANONYMOUS, probe)) != ALLOWED:
             expect.fail(f"in root's buckets, {probe.name}: dulse: {ours}")
@@ -85,10 +77,10 @@ def probe_as_root(dulse: Connection, minio: Connection, expect: Expectations) ->
 
 def restore_not_action(trial: Trial, tenant: Tenant) -> None:
     of_user, of_group, _ = tenant.policies()
-    for name, statements in ((tenant.name, of_user), (tenant.group, of_group)):
+    for name, statements in ((tenant.user, of_user), (tenant.group, of_group)):
         if has_not_action(statements):
             document = json.dumps(tenant.document(statements))
-            trial.as_root("PUT", f"minio/admin/v3/add-canned-policy?name={name}", body=document)
+            trial.as_root("PUT", f"minio/admin/v3/add-canned-policy?name={quote(name)}", body=document)
 
 
 def probe_as_tenant(dulse: Connection, minio: Connection, tenant: Tenant, notices: Notices, verdict: Verdict) -> None:
@@ -96,12 +88,29 @@ def probe_as_tenant(dulse: Connection, minio: Connection, tenant: Tenant, notice
     if not notices.refusals:
         restore_not_action(ours, tenant)
         restore_not_action(theirs, tenant)
-    for key, probes in ((tenant.credentials, PROBES), (ANONYMOUS, ANONYMOUS_PROBES)):
+
+    def send(key: Credentials, probes: Iterable[Probe]) -> bool:
+        """Whether the stores agreed on all."""
+        is_same = True
         for probe in probes:
-            if probe.is_in_minio:
-                verdict.add(tenant, notices, probe, ours.decide(key, probe), theirs.decide(key, probe))
+            if verdict.is_compared(probe):
+                decisions = ours.decide(key, probe), theirs.decide(key, probe)
+                verdict.add(tenant, notices, probe, *decisions)
+                is_same &= decisions[0] == decisions[1]
             else:
                 verdict.add_only_in_dulse(tenant, probe, ours.decide(key, probe))
+        return is_same
+
+    is_anonymous = tenant.holder is Holder.BUCKET
+    # MinIO takes no form without a signature.
+    probes = (probe for probe in ACCESS_PROBES if not (is_anonymous and probe.operation == "PostObject"))
+    if send(tenant.credentials, probes):
+        verdict.add_keys(tenant, ours.keys(), theirs.keys())
+    if not is_anonymous:
+        for trial in (ours, theirs):
+            trial.as_root("DELETE", f"{DATA}?policy")
+    send(tenant.credentials, SHARING_PROBES)
+    send(ANONYMOUS, ANONYMOUS_PROBES)
 
 
 def report(verdict: Verdict, notices: list[Notices], expect: Expectations) -> None:
@@ -121,13 +130,10 @@ def report(verdict: Verdict, notices: list[Notices], expect: Expectations) -> No
 def compare(options: argparse.Namespace, stores: Stores, expect: Expectations) -> None:
     require_all_operations()
     numbers = sorted(set(options.only or range(1, options.policies + 1)))
-    tenants = [random_tenant(options.seed, number) for number in numbers]
-    dulse = stores.start_dulse("dulse")
-    ours, theirs = Connection(dulse.s3.address), Connection(stores.minio.s3.address)
-    populate(theirs, tenants)
-    notices = import_users(stores, dulse, tenants)
+    tenants, ours, theirs, log = take_over(stores, options.seed, numbers)
+    notices = [read_notices(log, tenant) for tenant in tenants]
     probe_as_root(ours, theirs, expect)
-    verdict = Verdict()
+    verdict = Verdict(NOT_IN_RELEASE[options.minio])
     for tenant, of_tenant in zip(tenants, notices, strict=True):
         probe_as_tenant(ours, theirs, tenant, of_tenant, verdict)
     report(verdict, notices, expect)
@@ -137,6 +143,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/check minio-policies")
     parser.add_argument("--policies", type=positive(int), default=FULL_RUN)
     parser.add_argument("--only", type=positive(int), nargs="+")
+    parser.add_argument("--minio", choices=MINIO_RELEASES, default="newest")
     drive(parser, compare)
 
 

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from enum import Enum
+from functools import cached_property
 from pathlib import Path
 
 from botocore.exceptions import ClientError
@@ -21,7 +22,7 @@ from entry import run_check
 from expectations import Expectations
 from isolation import isolate
 from launcher import run
-from programs import find_program, read_version
+from programs import MINIO_RELEASES, find_program, read_version
 from s3_endpoints import Minio
 
 
@@ -36,13 +37,21 @@ class DocumentedDifference(Enum):
 
 
 class Stores:
-    """A running MinIO, and the dulse servers that a comparison starts. All have a master key, and stop together."""
+    """The MinIO and the dulse servers that a comparison starts. All have a master key, and stop together."""
 
     def __init__(self, scratch: Path, minio_program: str, mc_program: str, cleanup: ExitStack) -> None:
         self.scratch, self.mc_program, self.cleanup = scratch, mc_program, cleanup
+        self.minio_program = minio_program
         self.master_keys = new_master_keys(scratch / "master-keys")
-        minio_key = {"MINIO_KMS_SECRET_KEY": f"default:{base64.b64encode(os.urandom(32)).decode()}"}
-        self.minio = cleanup.enter_context(Minio(scratch / "minio", minio_program, settings=minio_key))
+
+    @cached_property
+    def minio(self) -> Minio:
+        return self.start_minio()
+
+    def start_minio(self, *drives: Path) -> Minio:
+        key = {"MINIO_KMS_SECRET_KEY": f"default:{base64.b64encode(os.urandom(32)).decode()}"}
+        minio = Minio(self.scratch / "minio", self.minio_program, settings=key, drives=drives)
+        return self.cleanup.enter_context(minio)
 
     def start_dulse(self, name: str, *flags: str, settings: Mapping[str, str] = {}) -> Dulse:
         dulse = Dulse(self.scratch / name, *flags, settings={**self.master_keys, **settings})
@@ -68,7 +77,8 @@ def drive(parser: argparse.ArgumentParser, compare: Callable[[argparse.Namespace
         options = parser.parse_args()
         scratch = Path(os.environ["SCRATCH"])
         # They are installed while there is a network.
-        minio_program, mc_program = find_program("minio"), find_program("mc")
+        minio_program = find_program(MINIO_RELEASES[getattr(options, "minio", "newest")])
+        mc_program = find_program("mc")
         isolate(scratch)
         # Both stores sync every write, which on a disk would take most of the time.
         run("mount", "-t", "tmpfs", "tmpfs", scratch)

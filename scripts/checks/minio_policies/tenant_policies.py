@@ -85,6 +85,14 @@ CONDITIONS = (
     Condition("s3:object-lock-mode", EQUALS, ("GOVERNANCE",), "PutObject PutObjectRetention"),
     Condition("s3:object-lock-remaining-retention-days", NUMERIC, ("15",), "PutObjectRetention"),
 )
+# A bucket's policy can name only that bucket.
+OWN_RESOURCES = (
+    "ann-data ann-data/*",
+    "ann-data*",
+    *(resources for resources in NARROW_RESOURCES if resources.startswith("ann-data")),
+)
+# MinIO applies a bucket's policy only to anonymous requests, so the last two name nobody.
+PRINCIPALS = ("*", "*", "*", "*", "*", "*", "ann", "arn:aws:iam::123456789012:root")
 EVERYTHING: Statement = {"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}
 
 
@@ -97,6 +105,21 @@ def random_policy(random: Random) -> list[Statement]:
     if shape < 0.6:
         others.append(EVERYTHING | {"Action": _actions(random, COMMON_ACTIONS)})
     return [_statement(random, "Allow"), *others]
+
+
+def random_bucket_policy(random: Random) -> list[Statement]:
+    """Without aws:SourceIp, which stops an import."""
+    statements = [without_not_action(statement) for statement in random_policy(random)]
+    for index, statement in enumerate(statements):
+        is_wide = statement == EVERYTHING or random.random() < 0.4
+        patterns = (OWN_RESOURCES[0] if is_wide else random.choice(OWN_RESOURCES)).split()
+        element = "Resource" if "Resource" in statement else "NotResource"
+        principal = "*" if statement == EVERYTHING else random.choice(PRINCIPALS)
+        statements[index] = statement | {
+            "Principal": {"AWS": [principal]},
+            element: [f"arn:aws:s3:::{pattern}" for pattern in patterns],
+        }
+    return random_bucket_policy(random) if "aws:SourceIp" in str(statements) else statements
 
 
 def without_not_action(statement: Statement) -> Statement:

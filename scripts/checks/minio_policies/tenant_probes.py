@@ -40,6 +40,8 @@ def _xml(path: str, content: str = "") -> str:
 DATA, NEW, HOME = "ann-data", "ann-new", "ann-data/ann"
 PLAIN, TAGGED, LOCKED, ON_HOLD = f"{HOME}/plain.txt", f"{HOME}/tagged.txt", f"{HOME}/locked", f"{HOME}/held"
 SHARED, SITE, MISSING = f"{DATA}/shared/report", f"{DATA}/site/index", f"{HOME}/missing"
+# MinIO has this object before the import. It drops the second slash.
+IMPORTED = f"{DATA}//ann/imported"
 CONTENT = "content"
 PUBLIC, PRIVATE = {"x-amz-acl": "public-read"}, {"x-amz-acl": "private"}
 PUBLIC_GRANT = {"x-amz-grant-read": 'uri="http://acs.amazonaws.com/groups/global/AllUsers"'}
@@ -67,6 +69,9 @@ def _not_in_minio() -> Iterator[Probe]:
     yield from _setting("BucketOwnershipControls", "ownershipControls", ownership)
     block = _xml("PublicAccessBlockConfiguration/BlockPublicAcls", "false")
     yield from _setting("PublicAccessBlock", "publicAccessBlock", block)
+    website = _xml("WebsiteConfiguration/IndexDocument/Suffix", "index.html")
+    yield Probe("PutBucketWebsite", f"PUT {DATA}?website", body=website)
+    yield Probe("DeleteBucketWebsite", f"DELETE {DATA}?website")
     cors = _xml("CORSConfiguration/CORSRule", _xml("AllowedMethod", "GET") + _xml("AllowedOrigin", "*"))
     yield Probe("PutBucketCors", f"PUT {DATA}?cors", body=cors)
     yield Probe("DeleteBucketCors", f"DELETE {DATA}?cors")
@@ -156,6 +161,24 @@ def _multipart() -> Iterator[Probe]:
     yield Probe("AbortMultipartUpload", f"DELETE {HOME}/parts?uploadId=UPLOAD", needs=f"{HOME}/parts?uploads")
 
 
+def _slashes() -> Iterator[Probe]:
+    """The comparison of the buckets' keys at the end shows what they have written and deleted."""
+    yield Probe("GetObject imported with slash", f"GET {IMPORTED}", shows=CONTENT)
+    yield Probe("HeadObject slashes", f"HEAD {DATA}///ann//plain.txt", needs=PLAIN)
+    yield Probe("GetObjectTagging slash", f"GET {DATA}//ann/tagged.txt?tagging", needs=TAGGED, shows="red")
+    yield Probe("ListObjectsV2 slash", f"GET {DATA}?list-type=2&prefix=/ann", needs=PLAIN, shows="<KeyCount>0<")
+    yield Probe("PutObject slash", f"PUT {DATA}//ann//slash", body=CONTENT)
+    yield Probe("PutObject slash folder", f"PUT {DATA}//ann/folder//")
+    yield Probe("PostObject slash", f"POST {DATA}//ann/slash-post")
+    yield Probe("CopyObject slash", f"PUT {DATA}//ann/slash-copy", {"x-amz-copy-source": PLAIN}, needs=PLAIN)
+    yield Probe("CopyObject source with slash", f"PUT {HOME}/slash-source", {"x-amz-copy-source": IMPORTED})
+    part = f"PUT {DATA}//ann/slash-parts?uploadId=UPLOAD&partNumber=2"
+    yield Probe("UploadPart slash", part, body=CONTENT, needs=f"{HOME}/slash-parts?uploads")
+    yield Probe("DeleteObject slash", f"DELETE {DATA}//ann/doomed", needs=f"{HOME}/doomed")
+    batch = _xml("Delete/Object/Key", "/ann//doomed-too")
+    yield Probe("DeleteObjects slash", f"POST {DATA}?delete", body=batch, needs=f"{HOME}/doomed-too")
+
+
 def _changes() -> Iterator[Probe]:
     yield Probe("PutObjectAcl private", f"PUT {PLAIN}?acl", PRIVATE, needs=PLAIN)
     yield Probe("DeleteObjectTagging version", f"DELETE {PLAIN}?tagging&versionId=VERSION", needs=PLAIN)
@@ -236,17 +259,20 @@ def _anonymous() -> Iterator[Probe]:
     yield Probe("PutObject anonymous", f"PUT {DATA}/stranger", body=CONTENT)
 
 
-PROBES = (
+ACCESS_PROBES = (
     # MinIO takes some of them for DeleteBucket, so the bucket must not be empty.
     *(replace(probe, needs=SHARED, is_in_minio=False) for probe in _not_in_minio()),
     *_reads(),
     *_listings(),
     *_uploads(),
     *_multipart(),
+    *_slashes(),
     *_changes(),
     *_deletions(),
     *_settings(),
     *_buckets(),
-    *_sharing(),
 )
+# Root removes the bucket's imported policy before these.
+SHARING_PROBES = tuple(_sharing())
+PROBES = (*ACCESS_PROBES, *SHARING_PROBES)
 ANONYMOUS_PROBES = tuple(_anonymous())

@@ -1,9 +1,10 @@
 """Sends one tenant's probes to one store, and reads the decisions from the responses."""
 
+import re
 from collections.abc import Mapping
 
-from connection import ALLOWED, ANONYMOUS, DENIED, ROOT, Connection, Response
-from tenant_probes import CONTENT, FIXTURES, Probe
+from connection import ALLOWED, DENIED, ROOT, Connection, Response, content_md5
+from tenant_probes import ANONYMOUS_PROBES, CONTENT, DATA, FIXTURES, Probe
 from tenants import PLACEHOLDER
 
 from aws_clients import Credentials
@@ -28,15 +29,19 @@ class Trial:
         decision = response.decision(REFUSALS)
         if decision == ALLOWED:
             return ALLOWED if self._named(probe.shows) in " ".join([*response.headers, response.body]) else DENIED
-        if decision == DENIED or (response.status == 404 and key == ANONYMOUS):
+        if decision == DENIED or (response.status == 404 and probe in ANONYMOUS_PROBES):
             return DENIED
         return ALLOWED if {str(response.status), response.element("Code")} & set(probe.errors.split()) else decision
 
     def as_root(self, method: str, target: str, headers: Mapping[str, str] = {}, body: str = "") -> Response:
         response = self.connection.send(ROOT, method, self._named(target), headers, body.encode())
-        if response.status != 200:
+        if response.status >= 300:
             raise ScriptError(f"root's {method} {self._named(target)} at {self.connection.address}: {response}")
         return response
+
+    def keys(self) -> set[str]:
+        """Of the objects in the imported bucket."""
+        return set(re.findall("<Key>(.*?)</Key>", self.as_root("GET", DATA).body))
 
     def _named(self, text: str) -> str:
         return PLACEHOLDER.sub(self.name, text)
@@ -54,7 +59,8 @@ class Trial:
         headers = {name: filled(value) for name, value in probe.headers.items()}
         if probe.operation == "PostObject":
             return self.connection.post_upload(key, filled(target), headers)
-        response = self.connection.send(key, method, filled(target), headers, filled(probe.body).encode())
+        body = filled(probe.body).encode()
+        response = self.connection.send(key, method, filled(target), headers | content_md5(body), body)
         if method in ("PUT", "POST") and response.status == 200:
             self.created[target] = response
         return response

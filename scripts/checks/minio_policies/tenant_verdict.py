@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from connection import ALLOWED, DENIED
-from tenant_probes import ANONYMOUS_PROBES, PROBES, Probe
-from tenants import Tenant
+from tenant_probes import ANONYMOUS_PROBES, PROBES, SHARED, Probe
+from tenants import Holder, Tenant
 
 from expectations import Expectations
 
@@ -19,6 +19,8 @@ EVERY_OPERATION = "every operation"
 GENERAL_NOTICES = {
     "PutObject hold": "uploads with a legal hold",
     "CreateMultipartUpload hold": "uploads with a legal hold",
+    "HeadObject shows hold": "the lock headers of a read",
+    "HeadObject shows retention": "the lock headers of a read",
     "DeleteObject version needless bypass": "deletes of versions that ask to bypass governance",
 }
 
@@ -32,20 +34,25 @@ class Notices(NamedTuple):
 
 
 def read_notices(output: str, tenant: Tenant) -> Notices:
-    lines = "\n".join(re.findall(rf"(?m)^(?:policy|group|user|service account) {tenant.name}\b.*", output))
+    subjects = "import warning:" if tenant.holder is Holder.BUCKET else "(?:policy|group|user|service account)"
+    lines = "\n".join(re.findall(rf"\b{subjects} {tenant.name}\b.*", output))
     lists = re.findall(r"stricter than on MinIO for (.*)", lines)
     stricter = {operation for names in lists for operation in names.split(", ")}
-    general = "".join(re.findall(r"(?m)^every key: stricter than on MinIO for .*", output))
+    general = "".join(re.findall(r"every key: stricter than on MinIO for .*", output))
     excused = {name for name, words in GENERAL_NOTICES.items() if words in general}
     return Notices(stricter, re.findall(r".*: (?:not copied|disabled).*", lines), excused)
 
 
 class Verdict:
-    def __init__(self) -> None:
+    def __init__(self, not_in_release: set[str]) -> None:
+        self.not_in_release = not_in_release
         self.counts, self.named, self.only_in_dulse = Counter[str](), Counter[str](), Counter[str]()
         self.of_minio = Counter[tuple[Probe, str]]()
         # By the probe's name and the kind of difference.
         self.violations: dict[tuple[str, str], list[Tenant]] = defaultdict(list)
+
+    def is_compared(self, probe: Probe) -> bool:
+        return probe.is_in_minio and probe.operation not in self.not_in_release
 
     def add(self, tenant: Tenant, notices: Notices, probe: Probe, ours: str, theirs: str) -> None:
         self.of_minio[probe, theirs] += 1
@@ -74,9 +81,14 @@ class Verdict:
         if ours not in (ALLOWED, DENIED):
             self.violations[probe.name, f"dulse: {ours}"].append(tenant)
 
+    def add_keys(self, tenant: Tenant, ours: set[str], theirs: set[str]) -> None:
+        # Only dulse was sent the requests that MinIO does not implement.
+        if different := sorted((ours ^ theirs) - {SHARED.partition("/")[2]}):
+            self.violations["the bucket's keys", f"only one store has {different}"].append(tenant)
+
     def one_sided_probes(self) -> list[str]:
         """Those that MinIO never allowed, or never denied."""
-        compared = (probe for probe in PROBES if probe.is_in_minio)
+        compared = filter(self.is_compared, PROBES)
         return [
             probe.name for probe in compared if not (self.of_minio[probe, ALLOWED] and self.of_minio[probe, DENIED])
         ]
