@@ -179,7 +179,7 @@ def _expect_refusal(*patterns: str, **variables: str) -> str:
 
 
 def _files_of_minio() -> Facts:
-    return _describe([path for path in DATA.rglob("*") if not str(path).startswith(str(OWN))])
+    return _describe([path for path in DATA.rglob("*") if ".dulse" not in path.relative_to(DATA).parts[0]])
 
 
 def _describe(paths: list[Path]) -> Facts:

@@ -1,19 +1,23 @@
 """Imports the directories of killed MinIO servers, and compares the result with what they served.
 
-    scripts/check minio-directory [--seed 0] [--histories 200] [PART...]
+    scripts/check minio-directory [--seed 0] [--histories 200] [--minio oldest|newest] [PART...]
 
     histories   each seed, from --seed on, sends random requests to a bucket. Its versions arrive with their bytes,
                 order, times, ETags, checksums, headers, tags and locks, and so do its settings
+    takeover    each seed sets up a bucket and identities: odd names, leading slashes, policies with Denies, and MinIO's
+                own lifecycle rules and events. Whatever a client could do on MinIO it can do on `dulse minio`, or the
+                import has named it before it copied, and nobody can do more. A drive has 25 seeds, and some have a KMS
+                key or --no-compat. dulse starts again after MinIO has repeated the set-up
     damage      flipped bits, and truncated or missing files, are named and fail the import. The seed places them
     restarts    a `dulse minio` that exits at a damaged object does not store its parts again at each start
     refusals    four drives, encrypted, compressed or tiered objects, and newer formats are refused before any copy
     resume      a killed import copies only the rest. MinIO then starts again, and its changes are imported
 
-Without a name, all parts run. No import may change MinIO's files. The requests of a history that differs are kept in
-target/checks/minio-directory.
+Without a name, all parts run. Without --minio, they run on the newest MinIO, and `takeover` also on the oldest. No
+import may change MinIO's files. The requests of a history that differs are kept in target/checks/minio-directory.
 
 Needs 3 GB of disk space, iproute2, micromamba, and root or user namespaces: everything runs in a network namespace
-that has only loopback. MC and MINIO name binaries to use instead of pinned ones.
+that has only loopback. MC, MINIO and MINIO_OLDEST name binaries to use instead of pinned ones.
 """
 
 import argparse
@@ -28,6 +32,7 @@ from directory_damage import damage, restarts
 from directory_history import History
 from directory_refusals import refusals
 from directory_scene import Scene
+from directory_takeover import takeover
 from import_source import call
 from minio_drive import changed_files, file_states, import_command, import_drive
 
@@ -37,7 +42,7 @@ from entry import positive, run_check
 from expectations import Expectations
 from isolation import isolate
 from launcher import Process
-from programs import find_program, read_version
+from programs import MINIO_RELEASES, find_program, read_version
 from served_versions import Version
 
 RESUMED_KEYS = 400
@@ -117,22 +122,31 @@ def resume(scene: Scene) -> None:
 
 
 def main() -> int:
-    parts = {part.__name__: part for part in (histories, damage, restarts, refusals, resume)}
+    parts = {part.__name__: part for part in (histories, takeover, damage, restarts, refusals, resume)}
     parser = argparse.ArgumentParser(prog="scripts/check minio-directory")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--histories", type=positive(int), default=200)
+    parser.add_argument("--minio", choices=MINIO_RELEASES)
     parser.add_argument("names", nargs="*", metavar="PART")
     args = parser.parse_args()
     if unknown := [name for name in args.names if name not in parts]:
         parser.error(f"unknown part {unknown[0]!r}: choose from {', '.join(parts)}")
-    scratch, mc, minio = Path(os.environ["SCRATCH"]), find_program("mc"), find_program("minio")
+    names = list(dict.fromkeys(args.names or parts))
+    runs = {args.minio or "newest": names}
+    if not args.minio and "takeover" in names:
+        runs["oldest"] = ["takeover"]
+    programs = {release: find_program(MINIO_RELEASES[release]) for release in runs}
+    scratch, mc = Path(os.environ["SCRATCH"]), find_program("mc")
     isolate(scratch)
-    print("MinIO", read_version("minio", minio))
     expect, started = Expectations(), time.monotonic()
-    with Dulse(scratch / "dulse") as dulse:
-        for name in dict.fromkeys(args.names or parts):
-            print(f"== {name}")
-            parts[name](Scene(scratch, minio, mc, dulse, range(args.seed, args.seed + args.histories), expect))
+    seeds = range(args.seed, args.seed + args.histories)
+    for release, minio in programs.items():
+        print("MinIO", read_version("minio", minio))
+        (scratch / release).mkdir()
+        with Dulse(scratch / release / "dulse") as dulse:
+            for name in runs[release]:
+                print(f"== {name}", flush=True)
+                parts[name](Scene(scratch / release, minio, mc, dulse, seeds, expect))
     print(f"{expect.met} expectations met, {expect.violated} violated, in {time.monotonic() - started:.0f} s")
     return 1 if expect.violated else 0
 
