@@ -85,6 +85,36 @@ fn scenario_uploads_go_on_while_the_leader_and_its_volume_server_are_frozen() {
     submit_and_read(&addresses.url((leader + 1) % 3), 3);
 }
 
+/// The election outlasts the leases, and the wait of a master whose peers are down.
+#[test]
+#[ignore = "scenario"]
+fn scenario_requests_wait_for_a_slow_election() {
+    let addresses = Addresses::choose();
+    let servers =
+        ready((0..3).map(|n| addresses.both(n, &["--raft-election-timeout=3s"])).collect());
+    let leader = addresses.leader(&[0, 1, 2]);
+    let follower = (leader + 1) % 3;
+    let url = format!("{}/submit?dataNode={}", addresses.url(leader), address_of(&servers[leader]));
+    let stored = eventually("an upload", LIMIT, || {
+        Some(send(Method::POST, &url, &[("content-type", "text/plain")], b"data".into()))
+            .filter(|response| response.status == 201)
+    });
+    let fid = stored.json()["fid"].as_str().unwrap().to_owned();
+    servers[leader].signal(Signal::STOP);
+    let assign_url = format!("{}/dir/assign", addresses.url(follower));
+    thread::scope(|scope| {
+        let assign = scope.spawn(|| get(&assign_url));
+        while !assign.is_finished() {
+            for other in [follower, (leader + 2) % 3] {
+                let read = get(&format!("{}/{fid}", servers[other].volume_url()));
+                assert_eq!(read.status, 200, "{}", read.text());
+            }
+        }
+        let assigned = assign.join().unwrap();
+        assert_eq!(assigned.status, 200, "{}", assigned.text());
+    });
+}
+
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_separate_gateway_leaves_its_frozen_volume_server() {
