@@ -205,6 +205,14 @@ mod tests {
 
     use super::*;
 
+    fn finding(code: &str, sentence: &str) -> Finding {
+        Finding {
+            verdict: "at_risk".to_owned(),
+            code: code.to_owned(),
+            sentence: sentence.to_owned(),
+        }
+    }
+
     #[test]
     fn a_lost_machine_is_printed_once_and_before_work_in_progress_and_the_tables() {
         let master = |address: &str, role, heard_ms| MasterReport {
@@ -214,11 +222,6 @@ mod tests {
             is_this_one: heard_ms == 0,
             entries_behind: Some(0),
             heard_ms: Some(heard_ms),
-        };
-        let finding = |code: &str, sentence: &str| Finding {
-            verdict: "at_risk".to_owned(),
-            code: code.to_owned(),
-            sentence: sentence.to_owned(),
         };
         let lost = "machine b is unreachable: start it again";
         let findings = vec![

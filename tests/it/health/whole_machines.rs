@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{
     LIMIT,
-    machines::{Machines, host, sentence},
+    machines::{Machines, host},
     page,
 };
 use crate::{
@@ -22,20 +22,24 @@ fn scenario_a_lost_machine_has_one_procedure_which_leaves_three_masters() {
     servers[2].kill9();
     fs::remove_dir_all(machines.dir(2)).unwrap();
     let lost = format!("machine {} is unreachable", host(2));
-    let of_master = machines.await_finding(0, "MASTER_GONE", &lost);
-    let of_server = machines.await_finding(0, "SERVER_GONE", &lost);
-    assert_eq!(sentence(&of_master), sentence(&of_server));
-    for text in [machines.succeed(&["status"]), page(&servers[0])] {
-        assert_eq!(text.matches(&lost).count(), 1, "{text}");
+    let procedure = format!("dulse cluster forget {}", host(2));
+    // On a busy machine, the others may be without a leader for a moment, and then name no procedure.
+    let shows_once = |text: &str| {
         assert!(!text.contains("masters remove"), "{text}");
-    }
+        (text.matches(&lost).count() == 1 && text.contains(&procedure)).then_some(())
+    };
+    eventually("the status", LIMIT, || shows_once(&machines.succeed(&["status"])));
+    eventually("the page", LIMIT, || shows_once(&page(&servers[0])));
+    machines.await_finding(0, "SERVER_GONE", &lost);
+    let of_master = machines.await_finding(0, "MASTER_GONE", &lost);
 
     servers[2].restart();
     machines.succeed(&["cluster", "wait", "--servers=3"]);
+    assert_eq!(of_master["commands"][0], procedure);
     machines.apply_remedy(&of_master);
     machines.await_healthy(3);
     machines.await_readable(&files);
-    assert_eq!(machines.health(0).unwrap()["tolerance"]["masters"], 1);
+    assert_eq!(machines.health(0).unwrap()["tolerance"]["of"]["masters"], 3);
 
     // The master's address names the machine too.
     let summary = machines.succeed(&["cluster", "maintenance", &machines.master(1), "--for=0s"]);

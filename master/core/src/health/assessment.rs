@@ -82,17 +82,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let mut report = Report::default();
     let with_full_disks = cluster.log.masters_with_full_disks();
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
-    let mut gone_masters = masters::unreachable(&masters, vantage);
-    // A full disk has its own finding, and a restart would not help.
-    gone_masters.retain(|address| !with_full_disks.contains(address));
     let (counts, tolerance) = cluster.read_marks(|state, topology, marks| {
         let cluster_view = ClusterView { state, topology };
-        outages::examine(&mut report, cluster_view, &masters, &gone_masters, has_leader);
-        servers::examine(&mut report, cluster_view, &layouts);
-        // A master that does not lead may have missed the changes that the servers report, as after a pause.
-        if masters.len() > 1 && !matches!(vantage, Vantage::Leader { .. }) {
-            report.findings.retain(|finding| !finding.is(FindingCode::Contradiction));
-        }
+        examine_servers(&mut report, cluster_view, &layouts, &masters, &with_full_disks, vantage);
         let coding = &erasure_coding;
         for copy in topology.copies.iter() {
             report.add(copies::finding(cluster_view, marks, coding, copy, &masters));
@@ -143,6 +135,26 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         stop_turn: restart::turn_holder(cluster),
         refused_assigns: cluster.convergence.refused_assigns(),
         is_from_leader: matches!(vantage, Vantage::Leader { .. }),
+    }
+}
+
+fn examine_servers(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    layouts: &Layouts,
+    masters: &[MasterReport],
+    with_full_disks: &[String],
+    vantage: &Vantage<'_>,
+) {
+    let mut gone_masters = masters::unreachable(masters, vantage);
+    // A full disk has its own finding, and a restart would not help.
+    gone_masters.retain(|address| !with_full_disks.contains(address));
+    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+    outages::examine(report, cluster_view, masters, &gone_masters, has_leader);
+    servers::examine(report, cluster_view, layouts);
+    // A master that does not lead may have missed the changes that the servers report, as after a pause.
+    if masters.len() > 1 && !matches!(vantage, Vantage::Leader { .. }) {
+        report.findings.retain(|finding| !finding.is(FindingCode::Contradiction));
     }
 }
 
