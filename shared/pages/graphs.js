@@ -8,7 +8,7 @@ const REFRESH_MS = 5000, LIMIT_MS = 10000;
 /// In seconds: the length, and the distance of samples.
 const SPANS = { hour: { secs: 3600, sample: 5 }, day: { secs: 86400, sample: 60 } };
 /// In seconds: the possible distances of points and of labels. The shortest axis has two labels.
-const STEPS = [5, 10, 15, 30, 60, 120, 300, 600], LABELS = [60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200];
+const STEPS = [10, 15, 30, 60, 120, 300, 600], LABELS = [60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200];
 const MIN_SECS = 120, MAX_POINTS = 144;
 const POWERS_OF_TWO = Array.from({ length: 70 }, (_, power) => 2 ** (power - 10));
 
@@ -169,7 +169,8 @@ async function load(name) {
   const now = (Date.parse(date) || Date.now()) / 1000, whole = SPANS[name];
   const since = samples.history.at.find(time => time > now - whole.secs) ?? now;
   const recorded = Math.max(now - since, MIN_SECS);
-  const step = STEPS.find(step => step >= whole.sample && recorded / step <= MAX_POINTS);
+  // A step of a single sample would be empty whenever that is late.
+  const step = STEPS.find(step => step > whole.sample && recorded / step <= MAX_POINTS);
   const secs = Math.min(whole.secs, Math.ceil(recorded / step) * step + step);
   return { samples, now, since, span: { secs, step }, isPartial: secs < whole.secs };
 }
