@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{extract::Request, response::Response};
 use dulse_s3_admin::hook::ADMIN_API;
 use dulse_s3_gateway::{
-    api::{GatewayPort, PortConfig},
+    api::{GatewayPort, PortConfig, WebsitePort},
     gateway::Gateway,
 };
 use dulse_shared::net::{listening::Listening, metrics::Metrics, server::Answer, tasks::Tasks};
@@ -23,12 +23,13 @@ impl S3Port {
 
     /// A port with these settings.
     pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
-        let website = config.website.clone();
-        let port = Arc::new(GatewayPort::new(gateway, &ADMIN_API, config));
-        if let Some(website) = website {
-            website.hand_over(port.clone());
-        }
-        Self(port)
+        Self(Arc::new(GatewayPort::new(gateway, &ADMIN_API, config)))
+    }
+
+    /// Lets a website port serve this port's gateway.
+    #[doc(hidden)]
+    pub fn share_with(&self, website: &WebsitePort) {
+        website.hand_over(self.0.clone());
     }
 
     /// Reports to all masters until `tasks` stop. `masters` has the `host:port` of at least one's cluster

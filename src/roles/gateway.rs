@@ -118,7 +118,7 @@ async fn assemble(
     gateway.set_starting(true);
     let mut config = settings.config;
     config.console = console;
-    config.website.clone_from(&listener.website);
+    config.website_hosts = listener.website.as_ref().map(|port| port.hosts().clone());
     config.is_tls = at.tls.is_some();
     config.tasks = listener.requests.clone();
     config.metrics = metrics.clone();
@@ -127,6 +127,9 @@ async fn assemble(
     let open_port = || {
         let s3 = S3Port::with_config(gateway.clone(), config);
         s3.spawn_reports(masters, at, address.port(), tasks);
+        if let Some(website) = &listener.website {
+            s3.share_with(website);
+        }
         listener.gateway.hand_over(s3);
     };
     let mut provisioning = settings.provisioning;

@@ -25,7 +25,7 @@ use super::{
         observation::{Observation, Observer},
     },
     served_backup,
-    website::{Hosting, WebsitePort},
+    website::{configuration::WebsiteCache, hosts::WebsiteHosts},
 };
 use crate::gateway::Gateway;
 
@@ -53,7 +53,7 @@ pub struct PortConfig {
     #[doc(hidden)]
     pub console: Option<ConsoleLocation>,
     #[doc(hidden)]
-    pub website: Option<WebsitePort>,
+    pub website_hosts: Option<WebsiteHosts>,
 }
 
 impl Default for PortConfig {
@@ -68,7 +68,7 @@ impl Default for PortConfig {
             tasks: Tasks::new(),
             default_cors: DefaultCors::default(),
             console: None,
-            website: None,
+            website_hosts: None,
         }
     }
 }
@@ -83,7 +83,9 @@ pub struct GatewayPort {
     served_metrics: Option<Metrics>,
     pub(super) default_cors: DefaultCors,
     console: Option<ConsoleLocation>,
-    pub(super) hosting: Hosting,
+    /// None without a website port.
+    pub(super) website_hosts: Option<WebsiteHosts>,
+    pub(super) websites: WebsiteCache,
 }
 
 impl GatewayPort {
@@ -98,7 +100,7 @@ impl GatewayPort {
             tasks,
             default_cors,
             console,
-            website,
+            website_hosts,
         } = config;
         Self {
             observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
@@ -109,7 +111,8 @@ impl GatewayPort {
             served_metrics: serves_metrics.then_some(metrics),
             default_cors,
             console,
-            hosting: Hosting::new(website.as_ref()),
+            website_hosts,
+            websites: WebsiteCache::default(),
         }
     }
 

@@ -15,7 +15,6 @@ use super::{
     events::rules::Rule,
     generations, keys,
     replication::rules::Replication,
-    website,
 };
 use crate::error::{Error, Result};
 
@@ -23,6 +22,8 @@ use crate::error::{Error, Result};
 pub const NULL_VERSION: &str = "null";
 /// The format of the rows that need feature level 6.
 pub const FORMAT_6: u32 = 6;
+/// The name of a website's configuration among a bucket's settings.
+pub(super) const WEBSITE_SETTING: &str = "WebsiteConfiguration";
 /// Ends the head of an object whose ETag is in its sealed digests.
 const SEALED: &str = " sealed";
 
@@ -280,7 +281,7 @@ impl RowValue for Bucket {
     const NEWEST_FORMAT: u32 = FORMAT_6;
 
     fn format(&self) -> u32 {
-        if self.settings.contains_key(website::SETTING) {
+        if self.settings.contains_key(WEBSITE_SETTING) {
             return FORMAT_6;
         }
         if self.owner_generation > 0 || self.acl.has_generations() {

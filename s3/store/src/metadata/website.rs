@@ -2,11 +2,11 @@
 
 use dulse_catalog::FeatureLevel;
 
-use super::store::Store;
+use super::{rows::WEBSITE_SETTING, store::Store};
 use crate::error::{Error, Result};
 
 /// Its name among a bucket's settings.
-pub const SETTING: &str = "WebsiteConfiguration";
+pub const SETTING: &str = WEBSITE_SETTING;
 
 /// An older gateway would report that the bucket has no website, and could not delete it.
 pub fn require_level(store: &Store) -> Result<()> {

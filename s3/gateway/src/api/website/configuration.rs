@@ -226,7 +226,7 @@ fn host(text: &str) -> S3Result<String> {
 
 /// Parsed configurations by their XML, so that none is ever stale.
 #[derive(Default)]
-pub(super) struct WebsiteCache(Mutex<HashMap<String, Arc<Website>>>);
+pub(in crate::api) struct WebsiteCache(Mutex<HashMap<String, Arc<Website>>>);
 
 impl WebsiteCache {
     pub(super) fn of(&self, name: &str, bucket: &Bucket) -> S3Result<Arc<Website>> {

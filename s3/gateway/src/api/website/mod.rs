@@ -2,12 +2,11 @@
 
 pub(super) mod configuration;
 mod error_page;
-mod hosts;
+pub(super) mod hosts;
 pub(super) mod operations;
 mod pages;
 mod port;
 pub(super) mod redirects;
 
 pub use hosts::WebsiteHosts;
-pub(super) use port::Hosting;
 pub use port::WebsitePort;

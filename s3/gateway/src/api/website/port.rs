@@ -12,7 +12,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Par
 use percent_encoding::percent_decode_str;
 
 use super::{
-    configuration::WebsiteCache,
     error_page::{self, ERROR_CODE},
     hosts::{SiteHost, WebsiteHosts, scheme},
     pages,
@@ -44,22 +43,13 @@ pub struct WebsitePort {
     gateway: Arc<OnceLock<Arc<GatewayPort>>>,
 }
 
-/// What a gateway's port keeps for websites.
-pub(in crate::api) struct Hosting {
-    /// None without a website port.
-    hosts: Option<WebsiteHosts>,
-    websites: WebsiteCache,
-}
-
-impl Hosting {
-    pub(in crate::api) fn new(port: Option<&WebsitePort>) -> Self {
-        Self { hosts: port.map(|port| port.hosts.clone()), websites: WebsiteCache::default() }
-    }
-}
-
 impl WebsitePort {
     pub fn new(hosts: WebsiteHosts) -> Self {
         Self { hosts, gateway: Arc::default() }
+    }
+
+    pub fn hosts(&self) -> &WebsiteHosts {
+        &self.hosts
     }
 
     /// Shares the S3 port's access log, metrics, trusted proxies and default CORS rules from now on.
@@ -167,12 +157,12 @@ impl GatewayPort {
         let operation = &routes::find_on_object(&head)?.operation;
         let anonymous = authenticate(gateway, &head, Some(operation)).await?;
         let mut context = self.pipeline.admit(head, operation, anonymous, entry).await?;
-        pages::respond(&mut context, visit, &self.hosting.websites).await
+        pages::respond(&mut context, visit, &self.websites).await
     }
 
     /// Adds to a response of GetBucketWebsite what visitors see.
     pub(in crate::api) async fn describe_website(&self, request: &Entry, headers: &mut HeaderMap) {
-        let host = match &self.hosting.hosts {
+        let host = match &self.website_hosts {
             Some(hosts) => {
                 let host = hosts.host_of(&request.bucket);
                 let url = format!("{}://{}/", scheme(hosts.is_tls), host.authority());
@@ -181,7 +171,7 @@ impl GatewayPort {
             }
             None => SiteHost { bucket: request.bucket.clone(), name: String::new(), port: None },
         };
-        let is_tls = self.hosting.hosts.as_ref().map_or(request.is_tls, |hosts| hosts.is_tls);
+        let is_tls = self.website_hosts.as_ref().map_or(request.is_tls, |hosts| hosts.is_tls);
         let visit = Visit { host, is_tls, key: String::new(), query: String::new() };
         let head = head_of(&visit, Method::HEAD, Uri::default(), HeaderMap::new());
         let mut entry = Entry { remote: request.remote, is_tls, ..Entry::default() };
