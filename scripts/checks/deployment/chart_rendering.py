@@ -145,7 +145,7 @@ def check_addresses() -> None:
 
 def check_websites() -> None:
     bucket = {"name": "docs", "website": {"IndexDocument": {"Suffix": "index.html"}}}
-    website = {"enabled": True, "domains": ["https://sites.example", "example.org"]}
+    website = {"enabled": True, "domains": ["https://sites.example", "example.org"], "annotations": {"for": "web"}}
     ingress = {"hosts": {"website": ["*.sites.example"]}}
     resources = render({**CLUSTER, "buckets": [bucket], "website": website, "ingress": ingress})
     servers, volume_servers, _ = pods(resources)
@@ -153,7 +153,9 @@ def check_websites() -> None:
     expect("the flags", flags, [["--s3-website=8334", "--s3-website-domain=https://sites.example,example.org"], []])
     [rule] = resources["Ingress/dulse"]["spec"]["rules"]
     backend = rule["http"]["paths"][0]["backend"]["service"]
-    [port] = resources[f"Service/{backend['name']}"]["spec"]["ports"]
+    service = resources[f"Service/{backend['name']}"]
+    expect("the Service's own annotations", service["metadata"]["annotations"], {"for": "web"})
+    [port] = service["spec"]["ports"]
     expect("the Ingress's port", (port["name"], port["port"]), (backend["port"]["name"], 8334))
     expect("the declared website", "IndexDocument" in json.dumps(resources), True)
     expect("a website by default", "website" in json.dumps(render(CLUSTER)), False)

@@ -118,9 +118,11 @@ website:
   enabled: false
   # For BUCKET.DOMAIN. Write the first as its public URL, such as https://sites.example.com.
   domains: []
+  # Of its Service, which has the type of the S3 Service.
+  annotations: {}
 
 service:
-  # Of the Services of S3 and websites. The unauthenticated ports have a ClusterIP Service of their own.
+  # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
   type: ClusterIP
   annotations: {}
 

@@ -22,7 +22,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "dulse.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+  annotations: {{- toYaml (.Values.website.annotations | default dict) | nindent 4 }}
 spec:
   type: {{ .Values.service.type }}
   selector:
