@@ -45,7 +45,7 @@ function init()
     paths[#paths + 1] = "/" .. path
   end
   math.randomseed(nonce)
-  headers = " HTTP/1.1\r\nHost: " .. wrk.host .. ":" .. wrk.port .. "\r\n"
+  headers = " HTTP/1.1\r\nHost: " .. os.getenv("HOST") .. "\r\n"
   if method == "PUT" then
     body = io.open(os.getenv("BODY"), "rb"):read(size)
     headers = headers .. "Content-Type: application/octet-stream\r\nContent-Length: " .. size .. "\r\n"

@@ -46,6 +46,8 @@ class Load:
     once: bool = False
     # Text that every GET response must contain. It replaces the check of `size_bytes`.
     marker: str = ""
+    # The Host header, if it is not the address.
+    host: str = ""
 
 
 @dataclass
@@ -123,7 +125,8 @@ def wait_until_idle(store: Store) -> float:
 
 def _spot_check(load: Load) -> int:
     """Reads one object. Returns the fewest bytes that a correct response has, with its headers."""
-    status, headers, body = request(load.address, "GET", "/" + random.choice(load.targets), timeout=TIMEOUT_S)
+    target, host = "/" + random.choice(load.targets), {"Host": load.host or load.address}
+    status, headers, body = request(load.address, "GET", target, headers=host, timeout=TIMEOUT_S)
     if status != 200 or len(body) != load.size_bytes:
         raise ScriptError(f"a GET returned status {status} and {len(body)} bytes, expected {load.size_bytes}")
     return len(body) + sum(len(f"{name}: {value}\r\n") for name, value in headers.items()) - HEADER_SLACK_BYTES
@@ -145,6 +148,7 @@ def _run_wrk(body: Path, load: Load, number: int) -> Any:
     file_urls.write_text("")
     settings = {
         "METHOD": load.method,
+        "HOST": load.host or load.address,
         "PATHS": paths,
         "BODY": body,
         "REPORT": report,

@@ -17,6 +17,7 @@ from schedule import Schedule
 from store import Store
 from systems import STORES
 from tls_stores import TLS_STORES
+from website_pages import compare_pages
 
 S3_STORES = {name: kind for name, kind in STORES.items() if name != "garage-sync"}
 FID_STORES = {name: STORES[name] for name in ("dulse", "before", "seaweedfs")}
@@ -109,6 +110,11 @@ def _tls(selection: Selection, _workload: str) -> None:
             schedule.take_turns({store: CountedUploads(store, limit).put for store in stores}, TLS_CASE)
 
 
+def _website(selection: Selection, _workload: str) -> None:
+    if "GET" in selection.schedule.operations:
+        compare_pages(selection.schedule)
+
+
 def _idle(selection: Selection, _workload: str) -> None:
     measure_idle_cpu(selection.schedule, S3_STORES, selection.idle_seconds)
 
@@ -134,5 +140,6 @@ WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
     "fid-range": partial(_ranges, put_needle),
     "lone": _lone,
     "tls": _tls,
+    "website": _website,
     "idle": _idle,
 }

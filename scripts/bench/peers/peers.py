@@ -28,6 +28,7 @@
     fid-range        cold ranges of 64 KiB, at random offsets of a needle of 64 MiB
     lone             PUT and warm GET of 1 KiB on one connection, at each of three servers in turn
     tls              PUT of 16 MiB with TLS for clients and between three servers, on dulse and MinIO
+    website          warm GET of a page of 16 KiB on the website ports of dulse and Garage, and anonymously through S3
     idle             the CPU of three idle servers, and the bytes that a single one writes while the other workloads run
 
 On three servers, the load is spread over all of them. A round of lone or tls has a fixed number of requests, in

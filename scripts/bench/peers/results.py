@@ -40,6 +40,8 @@ CONDITIONS = {
     "fid-range": "cold range",
     "lone": "three servers, one connection",
     "tls": "three servers, TLS",
+    "website": "website port",
+    "anonymous": "anonymous",
 }
 
 

@@ -42,18 +42,22 @@ class Schedule:
 
     def take_turns(self, runs: Mapping[Store, Callable[[float], Round]], case: Case) -> None:
         """Each of `runs` measures a round of the given length."""
-        turns = [(store, self.results.add(store.name, case)) for store in runs]
-        for store, figure in turns:
-            _attempt(figure, "warm-up", partial(runs[store], min(WARM_UP_S, self.results.seconds)))
+        self.alternate({(store, case): run for store, run in runs.items()})
+
+    def alternate(self, runs: Mapping[tuple[Store, Case], Callable[[float], Round]]) -> None:
+        """Like `take_turns`, for figures of several cases that are compared with each other."""
+        turns = [(store, self.results.add(store.name, case), run) for (store, case), run in runs.items()]
+        for _, figure, run in turns:
+            _attempt(figure, "warm-up", partial(run, min(WARM_UP_S, self.results.seconds)))
         for _ in range(self.results.rounds):
-            for store, figure in turns:
-                _record(figure, partial(runs[store], self.results.seconds))
+            for _, figure, run in turns:
+                _record(figure, partial(run, self.results.seconds))
             turns = turns[1:] + turns[:1]
         # Sampling costs CPU, so the profiled round is an extra one.
-        for store, figure in turns:
+        for store, figure, run in turns:
             if self.profile_directory and store.name == "dulse" and not figure.errors:
-                with self.profiler(store, case):
-                    _attempt(figure, "profiled round", partial(runs[store], self.results.seconds))
+                with self.profiler(store, figure.case):
+                    _attempt(figure, "profiled round", partial(run, self.results.seconds))
 
     def profiler(self, store: Store, case: Case) -> contextlib.AbstractContextManager[None]:
         if not self.profile_directory or store.name != "dulse":

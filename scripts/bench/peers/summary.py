@@ -6,6 +6,7 @@ from cold_ranges import RANGE_BYTES
 from counted_uploads import TLS_CASE
 from idle import IDLE_CPU, IDLE_WRITES
 from results import KIB, MIB, Case, Metric, Results
+from website_pages import ANONYMOUS_CASE, PAGE_CASE
 
 UNITS: dict[Metric, str] = {
     "read_per_byte": "Disk bytes read per byte",
@@ -23,18 +24,19 @@ UNITS: dict[Metric, str] = {
 class Headline:
     case: Case
     metric: Metric
-    over_one_server: bool = False
+    # The case whose figure divides this one's, and its name in the unit.
+    over: tuple[Case, str] | None = None
 
     def unit(self) -> str:
-        return UNITS[self.metric] + (", over one" if self.over_one_server else "")
+        return UNITS[self.metric] + (f", over {self.over[1]}" if self.over else "")
 
     def was_measured(self, results: Results, system: str) -> bool:
-        has_divisor = not self.over_one_server or results.find(system, self.case._replace(servers=1))
+        has_divisor = not self.over or results.find(system, self.over[0])
         return bool(results.find(system, self.case) and has_divisor)
 
     def value(self, results: Results, system: str) -> float | None:
         value = results.value(system, self.case, self.metric)
-        divisor = results.value(system, self.case._replace(servers=1), self.metric) if self.over_one_server else 1
+        divisor = results.value(system, self.over[0], self.metric) if self.over else 1
         return value / divisor if value is not None and divisor else None
 
 
@@ -65,12 +67,14 @@ HEADLINES = [
     *_of("single", "PUT", 16 * MIB, "mib_per_second"),
     *_of("single", "GET", 16 * MIB, "mib_per_second"),
     *_of("s3", "GET", KIB, "efficiency"),
-    Headline(Case("s3", 3, "PUT", KIB), "cpu_us", over_one_server=True),
-    Headline(Case("s3", 3, "GET", KIB), "cpu_us", over_one_server=True),
+    Headline(Case("s3", 3, "PUT", KIB), "cpu_us", over=(Case("s3", 1, "PUT", KIB), "one")),
+    Headline(Case("s3", 3, "GET", KIB), "cpu_us", over=(Case("s3", 1, "GET", KIB), "one")),
     *_of("fid", "PUT", KIB, "efficiency"),
     *_of("fid", "GET", KIB, "cpu_us"),
     *(Headline(Case("lone", 3, verb, KIB), metric) for verb in ("PUT", "GET") for metric in ("cpu_us", "serial_ms")),
     Headline(TLS_CASE, "efficiency"),
+    Headline(PAGE_CASE, "cpu_us"),
+    Headline(PAGE_CASE, "cpu_us", over=(ANONYMOUS_CASE, "an anonymous S3 GET")),
     Headline(IDLE_WRITES, "mb_per_day"),
     Headline(IDLE_CPU, "core_percent"),
 ]

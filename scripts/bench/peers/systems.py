@@ -194,10 +194,15 @@ class Garage(Store):
                 [s3_api]
                 s3_region = "us-east-1"
                 api_bind_addr = "{self.s3_address}"
+                {self.more_settings()}
             """
             self.configs.append(f"--config={_write_private(self.directory / f'{number}.toml', settings)}")
             # By default it logs every request, which the other systems do not.
             self.spawn([self.configs[-1], "server"], {"RUST_LOG": "warn"})
+
+    def more_settings(self) -> str:
+        """Further tables of its configuration."""
+        return ""
 
     def form_cluster(self) -> None:
         self.wait("all nodes listen", lambda: all(self.run(config, "status") for config in self.configs))

@@ -120,6 +120,8 @@ def _title(workload: str, servers: int) -> str:
         "cold": "S3, cold objects",
         "lone": "S3, one connection, at each of three servers in turn",
         "tls": "S3, three servers, TLS for clients and between servers",
+        "website": "Index documents on the website port",
+        "anonymous": "The same objects through S3, without a signature",
     }[workload]
 
 
