@@ -15,9 +15,11 @@ from postgres import Postgres  # noqa: E402
 from programs import find_program  # noqa: E402
 from s3_server import s3_server, start  # noqa: E402
 from s3_tests_reasons import check_reasons  # noqa: E402
-from servers import ScriptError, say  # noqa: E402
+from s3_tests_website import DOMAIN, PORT_VARIABLE  # noqa: E402
+from servers import ScriptError, free_port, say  # noqa: E402
 
 FILES = ["s3tests/functional/test_s3.py", "s3tests/functional/test_headers.py"]
+WEBSITE_FILE = "s3tests/functional/test_s3_website.py"
 # What needs other clouds, a clock that runs faster, or is no part of S3.
 SELECTED = " and ".join(
     f"not {mark}"
@@ -36,7 +38,13 @@ def main():
     parser.add_argument("--weed", action="store_true")
     parser.add_argument("--postgres", action="store_true")
     parser.add_argument("--only", default="")
+    parser.add_argument("--website", action="store_true")
     options = parser.parse_args()
+    if options.website:
+        if options.weed:
+            parser.error("SeaweedFS has no website port")
+        os.environ[PORT_VARIABLE] = str(free_port())
+        os.environ["PYTHONPATH"] += os.pathsep + HERE
     if options.weed:
         os.environ["WEED"] = find_program("seaweedfs")
     if options.postgres:
@@ -49,7 +57,7 @@ def main():
         theirs, others = run("weed", options)
         say(f"SeaweedFS: {len(theirs)} of {len(theirs) + len(others)} pass")
         say("only SeaweedFS: " + " ".join(sorted(theirs - passed)))
-    mismatches = check_reasons(passed, failed, is_complete=not options.only)
+    mismatches = check_reasons(passed, failed, is_complete=not (options.only or options.website))
     if mismatches:
         sys.exit(1)
 
@@ -58,7 +66,8 @@ def run(kind, options, catalog_flags=()):
     """The names of the tests that pass, and of those that do not."""
     users = {user: (f"{user.replace(' ', '-')}-key", f"{user.replace(' ', '-')}-secret") for user in USERS}
     flags = [f"--s3-key-file={create_key_file()}", *catalog_flags] if kind == "dulse" else []
-    server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), flags, others=users.values())
+    ports = [f"--s3-website={os.environ[PORT_VARIABLE]}", f"--s3-website-domain={DOMAIN}"] if options.website else []
+    server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), flags + ports, others=users.values())
     users["s3 main"] = first.access_key, first.secret_key
     start(server)
     try:
@@ -86,13 +95,14 @@ def run_tests(server, users, options):
     config = os.path.join(os.environ["SCRATCH"], f"{server.kind}.conf")
     with open(config, "w", encoding="ascii") as file:
         file.write(f"[DEFAULT]\nhost = 127.0.0.1\nport = {server.s3_port}\nis_secure = False\nssl_verify = False\n")
-        file.write("[fixtures]\nbucket prefix = test-{random}-\n")
+        file.write(f"s3website_domain = {DOMAIN}\n[fixtures]\nbucket prefix = test-{{random}}-\n")
         for user, (key, secret) in users.items():
             file.write(f"[{user}]\naccess_key = {key}\nsecret_key = {secret}\nuser_id = {key}\n"
                        f"display_name = {key}\nemail = {key}@example.com\napi_name = us-east-1\n"
                        "tenant = tenant\n")
     # Two tests spend nearly a minute of CPU on comparing what they have read.
-    command = [sys.executable, "-m", "pytest", "-q", "-rA", "--tb=short", "--timeout=300", "-m", SELECTED, *FILES]
+    command = [sys.executable, "-m", "pytest", "-q", "-rA", "--tb=short", "--timeout=300", "-m", SELECTED]
+    command += ["-p", "s3_tests_website", WEBSITE_FILE] if options.website else FILES
     if options.only:
         command += ["-k", options.only]
     log = os.path.join(os.getenv("KEEP") or os.getenv("CHECK_CACHE") or os.environ["SCRATCH"],

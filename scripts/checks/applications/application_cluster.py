@@ -17,6 +17,7 @@ from s3_deployment import Deployment
 from s3_endpoints import Certificates, responds
 
 START_LIMIT_S = 180
+WEBSITE_PORT = 8334
 
 
 @dataclass(frozen=True)
@@ -51,7 +52,7 @@ def running_cluster(directory: Path, tls: bool) -> Iterator[ApplicationCluster]:
         deployment.settings |= new_master_keys(directory / "master-keys")
         access_logs = [directory / f"{server.name}.access" for server in deployment.servers]
         for server, log in zip(deployment.servers, access_logs, strict=True):
-            server.flags.append(f"--s3-access-log={log}")
+            server.flags += [f"--s3-access-log={log}", f"--s3-website={WEBSITE_PORT}"]
             server.settings, server.tls = deployment.settings, files
             server.launch()
         endpoints = [f"{'https' if tls else 'http'}://{host}:{S3_PORT}" for host in hosts]

@@ -6,17 +6,18 @@ The names are mountpoint, mc, opentofu, delta-lake, pgbackrest, registry, s3fs, 
 obstore and django, whose settings are in docs/reference/s3-applications.md, and those below.
 Without a name, all of them run.
 
+    website   the AWS CLI publishes a site from MkDocs and a single-page application, and Chromium visits them
     tools     the AWS CLI, boto3, rclone, s5cmd, s3cmd, restic, duplicity and DuckDB store data and read it back
     sdks      four AWS SDKs, minio-py and mc, with default settings, over each --transport of http, tls and nginx
     listings  every client pages through 1,100 keys under each --prefix with special characters; `mixed` has all
     minio-go  its functional tests, over http, or with --transport tls, which adds those of SSE-C
 
---client selects among the clients of the first three. The last three have a server of their own. For the last two,
---minio makes that MinIO, to tell whose fault a failure is.
+--client selects among the clients of tools, sdks and listings. The last three have a server of their own. For the last
+two, --minio makes that MinIO, to tell whose fault a failure is.
 
-Needs root, iproute2, openssl, micromamba, PostgreSQL, Node.js, Go, a JDK, Maven, nginx, curl, and Debian 12's package
-lists. After the installation, everything runs in a network namespace that has only loopback. MC, MINIO, PGBACKREST and
-DOCKER_REGISTRY name binaries to use instead of the pinned ones.
+Needs root, iproute2, openssl, micromamba, PostgreSQL, Node.js, Go, a JDK, Maven, nginx, curl, chromedriver, and Debian
+12's package lists. After the installation, everything runs in a network namespace that has only loopback. MC, MINIO,
+PGBACKREST and DOCKER_REGISTRY name binaries to use instead of the pinned ones.
 """
 
 import argparse
@@ -35,6 +36,7 @@ import use_listings
 import use_minio_go
 import use_sdks
 import use_tools
+import use_website
 from application_cluster import ApplicationCluster, running_cluster
 from job import Job, chosen
 
@@ -71,6 +73,7 @@ APPLICATIONS = {
     "cloudpathlib": Application("use_cloudpathlib"),
     "obstore": Application("use_obstore"),
     "django": Application("use_django"),
+    "website": Application("use_website", prepare=use_website.prepare),
     "tools": Application("use_tools", prepare=use_tools.prepare),
     "sdks": Application("use_sdks", prepare=use_sdks.prepare),
     "listings": Application("use_listings", prepare=use_listings.prepare),

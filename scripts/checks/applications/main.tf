@@ -55,6 +55,30 @@ resource "aws_s3_bucket_cors_configuration" "site" {
   }
 }
 
+resource "aws_s3_bucket_website_configuration" "site" {
+  bucket = aws_s3_bucket.site.id
+  index_document { suffix = "index.html" }
+  error_document { key = "public/404.html" }
+  routing_rule {
+    condition { key_prefix_equals = "old/" }
+    redirect { replace_key_prefix_with = "public/" }
+  }
+  routing_rule {
+    condition { http_error_code_returned_equals = "403" }
+    redirect {
+      host_name          = "login.example"
+      protocol           = "https"
+      http_redirect_code = "302"
+      replace_key_with   = "denied.html"
+    }
+  }
+}
+
+resource "aws_s3_bucket_website_configuration" "archive" {
+  bucket = aws_s3_bucket.archive.id
+  redirect_all_requests_to { host_name = "www.example" }
+}
+
 resource "aws_s3_bucket_lifecycle_configuration" "site" {
   bucket = aws_s3_bucket_versioning.site.id
   rule {

@@ -5,7 +5,9 @@ import os
 import shutil
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
+from application_cluster import WEBSITE_PORT
 from job import Job
 
 import launcher
@@ -91,6 +93,15 @@ def verify_buckets(job: Job) -> None:
     found = (page["ContentType"], page["Metadata"], page.get("ServerSideEncryption"))
     equal("the page's headers", found, ("text/html", {"author": "tofu"}, "AES256"))
     equal("the public page", read_anonymously(job), (200, b"hello"))
+    website = f"{urlsplit(job.endpoints[2]).hostname}:{WEBSITE_PORT}"
+    for bucket, path, expected in (
+        (SITE, "/public/", (200, None)),
+        (SITE, "/old/a", (301, f"http://{SITE}/public/a")),
+        (SITE, "/private", (302, "https://login.example/denied.html")),
+        (ARCHIVE, "/a", (301, "http://www.example/a")),
+    ):
+        status, headers, _ = request(website, "GET", path, headers={"Host": bucket})
+        equal(f"the website's {path}", (status, headers["Location"]), expected)
 
 
 def verify_user(job: Job, key: Credentials) -> None:

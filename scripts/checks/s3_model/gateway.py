@@ -22,7 +22,7 @@ from shapes import Params
 
 BUCKET_SUBRESOURCES = (
     *("acl", "cors", "encryption", "lifecycle", "object-lock", "ownershipControls", "policy", "publicAccessBlock"),
-    *("notification", "replication", "tagging", "uploads", "versioning", "versions"),
+    *("notification", "replication", "tagging", "uploads", "versioning", "versions", "website"),
 )
 OTHER_USER = "other-user"
 CUSTOMER_KEY, OTHER_CUSTOMER_KEY = b"k" * 32, b"o" * 32

@@ -42,7 +42,7 @@ def find(name: str) -> Probe | None:
 # What a request addresses
 
 
-@probe(r"Get(Bucket(Encryption|OwnershipControls|Policy|Replication)|PublicAccessBlock)\.Bucket")
+@probe(r"Get(Bucket(Encryption|OwnershipControls|Policy|Replication|Website)|PublicAccessBlock)\.Bucket")
 def bucket_of_setting(f: Fixture, value: Any) -> None:
     bucket(f, value)
     f.call(f.operation.replace("Get", "Delete"))
@@ -51,6 +51,7 @@ def bucket_of_setting(f: Fixture, value: Any) -> None:
         "GetBucketOwnershipControls": "OwnershipControlsNotFoundError",
         "GetBucketPolicy": "NoSuchBucketPolicy",
         "GetBucketReplication": "ReplicationConfigurationNotFoundError",
+        "GetBucketWebsite": "NoSuchWebsiteConfiguration",
         "GetPublicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
     }
     f.fails(f.bucket, f"404 {absent[f.operation]}")
@@ -392,7 +393,7 @@ def tags_at_creation(f: Fixture, value: str) -> None:
     expect(f.call("GetBucketTagging")["TagSet"], [TAGS[0] | {f.member: value}])
 
 
-@probe(r"Put(?!\w*(Acl|Encryption|Notif|Ownership|AccessBlock|Repl))\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
+@probe(r"Put(?!\w*(Acl|Encrypt|Notif|Owner|AccessBlock|Repl|Web))\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
 def configuration(f: Fixture, value: Any) -> None:
     parent = f.path.rpartition(".")[0]
     if f.member == "NewerNoncurrentVersions":

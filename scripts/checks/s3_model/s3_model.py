@@ -26,6 +26,7 @@ import event_probes  # noqa: F401
 import probes
 import replication_probes  # noqa: F401
 import security_probes  # noqa: F401
+import website_probes  # noqa: F401
 from dulse_process import Dulse, new_master_keys
 from entry import run_check
 from fixture import SENT, TARGET, Fixture
