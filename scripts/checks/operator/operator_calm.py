@@ -27,6 +27,8 @@ WATCH_PAUSE_S = 0.7
 STARVED_SHARE = 0.8
 # They notice only after their timeouts.
 STARVATION_ECHO_S = 3
+# The masters learn that a volume server has woken only from its next heartbeat.
+REJOIN_S = 1.5
 # Findings that say that data, a directory or a clock is wrong. No ordinary event makes one true.
 ALARM_CODES = {
     *("MASTERS_LOST", "MASTER_STRAY", "MASTER_REMOVED", "CATALOG_DAMAGED", "CONTRADICTION", "CLOCKS_APART"),
@@ -42,8 +44,8 @@ SHOWN_FAILURES = 6
 NOTABLE_LATENCY_S = 3
 
 # A server is down while it is paused, and from the signal that stops it until it is ready again. It is silenced
-# too if it had no chance to hand over its work.
-State = Literal["down", "silenced", "draining", "slow"]
+# too if it had no chance to hand over its work, and missed if a master has run meanwhile.
+State = Literal["down", "silenced", "missed", "draining", "slow"]
 
 
 @dataclass
@@ -88,6 +90,7 @@ class Timeline:
         servers = set(self.site.volume_servers())
         if request.target in down or 2 * len(masters - down) <= len(masters):
             return False
+        down |= self.nodes("missed", request.began - REJOIN_S, request.ended)
         if request.stores_data:
             draining = self.nodes("draining", request.began, request.ended)
             return len(servers - down - draining) >= self.site.promised_replicas

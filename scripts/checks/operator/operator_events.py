@@ -203,7 +203,9 @@ def _pause(scene: Scene, nodes: list[Node]) -> None:
     # So that the pause catches work in progress.
     scene.traffic.send_one_of_each()
     time.sleep(scene.random.uniform(0, LOOK_PAUSE_S))
-    with scene.timeline.period("down", *nodes), scene.timeline.period("silenced", *nodes):
+    missed = [] if set(scene.site.masters()) <= set(nodes) else nodes
+    period = scene.timeline.period
+    with period("down", *nodes), period("silenced", *nodes), period("missed", *missed):
         for node in nodes:
             node.set_frozen(True)
         scene.traffic.send_one_of_each()
