@@ -16,6 +16,11 @@ def _redirected(host: Any, port: Any) -> tuple[Any, Any]:
 
 
 def pytest_configure() -> None:
-    resolve, connect = socket.getaddrinfo, socket.socket.connect
+    resolve = socket.getaddrinfo
+    connect = socket.socket.connect
+
+    def connect_redirected(self: socket.socket, address: Any) -> None:
+        connect(self, _redirected(*address))
+
     socket.getaddrinfo = lambda host, port, *rest, **named: resolve(*_redirected(host, port), *rest, **named)
-    socket.socket.connect = lambda self, to: connect(self, _redirected(*to))  # type: ignore[assignment,method-assign]
+    socket.socket.connect = connect_redirected  # type: ignore[assignment]
