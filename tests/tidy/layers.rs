@@ -11,7 +11,7 @@ use crate::{
 /// Each crate's source directory and its top-level modules, top layer first. `lib.rs` or `main.rs` is
 /// above them all. A crate that lists none is a single layer.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("src/", &["cli", "commands", "roles", "admin", "flags"]),
+    ("src/", &["cli", "commands", "roles", "admin", "flags", "command_log"]),
     (
         "catalog/src/",
         &[
@@ -149,6 +149,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "hook",
             "minio_admin",
             "accounts",
+            "dialect_admin",
             "identity_admin",
             "access_admin",
             "target_admin",
@@ -164,6 +165,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "survey",
             "drive",
+            "inventory",
+            "meaning",
+            "kms",
+            "stream",
             "server_config",
             "bucket",
             "walk",
@@ -175,7 +180,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "error",
         ],
     ),
-    ("s3/store/src/", &["remote", "auth", "data", "metadata", "protocol", "error", "flaw"]),
+    (
+        "s3/store/src/",
+        &["remote", "auth", "data", "metadata", "audit", "protocol", "error", "flaw"],
+    ),
     (
         "shared/src/",
         &[
@@ -204,6 +212,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "shared/protocol/src/",
         &[
             "call",
+            "wrong_port",
             "json_request",
             "legacy_heartbeat",
             "heartbeat",
