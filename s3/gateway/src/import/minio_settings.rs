@@ -2,7 +2,7 @@
 //! rules that act on objects.
 
 use dulse_s3_store::{
-    auth::{admission, policy::minio_bucket},
+    auth::{admission, policy::minio_adoption},
     error::Error,
     metadata::{
         bucket_policies, buckets,
@@ -61,7 +61,7 @@ pub(super) async fn copy_policy(job: &Job<'_>, is_unused: bool) -> Outcome<()> {
         if job.dialect == Dialect::Minio
             && let Some(text) = &theirs
         {
-            let adopted = minio_bucket::adopt(text, job.bucket).map_err(Failure::Refused)?;
+            let adopted = minio_adoption::adopt(text, job.bucket).map_err(Failure::Refused)?;
             adopted.warnings.iter().for_each(|warning| job.warn(Subject::Bucket, warning));
             theirs = adopted.text;
         }

@@ -1,33 +1,12 @@
 //! A bucket policy as MinIO reads it: for anonymous requests only, and with MinIO's meaning of actions.
 
-use serde_json::Value;
-
 use super::{
-    action::Action,
-    document::Policy,
     json::{Json, Members},
     minio_dialect,
-    minio_differences::stricter_operations,
-    validation::validate,
 };
-use crate::metadata::identity::Dialect;
 
 /// MinIO leaves these in a pattern as they are, because an anonymous caller has no name.
 const UNRESOLVED_VARIABLES: [&str; 2] = ["{aws:userid}", "{aws:username}"];
-
-/// The operations that MinIO's policy can allow to anonymous callers, and that need a signature here.
-const ONLY_SIGNED: [(Action, &str); 2] = [
-    (Action::CreateBucket, "CreateBucket"),
-    (Action::ListenBucketNotification, "ListenBucketNotification"),
-];
-
-/// What an import stores of a bucket's policy. It never allows more than the original.
-#[derive(PartialEq, Eq, Debug)]
-pub struct Adopted {
-    /// The original, unless a statement had to change. None if no statement is left.
-    pub text: Option<String>,
-    pub warnings: Vec<String>,
-}
 
 /// None if the statement does not concern anonymous callers.
 pub(super) fn translate(mut members: Members) -> Result<Option<Members>, String> {
@@ -60,114 +39,5 @@ fn escape_variables(json: &mut Json) {
         }
         Json::List(items) => items.iter_mut().for_each(escape_variables),
         Json::Object(members) => members.values_mut().for_each(escape_variables),
-    }
-}
-
-/// Omits the smallest part of MinIO's policy that cannot be evaluated. The error says why the bucket stays private.
-pub fn adopt(text: &str, bucket: &str) -> Result<Adopted, String> {
-    if text.to_ascii_lowercase().contains("aws:sourceip") {
-        return Err(
-            "it tests aws:SourceIp, which MinIO takes from any proxy's headers, and dulse only from \
-             those of --trusted-proxies. The bucket is private until you set a policy"
-                .to_owned(),
-        );
-    }
-    let mut document: serde_json::Map<String, Value> =
-        serde_json::from_str(text).map_err(|cause| format!("it is invalid: {cause}"))?;
-    let original = match document.remove("Statement").unwrap_or_default() {
-        Value::Array(statements) => statements,
-        Value::Null => Vec::new(),
-        statement => vec![statement],
-    };
-    let text_of = |statements: &[Value]| {
-        let mut document = document.clone();
-        document.insert("Statement".to_owned(), statements.into());
-        Value::Object(document).to_string()
-    };
-    let check = |statement: &Value| load(&text_of(std::slice::from_ref(statement)), bucket);
-    let mut warnings = Vec::new();
-    let mut kept = Vec::new();
-    for (statement, position) in original.iter().zip(1..) {
-        let Err(cause) = check(statement) else {
-            kept.push(statement.clone());
-            continue;
-        };
-        let cause = cause.trim_start_matches("statement 1: ");
-        if statement["Effect"] == "Allow" {
-            warnings.push(format!("statement {position} of the policy is left out: {cause}"));
-            continue;
-        }
-        let mut unconditional = statement.as_object().cloned().unwrap_or_default();
-        unconditional.remove("Condition");
-        let unconditional = Value::Object(unconditional);
-        check(&unconditional).map_err(|_| format!("statement {position}: {cause}"))?;
-        kept.push(unconditional);
-        warnings.push(format!(
-            "statement {position} of the policy denies without its conditions: {cause}"
-        ));
-    }
-    if kept.is_empty() {
-        return Ok(Adopted { text: None, warnings });
-    }
-    let text = if kept == original { text.to_owned() } else { text_of(&kept) };
-    let policy = load(&text, bucket)?;
-    let mut operations = stricter_operations(&policy);
-    let allowed = ONLY_SIGNED.iter().filter(|(action, _)| policy.may_allow(*action));
-    operations.extend(allowed.map(|(_, operation)| *operation));
-    let operations = Vec::from_iter(operations).join(", ");
-    if !operations.is_empty() {
-        warnings.push(format!("the policy is stricter than on MinIO for {operations}"));
-    }
-    Ok(Adopted { text: Some(text), warnings })
-}
-
-fn load(text: &str, bucket: &str) -> Result<Policy, String> {
-    let policy = Policy::for_bucket_in(text, bucket, Dialect::Minio)?;
-    validate(&policy)?;
-    Ok(policy)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn statement(effect: &str, condition_key: Option<&str>) -> Value {
-        let mut statement = json!({
-            "Effect": effect,
-            "Principal": {"AWS": ["*"]},
-            "Action": ["s3:GetObject"],
-            "Resource": ["arn:aws:s3:::bucket/*"],
-        });
-        if let Some(key) = condition_key {
-            statement["Condition"] = json!({"StringEquals": {key: ["a"]}});
-        }
-        statement
-    }
-
-    fn document(statements: &[Value]) -> String {
-        json!({"Version": "2012-10-17", "Statement": statements}).to_string()
-    }
-
-    #[test]
-    fn an_import_omits_only_what_cannot_be_evaluated_and_allows_no_more() {
-        let allow = statement("Allow", None);
-        let deny = statement("Deny", None);
-        let whole = format!(" {}", document(&[allow.clone(), deny.clone()]));
-        assert_eq!(adopt(&whole, "bucket"), Ok(Adopted { text: Some(whole), warnings: vec![] }));
-
-        let [odd_allow, odd_deny] = ["Allow", "Deny"].map(|it| statement(it, Some("ldap:user")));
-        let adopted = adopt(&document(&[odd_allow, allow.clone(), odd_deny]), "bucket").unwrap();
-        assert_eq!(adopted.text, Some(document(&[allow, deny])));
-        assert!(adopted.warnings[0].starts_with("statement 1 of the policy is left out"));
-        assert!(adopted.warnings[1].starts_with("statement 3 of the policy denies without"));
-
-        let mut negated = statement("Deny", None);
-        negated["NotResource"] = std::mem::replace(&mut negated["Resource"], json!([]));
-        assert_eq!(adopt(&document(&[negated]), "bucket").unwrap().warnings, [""; 0]);
-
-        let by_address = document(&[statement("Allow", Some("aws:SourceIp"))]);
-        assert!(adopt(&by_address, "bucket").unwrap_err().contains("aws:SourceIp"));
     }
 }
