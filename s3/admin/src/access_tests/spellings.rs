@@ -60,6 +60,8 @@ async fn a_parameter_is_refused_only_if_it_means_another_operation() {
     for request in [
         "PUT /bucket/key?uploader=42&version=2&session=a&response-content-type=text%2Fplain",
         "GET /bucket/key?download&version=3&session=a&prefix=a",
+        "PUT /bucket/key?uploaded=1893456000",
+        "GET /bucket/key?uploaded=1893456000&versioned=true&upload_id=7",
         "GET /bucket?list-type=1&fetch-owner=true",
         "DELETE /bucket/other?reason=old",
     ] {

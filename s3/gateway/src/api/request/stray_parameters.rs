@@ -61,6 +61,11 @@ fn is_subresource(head: &Head, name: &str) -> bool {
 fn resembles_selector(name: &str, method: &Method) -> bool {
     let letters = name.bytes().filter(u8::is_ascii_alphanumeric);
     let letters: Vec<u8> = letters.map(|letter| letter.to_ascii_lowercase()).collect();
+    // Applications put `uploaded`, `versioned` or their own `upload_id` in links.
+    let is_word = method != Method::DELETE && letters.ends_with(b"ed");
+    if is_word || (method.is_safe() && letters.starts_with(b"upload")) {
+        return false;
+    }
     // On other requests, `version` is usually an application's own.
     let may_abbreviate = method == Method::DELETE && letters.len() >= MIN_ABBREVIATION_BYTES;
     SELECTORS.map(str::as_bytes).iter().any(|selector| {
