@@ -189,6 +189,12 @@ impl AccessAdmin {
         permission: Option<Permission>,
     ) -> Result<(), Problem> {
         let change = |entity: &mut Entity| {
+            if permission.is_some() && entity.rights.as_ref().is_some_and(Vec::is_empty) {
+                return Err(registry::invalid(
+                    "a permission would end the user's access to its own buckets: give it a policy instead"
+                        .to_owned(),
+                ));
+            }
             let rights = entity.rights.take().unwrap_or_default();
             // An empty list would let the user create buckets.
             let changed = changed_rights(rights, buckets, permission).map_err(registry::invalid)?;

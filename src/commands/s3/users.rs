@@ -175,7 +175,11 @@ async fn set_permission(
     let admin = connect(admin)?;
     admin.set_permission(name, buckets, permission).await.map_err(request_failed)?;
     let users = admin.users().await.map_err(request_failed)?;
-    users.iter().filter(|user| user.name == name).for_each(|user| print_user(user, false));
+    let Some(user) = users.iter().find(|user| user.name == name) else { return Ok(()) };
+    print_user(user, false);
+    if !(user.policies.is_empty() && user.managed_policies.is_empty() && user.groups.is_empty()) {
+        print_line("Its policies and groups may allow more: check with `dulse s3 can-i`.");
+    }
     Ok(())
 }
 

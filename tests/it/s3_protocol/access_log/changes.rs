@@ -225,6 +225,11 @@ fn a_new_administrator_is_logged_and_a_command_takes_its_permission_away() {
     let refusal = site.run("s3 user delete-policy wiki --bucket=documents").unwrap_err();
     assert!(refusal.contains("no built-in permission"), "{refusal}");
     site.run("s3 user set-policy wiki policy.json --bucket=documents").unwrap_err();
+
+    let added = site.run("s3 key add").unwrap();
+    let tenant = added.split_whitespace().next().unwrap();
+    let refusal = site.run(&format!("s3 user set-policy {tenant} --bucket=documents")).unwrap_err();
+    assert!(refusal.contains("its own buckets"), "{refusal}");
 }
 
 #[test]
