@@ -90,6 +90,8 @@ async fn finalize_upgrade(
 ) -> JsonReply<FinalizedUpgrade> {
     parsed(body, "upgrade finalization")?;
     let Serving { cluster, peers, .. } = &*state;
+    // This refusal has the code of an unknown outcome, and must not be announced as one.
+    cluster.log.require_leadership()?;
     let result = upgrade::finalize(cluster, peers).await;
     let is_raised = |done: &FinalizedUpgrade| done.feature_level != done.previous_level;
     announce_result(cluster, peers, "finalize the upgrade", result, is_raised).await.map(Json)
@@ -105,8 +107,9 @@ async fn change_masters(
         ChangeMasters::Remove(address) => Some(format!("remove master {}", address.public())),
         ChangeMasters::Add(_) | ChangeMasters::Transfer(_) => None,
     };
+    let was_elected = state.cluster.log.is_elected();
     let mut result = state.cluster.log.change_masters(request).await;
-    if let Some(command) = removal {
+    if let Some(command) = removal.filter(|_| was_elected || result.is_ok()) {
         result = announce_result(&state.cluster, &state.peers, &command, result, |_| true).await;
     }
     result?;
@@ -159,8 +162,9 @@ async fn recover(
 ) -> JsonReply<RecoveryOutcome> {
     let request: StartRecovery = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
+    let may_recover = cluster.log.is_elected() && !cluster.log.is_recovering();
     let result = takeover::recover(cluster, assigner, peers, &request).await;
-    if request.dry_run {
+    if request.dry_run || (!may_recover && result.is_err()) {
         return result.map(Json);
     }
     let command = "recover the masters' state from the volume servers";
