@@ -77,6 +77,7 @@ async fn a_condition_key_ignores_case() {
     set_trust(&cluster, &federated(URL, of_staff)).await.ok();
     cluster.exchange(&token(json!({"groups": ["staff"], "Groups": ["staff"]}))).await.ok();
     cluster.exchange(&token(json!({"groups": ["guests"], "Groups": ["staff"]}))).await.denied();
+    cluster.exchange(&token(json!({"groups": [], "Groups": ["staff"]}))).await.denied();
 }
 
 #[tokio::test]

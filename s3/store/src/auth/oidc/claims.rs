@@ -61,7 +61,7 @@ impl Verified {
                 "it was issued to a client (azp) that is not among the provider's audiences",
             ));
         }
-        token.mark_ambiguous_claims();
+        token.mark_ambiguous_claims(claims);
         // Many providers let their users enter any address.
         if token.values("email_verified").any(|value| value != "true") {
             token.unusable.insert("email".to_owned(), "is not verified");
@@ -79,8 +79,12 @@ impl Verified {
 
     /// Policies ignore the case of a claim's name. So a custom `Groups`, which its holder may be able to set, must not
     /// pass for the `groups` beside it.
-    fn mark_ambiguous_claims(&mut self) {
+    fn mark_ambiguous_claims(&mut self, top_level: &Map<String, Value>) {
         let mut by_name = BTreeMap::<String, BTreeMap<&str, BTreeSet<&str>>>::new();
+        // A null or an empty list has no entry in `claims`.
+        for name in top_level.keys() {
+            by_name.entry(name.to_lowercase()).or_default().entry(name).or_default();
+        }
         for (name, value) in &self.claims {
             by_name.entry(name.to_lowercase()).or_default().entry(name).or_default().insert(value);
         }
