@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{
     action::{Action, Target},
+    action_set::ActionSet,
     arn::{IAM_ARN, S3_ARN, split_iam, split_principal},
     document::Policy,
     foreign_actions::{self, Listed, MISLEADING},
@@ -105,6 +106,7 @@ fn check_resources(statement: &Statement) -> Result<(), String> {
     targets.dedup();
     targets.retain(|target| statement.resources.items.iter().any(|it| may_name(it, *target)));
     for (name, actions) in &statement.action_names.items {
+        let actions = without_websites(*actions);
         if let Some(first) = actions.iter().next()
             && !actions.iter().any(|action| targets.contains(&action.target()))
         {
@@ -128,6 +130,14 @@ fn check_resources(statement: &Statement) -> Result<(), String> {
     Ok(())
 }
 
+/// Earlier releases accepted any Deny of these. A declaration is validated at each start, so refusing one would stop an
+/// upgraded server.
+fn without_websites(actions: ActionSet) -> ActionSet {
+    [Action::GetBucketWebsite, Action::PutBucketWebsite, Action::DeleteBucketWebsite]
+        .into_iter()
+        .fold(actions, ActionSet::without)
+}
+
 fn may_name(resource: &Pattern, target: Target) -> bool {
     let start = resource.literal_start();
     match target {
@@ -146,7 +156,7 @@ fn may_name(resource: &Pattern, target: Target) -> bool {
 }
 
 fn check_condition_keys(statement: &Statement) -> Result<(), String> {
-    let actions: Vec<Action> = statement.actions.iter().collect();
+    let actions: Vec<Action> = without_websites(statement.actions).iter().collect();
     for condition in statement.conditions.iter().filter(|condition| !condition.if_absent) {
         if !actions.is_empty() && !actions.iter().any(|action| condition.key.exists_for(*action)) {
             return Err(format!(
