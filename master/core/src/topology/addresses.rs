@@ -39,6 +39,13 @@ pub fn find_servers<'a>(
     name: &str,
 ) -> Result<Vec<&'a VolumeServer>, Problem> {
     let mut named = servers_at(topology, name);
+    // A process with several disks may have replaced a server at this address.
+    let is_disk = |server: &&VolumeServer| {
+        server.public_url == name && server.url != name && host_of(&server.url) == host_of(name)
+    };
+    if !named.iter().any(|server| server.is_alive) && topology.alive().any(|it| is_disk(&it)) {
+        named = topology.servers().filter(is_disk).collect();
+    }
     named.sort_by_key(|server| (server.is_alive, server.last_seen));
     let latest: BTreeMap<&str, &VolumeServer> =
         named.into_iter().map(|server| (server.url.as_str(), server)).collect();
@@ -127,6 +134,18 @@ mod tests {
         for name in ["a:8083", "d", "proxy:80", ""] {
             assert_eq!(urls(name), "", "{name}");
         }
+    }
+
+    #[test]
+    fn an_address_means_the_disks_that_have_replaced_a_dead_server() {
+        let mut topology = topology();
+        let replaced = Heartbeat { url: "a:8080".to_owned(), ..heartbeat(5, Vec::new()) };
+        let run = replaced.incarnation;
+        topology.receive(replaced, BootTime::default()).unwrap();
+        topology.declare_dead(server(5), run);
+        let found = find_servers(&topology, "a:8080").unwrap();
+        assert_eq!(found.iter().map(|it| &*it.url).collect::<Vec<_>>(), ["a:8081", "a:8082"]);
+        assert_eq!(servers_at(&topology, "a:8080")[0].id, server(5), "forget takes the dead one");
     }
 
     #[test]

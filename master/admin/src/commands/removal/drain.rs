@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use dulse_master_core::{
     cluster::Cluster,
     coding::needs_narrower_code,
-    placement::{is_forgotten, takes_volumes},
+    placement::{has_left, is_forgotten, takes_volumes},
     topology::{Topology, VolumeServer, addresses::find_servers, replicas::has_current_replica},
 };
 use dulse_master_raft::{
@@ -88,7 +88,12 @@ fn to_keep(
     topology: &Topology,
     address: &str,
 ) -> Result<Vec<ServerId>, Problem> {
-    let mut servers: Vec<_> = find_servers(topology, address)?.iter().map(|it| it.id).collect();
+    let mut named = find_servers(topology, address)?;
+    // A disk that was drained and removed earlier is no longer part of the machine.
+    if named.iter().any(|server| server.is_alive) {
+        named.retain(|server| !has_left(state, topology, server));
+    }
+    let mut servers: Vec<_> = named.iter().map(|it| it.id).collect();
     servers.retain(|server| !is_forgotten(state, topology, *server));
     if servers.is_empty() {
         let message =
