@@ -76,6 +76,9 @@ pub(super) fn examine(
                 // It is about to be imported.
                 Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
                 Standing::Stale if current.is_some() => Cause::AwaitsRepair,
+                Standing::Stale | Standing::Unassigned if waits_for_disk(cluster_view, id) => {
+                    continue;
+                }
                 Standing::Stale if is_best && replica.has_sidecar => Cause::Stale,
                 Standing::Stale if is_best => Cause::LacksSidecar,
                 Standing::Unassigned if is_best && state.volume(id).is_none() => Cause::Lost,
@@ -100,6 +103,17 @@ pub(super) fn examine(
     }
     report.extend(choices.into_iter().take(MAX_CHOICES));
     explained
+}
+
+/// Whether the volume's current replicas are on disks that hang. Those have a finding, and nothing is lost.
+fn waits_for_disk(ClusterView { state, topology }: ClusterView<'_>, id: VolumeId) -> bool {
+    state.volume(id).is_some_and(|config| {
+        topology.reports_of(config).any(|(server, _)| {
+            server.has_hung_replica(id)
+                && !server.is_stale(config)
+                && topology.waits_for_disk(config, server)
+        })
+    })
 }
 
 fn is_ahead(config: &VolumeConfig, replica: &FoundReplica<'_>) -> bool {

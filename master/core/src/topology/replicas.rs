@@ -134,7 +134,10 @@ pub fn absent_holders<'a>(
     let is_absent = |id: VolumeId, server: &VolumeServer| {
         let has_failed =
             server.volumes.get(&id).is_some_and(|it| it.condition == Condition::Failed);
-        !server.is_alive || has_failed || server.unserved_reason(id).is_some()
+        !server.is_alive
+            || has_failed
+            || server.has_hung_replica(id)
+            || server.unserved_reason(id).is_some()
     };
     let absent = configs.into_iter().flat_map(|config| {
         let holders = config.holders().map(|holder| holder.server);
