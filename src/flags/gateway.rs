@@ -52,7 +52,7 @@ pub(crate) struct S3Args {
         default_value = "localhost"
     )]
     s3_domain: Vec<String>,
-    /// Append a JSON line for each S3 request to this file; - is standard output.
+    /// Append a JSON line for each S3 request and each other change to this file; - is standard output.
     #[arg(long, value_name = "PATH", env = "DULSE_S3_ACCESS_LOG")]
     s3_access_log: Option<PathBuf>,
     /// Comma-separated addresses and CIDR blocks of reverse proxies. Their X-Forwarded-For and

@@ -48,6 +48,8 @@ pub enum Kind {
     Bucket,
     User,
     AccessKey,
+    /// The key of `--s3-access-key`, when a gateway first starts with it.
+    RootKey,
     Group,
     Role,
     Policy,

@@ -13,13 +13,14 @@ use crate::{
 };
 
 /// The tables that hold what users see. A bucket's row has the digest of its policy, and so speaks for that.
-const AUDITED: [(Table, Kind); 13] = [
+const AUDITED: [(Table, Kind); 14] = [
     (Table::Objects, Kind::Object),
     (Table::Versions, Kind::Object),
     (Table::Uploads, Kind::Upload),
     (Table::Buckets, Kind::Bucket),
     (Table::Users, Kind::User),
     (Table::AccessKeys, Kind::AccessKey),
+    (Table::RootKeys, Kind::RootKey),
     (Table::Groups, Kind::Group),
     (Table::Roles, Kind::Role),
     (Table::ManagedPolicies, Kind::Policy),
@@ -158,7 +159,8 @@ fn compare(kind: Kind, before: Option<&Fields>, after: Option<&Fields>) -> Optio
             continue;
         }
         change.fields.push(name.clone());
-        if SHOWN.contains(&name.as_str()) {
+        // A bucket's row has only the digest of its policy.
+        if SHOWN.contains(&name.as_str()) || (kind == Kind::Bucket && name == "policy") {
             change.values.insert(name.clone(), value.cloned().unwrap_or_default());
         }
     }
