@@ -11,6 +11,7 @@ use dulse_s3_store::{
         providers,
         registry::{self, invalid},
         roles,
+        service_accounts::Existing,
     },
     error::Result,
     metadata::identity::{Entity, IdentityKind, ManagedPolicy, Provider},
@@ -130,7 +131,17 @@ impl AccessAdmin {
         source: &ImportSource,
         mut report: impl FnMut(String) + Send,
     ) -> Result<u64, String> {
-        user_import::import(&self.0, source, &mut report).await
+        user_import::import(&self.0, source, Existing::Refuse, &mut report).await
+    }
+
+    /// Like [`Self::import_users`], for a store that has served nothing: it completes what an earlier run has copied.
+    #[doc(hidden)]
+    pub async fn import_users_before_cut_over(
+        &self,
+        source: &ImportSource,
+        mut report: impl FnMut(String) + Send,
+    ) -> Result<u64, String> {
+        user_import::import(&self.0, source, Existing::Update, &mut report).await
     }
 }
 

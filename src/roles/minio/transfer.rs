@@ -118,7 +118,10 @@ async fn copy_settings(gateway: &Gateway, drive: &Drive, failures: &mut Failures
                 );
                 failures.add(&setting.name);
             }
-            Ok(false) => tracing::warn!("{text}: set it again"),
+            Ok(false) if setting.name.starts_with("notify_nats") => {
+                tracing::warn!("{text}: add it with `dulse s3 target add NAME --nats URL`");
+            }
+            Ok(false) => tracing::warn!("{text}: docs/reference/minio.md says what replaces it"),
             // The rules that need it are named too.
             Err(cause) => tracing::warn!("{text}: {cause}"),
         }
@@ -133,7 +136,8 @@ fn is_overridden(setting: &str) -> bool {
 }
 
 async fn copy_users(admin: &AccessAdmin, source: &ImportSource, failures: &mut Failures) {
-    match admin.import_users(source, |line| tracing::info!("import: {line}")).await {
+    let report = |line: String| tracing::info!("import: {line}");
+    match admin.import_users_before_cut_over(source, report).await {
         Ok(0) => {}
         Ok(count) => tracing::warn!(
             "import: {count} of the identities above are \"not copied\", \"copied without\" \

@@ -43,6 +43,7 @@ const PLACEHOLDER: &str = r#"{"Version":"2012-10-17","Statement":[{"Sid":"NotImp
 pub(crate) async fn import(
     store: &Store,
     source: &ImportSource,
+    existing: Existing,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<u64, String> {
     require_identities(store.catalog()).await.map_err(|error| error.to_string())?;
@@ -52,7 +53,7 @@ pub(crate) async fn import(
             (directory::read(drive, root.as_ref()).await?, root.as_ref().map(|it| &*it.access_key))
         }
     };
-    let failures = copy(store, &archive, root.unwrap_or_default(), report).await;
+    let failures = copy(store, &archive, root.unwrap_or_default(), existing, report).await;
     report(format!("every key: stricter than on MinIO for {ALWAYS_STRICTER}"));
     failures.map_err(|error| error.to_string())
 }
@@ -70,12 +71,14 @@ async fn copy(
     store: &Store,
     archive: &Archive,
     root: &str,
+    existing: Existing,
     report: &mut (dyn FnMut(String) + Send),
 ) -> Result<u64> {
     access_keys::ensure_first(store.catalog(), &store.keyring).await?;
     let mut copier = Copier {
         store,
         archive,
+        existing,
         policies: BTreeMap::new(),
         groups: BTreeSet::new(),
         users: BTreeSet::new(),
@@ -117,6 +120,7 @@ enum Outcome {
     Created,
     Renamed(String),
     Unchanged,
+    Updated,
     /// With what it depends on.
     Disabled(String),
     /// With its disabled group. That is no failure: it can do as little as before.
@@ -165,6 +169,7 @@ impl Tally<'_> {
                 format!("copied as {name}, because it differs from the built-in one")
             }
             Ok(Outcome::Unchanged) => "unchanged".to_owned(),
+            Ok(Outcome::Updated) => "updated".to_owned(),
             Ok(Outcome::Disabled(missing)) => {
                 format!("disabled, because it depends on {missing}")
             }
@@ -187,6 +192,8 @@ impl Tally<'_> {
 struct Copier<'a> {
     store: &'a Store,
     archive: &'a Archive,
+    /// For a user or group whose access differs here.
+    existing: Existing,
     /// Those that are the same here, with their names here.
     policies: BTreeMap<&'a str, String>,
     groups: BTreeSet<&'a str>,
@@ -317,7 +324,9 @@ impl<'a> Copier<'a> {
         )
         .await?
         {
-            Some(stored) if is_complete && has_same_access(&stored, &group) => Outcome::Unchanged,
+            Some(stored) if is_complete => {
+                self.reconcile(IdentityKind::Group, name, &stored, &group).await?
+            }
             Some(_) => return Err(conflict()),
             None => {
                 entities::create_group(self.store, name, &group).await?;
@@ -355,16 +364,38 @@ impl<'a> Copier<'a> {
             Some(stored) => {
                 let key =
                     service_accounts::draft(self.store, name, false, source.secret_key.clone());
-                if !has_same_access(&stored, &user)
-                    || self.is_stored(name, &key).await? != Some(true)
-                {
+                if self.is_stored(name, &key).await? != Some(true) {
                     return Err(conflict());
                 }
-                missing.map_or(Outcome::Unchanged, Outcome::Disabled)
+                let outcome = self.reconcile(IdentityKind::User, name, &stored, &user).await?;
+                missing.map_or(outcome, Outcome::Disabled)
             }
         };
         self.users.insert(name);
         Ok(outcome)
+    }
+
+    /// An earlier run may have disabled an identity for lack of something that this one has copied.
+    async fn reconcile(
+        &self,
+        kind: IdentityKind,
+        name: &str,
+        stored: &Entity,
+        wanted: &Entity,
+    ) -> Result<Outcome> {
+        if has_same_access(stored, wanted) {
+            return Ok(Outcome::Unchanged);
+        }
+        if self.existing == Existing::Refuse {
+            return Err(conflict());
+        }
+        entities::edit(self.store, kind, name, |entity| {
+            entity.attached.clone_from(&wanted.attached);
+            entity.groups.clone_from(&wanted.groups);
+            entity.is_disabled = wanted.is_disabled;
+            Ok(Outcome::Updated)
+        })
+        .await
     }
 
     async fn service_account(

@@ -28,9 +28,13 @@ impl Destination {
     }
 
     async fn import(&self, files: &Value) -> (u64, String) {
+        self.import_with(files, Existing::Refuse).await
+    }
+
+    async fn import_with(&self, files: &Value, existing: Existing) -> (u64, String) {
         let (archive, mut lines) = (Archive::parse(&zip(files)).unwrap(), Vec::new());
-        let failures =
-            copy(&self.store, &archive, "root", &mut |line| lines.push(line)).await.unwrap();
+        let mut report = |line: String| lines.push(line);
+        let failures = copy(&self.store, &archive, "root", existing, &mut report).await.unwrap();
         (failures, lines.join("\n"))
     }
 
@@ -197,4 +201,19 @@ async fn a_user_with_too_many_policies_and_groups_keeps_all_that_deny() {
     for (target, is_allowed) in [("open/a", true), ("fenced/a", false), ("walled/a", false)] {
         assert_eq!(destination.allows("writer", "s3:PutObject", target).await, is_allowed);
     }
+}
+
+#[tokio::test]
+async fn a_resumed_takeover_enables_whom_an_earlier_run_had_to_disable() {
+    let destination = Destination::new();
+    let mut files = files();
+    destination.import(&files).await;
+    files["policies"]["by-ldap"] = statement("Deny", "s3:*", "fenced/*");
+    let (_, report) = destination.import(&files).await;
+    assert!(report.contains("group fenced: not copied"), "{report}");
+
+    let (_, report) = destination.import_with(&files, Existing::Update).await;
+    assert!(report.contains("user member: updated"), "{report}");
+    assert!(destination.allows("member", "s3:GetObject", "open/a").await);
+    assert!(!destination.allows("member", "s3:GetObject", "fenced/a").await);
 }
