@@ -31,6 +31,12 @@ impl KeyFileArgs {
             let keys = minio_kms_key().map(|key| KeyFile::of_variable(&key.name, key.secret));
             return keys.transpose().map_err(|error| Exit::Failed(error.to_string()));
         };
+        if minio_kms_key().is_some() {
+            tracing::warn!(
+                "the key file takes the place of MINIO_KMS_SECRET_KEY: if that has been the master \
+                 key, add it to the file, as docs/reference/minio.md shows"
+            );
+        }
         let unusable =
             |error| Exit::Usage(format!("cannot read the key file {}: {error}", path.display()));
         KeyFile::read(path).map(Some).map_err(unusable)

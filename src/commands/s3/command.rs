@@ -276,7 +276,7 @@ pub(crate) async fn find_full_access_key(
     let Some(secret_key) = secret_key else {
         return Err(Exit::Failed(format!(
             "the secret of access key {access_key} is encrypted: pass the complete key file with \
-             --s3-key-file"
+             --s3-key-file, or set the server's MINIO_KMS_SECRET_KEY"
         )));
     };
     Ok(Keys { access_key, secret_key })

@@ -45,7 +45,7 @@ fn an_imported_drive_is_served_without_a_second_import() {
         assert!(drive.join(name).exists(), "{name}");
     }
 
-    // The release could not read what MinIO's key encrypts, so the key waits until the upgrade is finalized.
+    // The release ignored MinIO's key, so the store does not depend on it until its operator opts in.
     let encrypted = [("x-amz-server-side-encryption", "AES256")];
     let answer = root.send(Method::PUT, "/plain/encrypted", &encrypted, Vec::new());
     assert!(answer.text().contains("is not active"), "{}", answer.text());

@@ -11,10 +11,12 @@ use dulse_s3_store::{
     error::{Error, Result},
     metadata::{
         codec::Stored,
+        dialect,
         encryption::{
             activation::{self, Activations, KeyState, MAX_GATEWAYS, Registration},
             key_file::{KeyFile, KeyVersion},
         },
+        identity::Dialect,
         keys::Table,
         store::Store,
     },
@@ -30,6 +32,15 @@ const EXPIRY: Duration = Duration::from_secs(40);
 /// After the feature level was raised, all gateways get this long to notice it and register.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(15);
 
+/// Earlier releases ignored MinIO's variable, so nobody may come to depend on it by an upgrade alone.
+async fn has_opted_in(store: &Store, keys: &KeyFile) -> Result<bool> {
+    if dialect::read(store).await? == Dialect::Minio {
+        return Ok(true);
+    }
+    let active = activation::active_versions(store.catalog()).await?;
+    Ok(keys.versions().iter().any(|version| active.contains(version)))
+}
+
 pub(crate) struct KeyWatcher {
     storage: Arc<Storage>,
     has_unique_name: bool,
@@ -44,6 +55,8 @@ pub(crate) struct KeyWatcher {
     /// The revision of each registration, and since when it has been seen.
     seen: HashMap<String, (u64, BootTime)>,
     last_at_old_level: Option<BootTime>,
+    /// Whether the store is known to use the key of MinIO's variable.
+    uses_variable: bool,
 }
 
 impl KeyWatcher {
@@ -57,6 +70,7 @@ impl KeyWatcher {
             missing: Vec::new(),
             seen: HashMap::new(),
             last_at_old_level: None,
+            uses_variable: false,
         }
     }
 
@@ -96,17 +110,16 @@ impl KeyWatcher {
             self.last_at_old_level = Some(store.clock.boot());
             return Ok(());
         }
-        // An earlier release ignores MinIO's variable, so after a rollback it could read nothing that this key encrypts.
-        let is_usable =
-            |file: &KeyFile| !file.is_from_variable() || store.has_level(FeatureLevel::GENERATIONS);
+        let mut file = store.keyring.file();
+        if let Some(keys) = file.as_ref().filter(|it| it.is_from_variable() && !self.uses_variable)
+        {
+            // The exchange below reports an outage of the catalog.
+            self.uses_variable = has_opted_in(store, keys).await.unwrap_or(false);
+        }
+        file.take_if(|it| it.is_from_variable() && !self.uses_variable);
         let own = Registration {
             gateway: storage.fids.gateway.clone(),
-            versions: store
-                .keyring
-                .file()
-                .filter(is_usable)
-                .map(|file| file.versions())
-                .unwrap_or_default(),
+            versions: file.map(|file| file.versions()).unwrap_or_default(),
             has_invalid_file: self.file_error.is_some(),
         };
         let is_fresh = self.registered.as_ref().is_some_and(|(registered, at)| {
@@ -156,7 +169,7 @@ impl KeyWatcher {
         for version in missing.iter().filter(|version| !self.missing.contains(version)) {
             tracing::warn!(
                 "S3: this gateway lacks {version}, so objects and access keys that need it fail: \
-                 pass the cluster's complete key file with --s3-key-file"
+                 pass the cluster's complete key file with --s3-key-file, or its MINIO_KMS_SECRET_KEY"
             );
         }
         self.missing = missing;

@@ -55,7 +55,10 @@ impl Keyring {
         found.map(|(_, secret)| secret.clone()).ok_or_else(|| {
             Error::MasterKeyUnavailable(match *file {
                 Some(_) => format!("the key file lacks {version}: add its line to the file"),
-                None => format!("{version} is needed, but no key file is set: use --s3-key-file"),
+                None => format!(
+                    "{version} is needed, but no key file is set: use --s3-key-file, or the \
+                     server's MINIO_KMS_SECRET_KEY"
+                ),
             })
         })
     }
@@ -68,6 +71,12 @@ impl Keyring {
         }
         let file = self.file.read();
         match file.iter().flat_map(|file| &file.keys).any(|(version, _)| version.name == name) {
+            true if file.as_ref().is_some_and(KeyFile::is_from_variable) => {
+                Err(Error::MasterKeyUnavailable(format!(
+                    "master key {name} is not active until the store has MinIO's dialect, and every \
+                     gateway has MINIO_KMS_SECRET_KEY: see `dulse s3 dialect minio`"
+                )))
+            }
             true => Err(Error::MasterKeyUnavailable(format!(
                 "master key {name} is not active until every gateway has it: see `dulse s3 \
                  master-keys`"
