@@ -42,11 +42,16 @@ impl Cluster {
         keys.map(|rest| rest.split_once('<').unwrap().0.to_owned()).collect()
     }
 
+    /// Lets time pass, and then applies the lifecycle rules.
+    async fn expire_after(&self, time: Duration) {
+        self.gateway.store().synchronize().await.unwrap();
+        self.clock.advance(time);
+        lifecycle::expire(self.gateway.store()).await.unwrap();
+    }
+
     /// Whether the upload survives a pass of lifecycle rules after this many more hours.
     async fn keeps_upload(&self, upload: &str, hours: u32) -> bool {
-        self.gateway.store().synchronize().await.unwrap();
-        self.clock.advance(HOUR * hours);
-        lifecycle::expire(self.gateway.store()).await.unwrap();
+        self.expire_after(HOUR * hours).await;
         self.plain(&self.root, &format!("GET {upload}")).await.status == 200
     }
 }
@@ -67,6 +72,29 @@ async fn only_a_new_store_at_level_6_gets_the_dialect_unasked() {
 
     with_bucket.as_root("PUT /bucket//key", "").await;
     assert_eq!(with_bucket.object_keys().await, ["/key"]);
+}
+
+#[tokio::test]
+async fn a_bucket_is_created_only_once() {
+    let cluster = Cluster::as_minio().await;
+    cluster.plain(&cluster.root, "PUT /bucket").await.refused(409, "BucketAlreadyOwnedByYou");
+}
+
+#[tokio::test]
+async fn an_object_expires_at_the_midnight_after_its_days() {
+    let cluster = Cluster::as_minio().await;
+    let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+        <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    cluster.as_root("PUT /bucket?lifecycle", rule).await;
+    let day = HOUR * 24;
+    let time_of_day = Duration::from_secs(cluster.clock.wall_ns() / 1_000_000_000 % day.as_secs());
+    cluster.expire_after(day - time_of_day + HOUR).await;
+    cluster.as_root("PUT /bucket/key", "").await;
+
+    cluster.expire_after(HOUR * 46).await;
+    assert_eq!(cluster.object_keys().await, ["key"]);
+    cluster.expire_after(HOUR * 2).await;
+    assert_eq!(cluster.object_keys().await, [""; 0]);
 }
 
 #[tokio::test]

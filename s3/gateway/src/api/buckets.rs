@@ -12,7 +12,7 @@ use dulse_s3_store::{
     },
     error::{Error, Result},
     metadata::{
-        buckets,
+        buckets, dialect,
         identity::Dialect,
         keys,
         level::require_access_control,
@@ -68,9 +68,11 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
         }
         created => created?,
     };
-    // AWS lets an owner repeat the request only in its first region.
+    // AWS lets an owner repeat the request only in its first region. MinIO never does, and scripts rely on that.
     let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
-    if !is_new && !["", REGION].contains(&region) {
+    if !is_new
+        && (!["", REGION].contains(&region) || dialect::read(cx.store()).await? == Dialect::Minio)
+    {
         return Err(already_owned(cx));
     }
     Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())

@@ -21,6 +21,7 @@ use dulse_s3_store::{
         codec::{self, Stored},
         dialect,
         history::StoredVersion,
+        identity::Dialect,
         keys::{self, ObjectPath, Table},
         lifecycle::{self, Rule},
         object_lock::Governance,
@@ -84,7 +85,7 @@ pub(super) async fn expire_range(
         let expired = async {
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
             let revision = AtomicU64::new(bucket.revision);
-            let rules = lifecycle::rules(&bucket.value)?;
+            let rules = rules_in_dialect(store, &bucket.value).await?;
             let pass = Pass { store, range, slice, bucket, revision, rules };
             match table {
                 Table::Objects => pass.expire_current().await,
@@ -100,6 +101,16 @@ pub(super) async fn expire_range(
         }
     }
     result
+}
+
+async fn rules_in_dialect(store: &Store, bucket: &Bucket) -> Result<Vec<Rule>> {
+    let mut rules = lifecycle::rules(bucket)?;
+    if !rules.is_empty() && dialect::read(store).await? == Dialect::Minio {
+        for rule in &mut rules {
+            rule.ends_at_midnight = true;
+        }
+    }
+    Ok(rules)
 }
 
 struct Pass<'a> {

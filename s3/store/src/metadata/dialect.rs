@@ -1,7 +1,8 @@
 //! The record of whose behaviour a store follows where AWS and MinIO differ. A store without one follows AWS.
 //!
-//! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous requests, and expires
-//! abandoned multipart uploads. It is a row and not a flag, so that every gateway and every backup has it.
+//! MinIO's dialect drops the leading slash of a key, applies bucket policies only to anonymous requests, expires
+//! abandoned multipart uploads, counts a rule's days to midnight, and creates a bucket only once.
+//! The record is a row and not a flag, so that every gateway and every backup has it.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

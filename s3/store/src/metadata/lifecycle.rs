@@ -34,6 +34,8 @@ pub struct Rule {
     /// This many noncurrent versions are kept whatever their age.
     pub newer_noncurrent_versions: usize,
     abort_upload_days: Option<i32>,
+    /// Whether the days of a version end at the next midnight UTC, as in MinIO.
+    pub ends_at_midnight: bool,
 }
 
 pub fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
@@ -156,13 +158,21 @@ impl Rule {
     pub fn expiration_ms(&self, object: &Object) -> Option<u64> {
         self.expiration_date_ms
             .into_iter()
-            .chain(end_ms(self.expiration_days, object.stored_ms()))
+            .chain(self.version_end_ms(self.expiration_days, object.stored_ms()))
             .min()
     }
 
     pub fn expires_noncurrent(&self, since_ms: u64, newer_noncurrent: usize, now_ms: u64) -> bool {
-        has_elapsed(self.noncurrent_days, since_ms, now_ms)
+        self.version_end_ms(self.noncurrent_days, since_ms).is_some_and(|end_ms| end_ms <= now_ms)
             && newer_noncurrent >= self.newer_noncurrent_versions
+    }
+
+    fn version_end_ms(&self, days: Option<i32>, since_ms: u64) -> Option<u64> {
+        let end_ms = end_ms(days, since_ms)?;
+        if !self.ends_at_midnight || days == Some(0) {
+            return Some(end_ms);
+        }
+        Some((end_ms - end_ms % DAY_MS).saturating_add(DAY_MS))
     }
 
     /// When the rule aborts an upload, if it applies.
@@ -179,10 +189,6 @@ fn has_tag(object: &Object, name: &str, value: &str) -> bool {
         return found.is_none();
     }
     found.is_some_and(|found| found == value)
-}
-
-fn has_elapsed(days: Option<i32>, since_ms: u64, now_ms: u64) -> bool {
-    end_ms(days, since_ms).is_some_and(|end_ms| end_ms <= now_ms)
 }
 
 fn end_ms(days: Option<i32>, since_ms: u64) -> Option<u64> {
@@ -213,6 +219,18 @@ mod tests {
         assert!(!matches("b", 2, Some("")));
         assert!(!matches("a/b", 1, Some("")) && !matches("a/b", 3, Some("")));
         assert!(!matches("a/b", 2, None) && !matches("a/b", 2, Some("x")));
+    }
+
+    #[test]
+    fn days_can_end_at_the_next_midnight() {
+        let mut rule = rule(
+            "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
+             </NoncurrentVersionExpiration>",
+        );
+        assert!(rule.expires_noncurrent(1, 0, DAY_MS + 1));
+        rule.ends_at_midnight = true;
+        assert!(!rule.expires_noncurrent(1, 0, 2 * DAY_MS - 1));
+        assert!(rule.expires_noncurrent(1, 0, 2 * DAY_MS));
     }
 
     #[test]
