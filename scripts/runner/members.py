@@ -40,6 +40,7 @@ SOAK_SEEDED = (
     "mc-admin --seed $SEED",
     "minio-directory --seed $SEED",
     "minio-policies --seed $SEED",
+    "minio-policies --seed $SEED --minio oldest",
     "openapi --seed $SEED",
     "operator --seeds $SEEDS --minutes $MINUTES",
     "parsers --minutes 1",

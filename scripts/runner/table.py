@@ -99,7 +99,7 @@ GROUPS = {
         "applications": Check(
             "checks/applications/applications.py",
             DOWNLOAD,
-            f"root {WITH_MINIO} {POSTGRES} openssl apt-get npm go javac mvn nginx curl",
+            f"root {WITH_MINIO} {POSTGRES} openssl apt-get npm go javac mvn nginx curl chromedriver",
         ),
         "event-clients": Check("checks/event_clients/event_clients.py", DOWNLOAD, WITH_MINIO),
         "iam-opentofu": Check("checks/iam_opentofu/iam_opentofu.py", DOWNLOAD, WITH_MINIO, requirements=AWS_CLIENTS),
@@ -154,7 +154,7 @@ GROUPS = {
         "erasure": Check("bench/peers/erasure.py", DOWNLOAD, WRK),
         "peers": Check(
             "bench/peers/peers.py",
-            Small("--systems dulse --workloads submit,s3,fid --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
+            Small("--systems dulse --workloads submit,s3,fid,website --servers 1 --sizes 1k --seconds 0.2 --rounds 1"),
             WRK,
             "micromamba openssl",
         ),
