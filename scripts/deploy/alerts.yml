@@ -39,8 +39,9 @@ groups:
         annotations:
           summary: Disk failure or data corruption ({{ $labels.code }})
           description: >-
-            `dulse status` shows the volume and server. Replace a failing disk. Upload again or delete the needles
-            that `dulse volume scrub` lists. Compare inconsistent replicas with `dulse volume repair ID`.
+            `dulse status` shows the volume and server, and whether a disk is busy or has failed. Upload again or
+            delete the needles that `dulse volume scrub` lists.
+            Compare inconsistent replicas with `dulse volume repair ID`.
             For one that was set aside, the status has the commands.
 
       - alert: DulseRequestsFail
