@@ -118,11 +118,20 @@ async fn put_detached(
     charge: Charge,
     ahead: SendAhead,
 ) -> Result<PutOutcome, WriteError> {
-    let (sender, receiver) = oneshot::channel();
+    let (mut sender, receiver) = oneshot::channel();
     let id = volume.id();
+    let tasks = state.settings.tasks.clone();
     state.settings.tasks.spawn_contained(async move {
         let data = needle.data.clone();
-        let outcome = writer::put(&volume, needle, is_time_given).await;
+        // A stopping server replicates only for clients that still wait, so such a write would never commit.
+        let abandoned_at_stop = async {
+            sender.closed().await;
+            tasks.stopped().await;
+        };
+        let outcome = tokio::select! {
+            outcome = writer::put(&volume, needle, is_time_given) => outcome,
+            () = abandoned_at_stop => Err(WriteError::Unknown(id)),
+        };
         // The client may be gone.
         let _ = sender.send(outcome);
         drop(ahead);
