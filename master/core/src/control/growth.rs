@@ -102,6 +102,8 @@ struct Work {
     /// When each creation last failed. The key includes the server's run, so a restart clears its
     /// record.
     failed: HashMap<(VolumeId, Member), BootTime>,
+    /// The failed creations that were given up for a death or a stall, and say nothing once that is over.
+    interrupted: HashSet<(VolumeId, Member)>,
 }
 
 /// Removes a creation from those in flight, even if its future is dropped.
@@ -277,7 +279,8 @@ impl Provisioner {
         let now = self.cluster.clock.boot();
         let work = self.work.lock();
         let lately = work.failed.iter().filter(|(_, at)| now.since(**at) < FAILURE_PAUSE);
-        let lately: Vec<(VolumeId, Member)> = lately.map(|(what, _)| *what).collect();
+        let lately = lately.map(|(what, _)| *what).filter(|what| !work.interrupted.contains(what));
+        let lately: Vec<(VolumeId, Member)> = lately.collect();
         drop(work);
         self.cluster.read(|_, topology| {
             // The creations on a stalled disk finish when it responds.
@@ -348,9 +351,11 @@ impl Provisioner {
             return Ok(());
         }
         let _guard = CreationGuard { work: &self.work, what };
+        let mut is_interrupted = false;
         let result = tokio::select! {
             result = self.ask_to_create(cluster, creation) => result,
             () = server_dies(&self.cluster, creation.member.server) => {
+                is_interrupted = true;
                 let source = CallError::Broken("it is dead, or its disk has stalled".to_owned());
                 Err(PeerError::Unreachable { url: creation.cluster_url.clone(), source })
             }
@@ -370,7 +375,10 @@ impl Provisioner {
                 let now = self.cluster.clock.boot();
                 let mut work = self.work.lock();
                 work.failed.retain(|_, at| now.since(*at) < FAILURE_PAUSE);
-                work.failed.insert(what, now);
+                let Work { failed, interrupted, .. } = &mut *work;
+                interrupted.retain(|it| *it != what && failed.contains_key(it));
+                interrupted.extend(is_interrupted.then_some(what));
+                failed.insert(what, now);
                 drop(work);
                 let id = creation.config.id;
                 tracing::warn!("cannot create volume {id}, will retry: {error}");
