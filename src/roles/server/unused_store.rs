@@ -51,7 +51,7 @@ pub(super) fn yield_to_peers(dir: &Path) -> Result<(), Exit> {
     })?;
     tracing::warn!(
         "the store in {} was never used, so this server joins --peers as an empty one, and its generated \
-         S3 key ends; {} has the old state, and can be deleted",
+         S3 key no longer works; {} has the old state, and can be deleted",
         dir.display(),
         aside.display()
     );

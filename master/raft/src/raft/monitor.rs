@@ -218,8 +218,8 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
         let is_explained = report.is_some_and(|(_, report)| report.disk_stall.is_some());
         if status.replicated(node) < overdue && !is_explained {
             let message = format!(
-                "master {address} responds, but has not caught up with the Raft log: do not stop \
-                 another master until it has, and check its log if this persists"
+                "master {address} has not caught up with the Raft log: do not stop another master \
+                 until it has, and check its log if this persists"
             );
             findings.push(Finding::new(FindingCode::MasterLagging, message));
         }
