@@ -71,7 +71,7 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
     let of_volume_server = exposed(&volume_server.volume_url());
     assert_documented(&of_volume_server, "Volume servers");
 
-    let server = Server::builder().flag("--s3-gc-grace=2s").start();
+    let server = Server::builder().flag("--s3-gc-grace=2s").flag("--s3-website=0").start();
     let others = &of_master | &of_volume_server;
     // A bucket's or a target's series exist only while it does.
     Caller::of(&server).put("/bucket", Vec::new());

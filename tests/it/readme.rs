@@ -181,9 +181,12 @@ impl Reader {
     fn run_script(&self, block: &str) {
         let address = |url: String| url.trim_start_matches("http://").to_owned();
         let server = self.first();
-        let script = block
+        let mut script = block
             .replace("127.0.0.1:9333", &address(server.master_url()))
             .replace("127.0.0.1:8080", &address(server.volume_url()));
+        if let Some(second) = self.servers.get(1) {
+            script = script.replace("127.0.0.1:8081", &address(second.volume_url()));
+        }
         let mut shell = Command::new("sh");
         shell.env("DULSE_MASTER", server.master_address());
         // If `dulse s3 env` printed nothing, `aws` would use the developer's own account.

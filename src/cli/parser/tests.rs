@@ -33,6 +33,7 @@ const SAMPLES: &[&str] = &[
     "postgres",
     "bash",
     "700MiB",
+    "minio",
 ];
 /// Flags that are accepted only together, and are too many to search for.
 const COMPANIONS: [&[&str]; 2] =

@@ -11,7 +11,7 @@ use crate::{
 fn usable_capacity_accounts_for_replicas() {
     let server = Server::builder().flag("--default-replication=001").start();
     let page = |path: &str| get(&format!("{}{path}", server.master_url()));
-    assert!(page("/ui").text().contains("<b>0 B</b> left for new data"));
+    assert!(page("/ui").text().contains("Too few servers take uploads for replication 001."));
     let _others = [server.volume_server().start(), server.volume_server().start()];
     eventually("half of the free space", Duration::from_secs(20), || {
         let capacity = &page("/ui/status.json").json()["capacity"];
