@@ -4,9 +4,10 @@ use std::{
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use dulse_shared::clock::Clock;
 use reqwest::Method;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -178,9 +179,10 @@ fn freeze_one_of_three(offset: usize) {
             let is_done = &is_done;
             scope.spawn(move || {
                 while !is_done.load(Ordering::Relaxed) {
-                    let began = Instant::now();
+                    let began = Clock::System.boot();
                     trio.request(n, kind);
-                    assert!(began.elapsed() < DETOUR_LIMIT, "kind {kind}: {:?}", began.elapsed());
+                    let latency = Clock::System.since(began);
+                    assert!(latency < DETOUR_LIMIT, "kind {kind}: {latency:?}");
                     thread::sleep(REQUEST_PAUSE);
                 }
             });

@@ -160,10 +160,11 @@ pub(super) fn open(record: &Version, omit: impl Fn(String)) -> Outcome<Opened> {
 }
 
 type Entries = BTreeMap<String, String>;
+type EntriesOf = fn(&mut ObjectMetadata) -> &mut Entries;
 
 /// Keeps as many entries as fit, the shortest first.
 fn within_limits(mut metadata: ObjectMetadata, omit: impl Fn(String)) -> ObjectMetadata {
-    let kinds: [(&str, fn(&mut ObjectMetadata) -> &mut Entries); 3] = [
+    let kinds: [(&str, EntriesOf); 3] = [
         ("header", |it| &mut it.headers),
         ("metadata", |it| &mut it.user_defined),
         ("tag", |it| &mut it.tags),
