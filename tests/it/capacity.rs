@@ -175,12 +175,22 @@ fn fill(master: &Server, needles: &mut Needles) -> Vec<(String, String)> {
 
 /// Deletes every fifth file of each volume, which is less than the garbage threshold, and stores half as much again.
 fn assert_deletes_make_space(master: &Server, needles: &mut Needles) {
-    let mut files = fill(master, needles);
-    files.sort();
-    let mut deleted = 0;
-    for (fid, url) in files.iter().step_by(5) {
+    const FILES_IN_VOLUME: usize = 4 * MB / FILE_BYTES + 1;
+    let mut all = fill(master, needles);
+    all.sort();
+    let mut delete = |(fid, url): &(String, String)| {
         assert_eq!(http::send(Method::DELETE, url, &[], Vec::new()).status, 202);
         needles.note_deleted(fid);
+    };
+    // A volume exceeds its limit by the fids that were assigned before the master saw it full.
+    let mut files = Vec::new();
+    for volume in all.chunk_by(|a, b| a.0.split(',').next() == b.0.split(',').next()) {
+        files.extend(volume.iter().take(FILES_IN_VOLUME));
+        volume.iter().skip(FILES_IN_VOLUME).for_each(&mut delete);
+    }
+    let mut deleted = 0;
+    for file in files.iter().step_by(5) {
+        delete(file);
         deleted += 1;
     }
     assert!(deleted >= 6, "only {} files were stored", files.len());
