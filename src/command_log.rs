@@ -89,7 +89,7 @@ pub(crate) async fn announced<T, E>(
     result
 }
 
-/// It is recorded when it is dropped, so a step that was interrupted has an unknown outcome too.
+/// A step is recorded when this is dropped, so one that was interrupted has an unknown outcome too.
 struct Announcement {
     what: &'static str,
     outcome: Outcome,

@@ -87,7 +87,7 @@ pub struct Finding {
     /// The machine on which they must run, while its server is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// It ends by itself, so operators are shown work in progress.
+    /// The condition ends by itself, so operators are shown work in progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_progress: bool,
 }

@@ -181,7 +181,7 @@ impl AccessAdmin {
     }
 
     /// Sets the built-in permission that a user or a key without a user has on some buckets, or with None revokes it.
-    /// Those on other buckets stay.
+    /// Permissions on other buckets stay.
     pub async fn set_permission(
         &self,
         user: &str,

@@ -60,7 +60,7 @@ pub(super) enum Rule {
     UncommittedTailIsTrashed,
     /// The surplus replica of an unreplicated volume is discarded only if the member has every record.
     SingleReplicaIsContained,
-    /// That does not hold for the source of a move.
+    /// The source of a move is an exception.
     SourceMayHaveTail,
     LostVolumeIsKept,
     RevertEndsRun,

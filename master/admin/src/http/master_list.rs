@@ -12,7 +12,7 @@ use dulse_shared::{
 pub(super) struct MasterRow {
     pub(super) report: MasterReport,
     pub(super) is_up: bool,
-    /// Its state while it is down, in the word that the volume servers of its machine have.
+    /// The master's state while it is down, in the word that its machine's volume servers have.
     pub(super) absence: &'static str,
     pub(super) version: String,
     /// The URL of its pages. `None` where clients do not use the advertised names, and so may not reach them.

@@ -463,7 +463,7 @@ impl EventView {
 }
 
 impl ServerView {
-    /// Its state, in the word that is also used for masters and gateways.
+    /// The server's state, in the word that is also used for masters and gateways.
     pub fn state_words(&self) -> &'static str {
         if self.state == "gone" { "unreachable" } else { self.state }
     }

@@ -51,7 +51,7 @@ pub struct DeclaredBucket {
     pub cors: Option<String>,
     /// All of its lifecycle rules, likewise.
     pub lifecycle: Option<String>,
-    /// Its website configuration, in the JSON of AWS's command line. An empty text removes it.
+    /// The website configuration, in the JSON of AWS's command line. An empty text removes it.
     pub website: Option<String>,
 }
 

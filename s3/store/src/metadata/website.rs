@@ -5,7 +5,7 @@ use dulse_catalog::FeatureLevel;
 use super::{rows::WEBSITE_SETTING, store::Store};
 use crate::error::{Error, Result};
 
-/// Its name among a bucket's settings.
+/// The configuration's name among a bucket's settings.
 pub const SETTING: &str = WEBSITE_SETTING;
 
 /// An older gateway would report that the bucket has no website, and could not delete it.

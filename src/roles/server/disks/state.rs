@@ -27,7 +27,7 @@ pub(super) enum Condition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskState {
     pub(super) condition: Condition,
-    /// Its volume server finds that it is slow or hangs.
+    /// Whether the disk's volume server finds that it is slow or hangs.
     pub(super) is_stalled: bool,
     /// Why its volume server ended, until the next one runs.
     pub(super) volume_failure: Option<String>,

@@ -220,7 +220,7 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// The same host with or without a default port. Clients and proxies add and remove one after a URL is signed.
+/// A host's other spelling, with or without a default port. Clients and proxies add and remove one after a URL is signed.
 fn other_spellings(host: &str) -> Vec<String> {
     const DEFAULT_PORTS: [&str; 2] = [":80", ":443"];
     match DEFAULT_PORTS.iter().find_map(|port| host.strip_suffix(port)) {

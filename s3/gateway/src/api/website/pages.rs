@@ -27,7 +27,7 @@ use crate::api::{
 /// A directory's page is first read under this name, together with the bucket's row. So nearly every page takes one
 /// read of the catalog, as a GetObject does.
 const USUAL_INDEX: &str = "index.html";
-/// These describe the requested object, and not the error document that replaces it.
+/// Headers that describe the requested object, and not the error document that replaces it.
 const SELECTING_HEADERS: [HeaderName; 6] = [
     header::RANGE,
     header::IF_RANGE,
