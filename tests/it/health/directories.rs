@@ -386,7 +386,8 @@ fn scenario_the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_servi
     [0, 1].into_iter().for_each(|n| copy_dir(&production.dir(n), &rehearsal.dir(n)));
     {
         let _master = rehearsal.only_master().start();
-        let mut copy = rehearsal.volume_server(1, 1).start();
+        // Just after a start, an upload could otherwise create a second volume.
+        let mut copy = rehearsal.volume_server(1, 1).flag("--max-volumes=1").start();
         for _ in 0..3 {
             rehearsal.upload(0, 4);
             assert!(copy.terminate().success());
