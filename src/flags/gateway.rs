@@ -28,7 +28,7 @@ pub(crate) struct S3Args {
     #[arg(long, value_name = "[HOST:]PORT", env = "DULSE_S3_WEBSITE", value_parser = parse_address)]
     s3_website: Option<PortAddress>,
     /// Comma-separated domains of websites at BUCKET.DOMAIN. Behind a proxy, write the first as its public URL,
-    /// such as https://sites.example.com [default: localhost].
+    /// such as `https://sites.example.com` [default: localhost].
     #[arg(long, value_name = "DOMAIN", env = "DULSE_S3_WEBSITE_DOMAIN", value_delimiter = ',')]
     s3_website_domain: Vec<String>,
     #[command(flatten)]
