@@ -110,6 +110,7 @@ pub fn real_disk() -> Arc<dyn Disk> {
 }
 
 pub fn opener_at(clock: Clock) -> Opener {
+    crate::complaints::install();
     let shared = Shared {
         clock: clock.clone(),
         run: RUN,

@@ -22,7 +22,7 @@ use dulse_volume::{
 use proptest::prelude::*;
 
 use crate::{
-    complaints::Complaints,
+    complaints,
     harness::{COOKIE, Rig, key, needle, read_of},
     troubled_disk::TroubledDisk,
 };
@@ -231,19 +231,27 @@ fn a_disk_that_gives_nothing_any_more_is_not_asked_for_every_record() {
     assert!(scrub(&rig).is_empty());
 }
 
+/// A volume whose `count` needles are all corrupt on disk.
+fn corrupt_rig(count: u64) -> Rig {
+    let disk = SimulatedDisk::new(1);
+    let rig = Rig::on(&disk);
+    for key in 1..=count {
+        rig.put(key, b"data").unwrap();
+        let offset = rig.volume.locate(self::key(key)).unwrap().offset;
+        disk.flip_beneath_cache(&rig.dat(), (offset as usize + 22) * 8);
+    }
+    rig
+}
+
 #[test]
 fn hundreds_of_bad_needles_are_few_lines_in_the_log() {
     for (bad, lines) in [(20, 20), (400, 21)] {
-        let disk = SimulatedDisk::new(1);
-        let rig = Rig::on(&disk);
-        for key in 1..=bad {
-            rig.put(key, b"data").unwrap();
-            let offset = rig.volume.locate(self::key(key)).unwrap().offset;
-            disk.flip_beneath_cache(&rig.dat(), (offset as usize + 22) * 8);
-        }
-        let complaints = Complaints::default();
-        let findings = tracing::subscriber::with_default(complaints.clone(), || scrub(&rig));
-        assert_eq!((findings.len(), complaints.count()), (bad, lines));
+        let rig = corrupt_rig(bad);
+        // Another thread reaches the same call sites first, as the other tests can.
+        std::thread::spawn(|| scrub(&corrupt_rig(1))).join().unwrap();
+        let before = complaints::count();
+        let findings = scrub(&rig);
+        assert_eq!((findings.len(), complaints::count() - before), (bad, lines));
     }
 }
 
