@@ -163,7 +163,8 @@ async fn no_reader_sees_part_of_a_commit(catalog: &dyn Catalog) -> Checked {
 async fn an_export_is_one_state(catalog: &dyn Catalog) -> Checked {
     reset(catalog, &[]).await?;
     // More than a back end is likely to buffer.
-    let (keys, value) = ((10..30).map(|n| n.to_string()).collect::<Vec<_>>(), "v".repeat(50_000));
+    let keys = (10..30).map(|n| n.to_string()).collect::<Vec<_>>();
+    let value = "v".repeat(50_000);
     for key in &keys {
         write(catalog, &[(key, Some(&value))]).await?;
     }

@@ -35,7 +35,8 @@ impl State {
     }
 
     fn scan(&self, scan: &Scan) -> Page {
-        let (mut items, mut next) = (Vec::new(), Some(scan.from.clone()));
+        let mut items = Vec::new();
+        let mut next = Some(scan.from.clone());
         while items.len() < scan.limit {
             let Some((key, row)) = next.take().and_then(|from| self.first_in(&from, &scan.to))
             else {

@@ -120,7 +120,8 @@ impl RowReader {
             (None, Header::Verified { .. }) => return Err(truncated()),
         };
         if line.starts_with(b"{") {
-            let (sent, received): (Digest, _) = (serde_json::from_slice(&line)?, self.digest);
+            let sent: Digest = serde_json::from_slice(&line)?;
+            let received = self.digest;
             if sent != received {
                 let message =
                     format!("catalog stream digest mismatch: sent {sent:?}, received {received:?}");

@@ -220,7 +220,8 @@ async fn blunt_server(tasks: &Tasks, answer: &'static [u8]) -> String {
 }
 
 async fn upload(client: &Client, bytes: &'static str) -> Result<Fid, ClientError> {
-    let (source, options) = (Source::from(bytes), UploadOptions::default());
+    let source = Source::from(bytes);
+    let options = UploadOptions::default();
     Ok(client.upload(&source, &options).await?.fid)
 }
 
@@ -405,7 +406,8 @@ async fn a_file_is_put_and_got_and_the_copy_is_an_ordinary_file() {
     let cluster = Cluster::start().await;
     let client = cluster.client();
     let dir = tempfile::tempdir().unwrap();
-    let (original, copy) = (dir.path().join("a"), dir.path().join("b"));
+    let original = dir.path().join("a");
+    let copy = dir.path().join("b");
     let content: Vec<u8> = (0..700_000_u32).map(|n| (n % 253) as u8).collect();
     std::fs::write(&original, &content).unwrap();
     let request = PutRequest {

@@ -12,14 +12,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let kernel = Kernel::supported().find(|k| k.name() == kernel).ok_or("unsupported kernel")?;
     let code = Code::new(data.parse()?, parity.parse()?)?;
-    let (k, shard_bytes) = (code.data_shards(), shard_bytes.parse()?);
+    let k = code.data_shards();
+    let shard_bytes = shard_bytes.parse()?;
     // One buffer aligned to cache lines, as the peer's `AllocAligned` returns.
     let mut buffer = vec![0u8; code.total_shards() * shard_bytes + 64];
     let start = buffer.as_ptr().align_offset(64);
     let buffer = &mut buffer[start..][..code.total_shards() * shard_bytes];
     buffer.iter_mut().enumerate().for_each(|(index, byte)| *byte = (index % 251) as u8);
     let mut shards: Vec<_> = buffer.chunks_mut(shard_bytes).collect();
-    let (encoder, survivors) = (code.encoder().with_kernel(kernel), Vec::from_iter(1..=k));
+    let encoder = code.encoder().with_kernel(kernel);
+    let survivors = Vec::from_iter(1..=k);
     for _ in 0..rounds.parse()? {
         if operation == "encode" {
             let (data, parity) = shards.split_at_mut(k);

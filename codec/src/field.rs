@@ -10,7 +10,8 @@ pub(crate) type Weights = [u8; MAX_SHARDS];
 const ORDER: usize = 255;
 
 static POWERS: [u8; ORDER] = {
-    let (mut powers, mut exponent) = ([1; ORDER], 1);
+    let mut powers = [1; ORDER];
+    let mut exponent = 1;
     while exponent < ORDER {
         powers[exponent] = double(powers[exponent - 1]);
         exponent += 1;
@@ -20,7 +21,8 @@ static POWERS: [u8; ORDER] = {
 
 /// Zero has no logarithm. Its entry is 0, so a sum of logarithms skips zero factors.
 static LOGARITHMS: [u8; 256] = {
-    let (mut logarithms, mut exponent) = ([0; 256], 0);
+    let mut logarithms = [0; 256];
+    let mut exponent = 0;
     while exponent < ORDER {
         logarithms[POWERS[exponent] as usize] = exponent as u8;
         exponent += 1;

@@ -58,7 +58,8 @@ pub struct LiveVolume {
 
 impl LiveVolume {
     pub fn of(server: &Arc<VolumeServer>, is_ready: bool) -> Option<Self> {
-        let (public, gateway) = (server.public_routes()?, server.door()?);
+        let public = server.public_routes()?;
+        let gateway = server.door()?;
         Some(Self { server: server.clone(), is_ready, public, gateway })
     }
 
@@ -76,7 +77,8 @@ impl LiveVolume {
 
 impl LiveRoles {
     pub fn new(masters: usize, disks: usize) -> Self {
-        let (masters, volumes) = (vec![None; masters].into(), vec![None; disks].into());
+        let masters = vec![None; masters].into();
+        let volumes = vec![None; disks].into();
         Self { masters, volumes, s3_port: OnceLock::new() }
     }
 
@@ -145,7 +147,8 @@ pub fn serve(
     tasks: &Tasks,
 ) {
     let requests = |listener| RequestMetrics::register(metrics, listener);
-    let (live, clock) = (|| live.clone(), || Clock::System);
+    let live = || live.clone();
+    let clock = || Clock::System;
     volume.serve(VolumeProxy(live(), Caller::Public), requests("volume"), clock(), tasks);
     if let Some((public, cluster)) = master {
         public.serve(MasterProxy(live()), requests("master"), clock(), tasks);

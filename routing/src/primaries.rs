@@ -39,7 +39,8 @@ impl Primaries {
     /// The primary of the needle at `path`, as last looked up.
     pub(crate) fn find(self: &Arc<Self>, path: &str) -> Option<String> {
         let volume = path.strip_prefix('/')?.parse::<Fid>().ok()?.volume;
-        let (now, mut entries) = (Clock::System.boot(), self.entries.lock());
+        let now = Clock::System.boot();
+        let mut entries = self.entries.lock();
         let (asked, primary) = entries.get(&volume).cloned().unzip();
         let primary = primary.flatten();
         if asked.is_none_or(|asked| now.since(asked) >= REFRESH_AFTER) {

@@ -94,7 +94,8 @@ impl HttpTransport for ServerPool {
             let addresses = self.route(parts.uri.path());
             // A streamed body cannot be sent twice.
             let attempts = if parts.method.is_safe() { addresses.len() } else { 1 };
-            let (mut body, mut last) = (Some(body), None);
+            let mut body = Some(body);
+            let mut last = None;
             for address in addresses.into_iter().take(attempts) {
                 let body = body.take().unwrap_or_default();
                 let request = Request::from_parts(parts.clone(), body);

@@ -212,14 +212,16 @@ mod tests {
 
     #[test]
     fn an_hour_and_a_day_are_kept_and_no_more() {
-        let (history, counter) = (History::default(), TrafficCounter::default());
+        let history = History::default();
+        let counter = TrafficCounter::default();
         for step in 0..20_000_u64 {
             (0..10).for_each(|_| counter.note(true, false, 100, Duration::from_millis(2)));
             let look = Look { traffic: counter.total(), used_bytes: step, free_bytes: 7 };
             history.note(1_000_000 + 5 * step, &look);
         }
         let times = |span| history.of(span).0.iter().map(|s| s.at_secs).collect::<Vec<_>>();
-        let (hour, day) = (times(Span::Hour), times(Span::Day));
+        let hour = times(Span::Hour);
+        let day = times(Span::Day);
         assert_eq!((hour.len(), hour[719] - hour[0]), (720, 719 * 5));
         assert_eq!((day.len(), day[1_439] - day[0]), (1_440, 1_439 * 60));
         for sample in [history.now(), history.of(Span::Day).0[0]] {

@@ -107,7 +107,8 @@ struct Counter {
 impl Counter {
     fn total(&self) -> Requests {
         let by_time = std::array::from_fn(|class| self.by_time[class].load(Relaxed));
-        let (errors, bytes) = (self.errors.load(Relaxed), self.bytes.load(Relaxed));
+        let errors = self.errors.load(Relaxed);
+        let bytes = self.bytes.load(Relaxed);
         Requests { count: by_time.iter().sum(), errors, bytes, by_time }
     }
 }

@@ -87,7 +87,8 @@ impl S3Data {
         // Masters without a cluster list no volumes, which must not pass for success.
         self.catalog.rows(&[]).await.map_err(failed)?;
         let volumes = self.held_volumes().await?;
-        let (position, needles) = (Cell::new(0), Cell::new(0));
+        let position = Cell::new(0);
+        let needles = Cell::new(0);
         let scan = async {
             let mut orphans = self.admin.scan(action, visit);
             for volume in &volumes {

@@ -51,7 +51,8 @@ fn has_own_address(settings: &Settings<'_>) -> bool {
 /// Packages used to override the file's `dir`. Their users' data is in the default directory, and a server
 /// that followed the file would begin a new cluster, or serve an outdated one.
 fn refuse_to_leave_data(settings: &Settings<'_>, default: &Path) -> Result<(), String> {
-    let (lists, real) = (settings.values("dir"), default.canonicalize().ok());
+    let lists = settings.values("dir");
+    let real = default.canonicalize().ok();
     let names_default = |list: &&OsStr| {
         let list = list.to_string_lossy();
         let dirs = list.split(',').flat_map(|dir| [dir, dir.split(':').next().unwrap_or(dir)]);

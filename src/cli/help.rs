@@ -41,9 +41,12 @@ const FIRST_FLAGS: [&str; 9] = [
 ];
 
 pub(super) fn arrange(command: Command) -> Command {
-    command.mut_subcommands(|subcommand| match ROLES.contains(&subcommand.get_name()) {
-        true => subcommand.mut_args(arrange_flag),
-        false => subcommand,
+    command.mut_subcommands(|subcommand| {
+        if ROLES.contains(&subcommand.get_name()) {
+            subcommand.mut_args(arrange_flag)
+        } else {
+            subcommand
+        }
     })
 }
 

@@ -190,7 +190,8 @@ fn reason(error: &clap::Error) -> String {
 
 /// The command that is run, as `dulse volume scrub`, and what was given to it.
 fn innermost(matches: &ArgMatches) -> (String, &ArgMatches) {
-    let (mut name, mut innermost) = ("dulse".to_owned(), matches);
+    let mut name = "dulse".to_owned();
+    let mut innermost = matches;
     while let Some((command, matches)) = innermost.subcommand() {
         name = format!("{name} {command}");
         innermost = matches;

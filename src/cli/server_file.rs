@@ -48,7 +48,8 @@ impl<'a> Roles<'a> {
         let port_of = |key: &str| {
             first_of(&[&format!("master-{key}")]).or_else(|| first_of(&[key]).filter(|_| is_master))
         };
-        let (port, cluster_port) = (port_of("port"), port_of("cluster-port"));
+        let port = port_of("port");
+        let cluster_port = port_of("cluster-port");
         let host = first_of(&["advertise", "ip", "bind"]);
         host.as_ref().or(port.as_ref()).or(cluster_port.as_ref())?;
 
@@ -58,9 +59,10 @@ impl<'a> Roles<'a> {
         // Without a secret, the cluster port listens on loopback alone.
         let has_local_cluster_port = first_of(&["cluster-secret-file"]).is_none()
             && (is_loopback(&host) || is_this_machine(&host));
-        Some(match has_local_cluster_port && host != "127.0.0.1" {
-            true => format!("{host}:{ports},127.0.0.1:{ports}"),
-            false => format!("{host}:{ports}"),
+        Some(if has_local_cluster_port && host != "127.0.0.1" {
+            format!("{host}:{ports},127.0.0.1:{ports}")
+        } else {
+            format!("{host}:{ports}")
         })
     }
 }

@@ -87,9 +87,10 @@ impl<'a> Settings<'a> {
 
     /// What the earlier sources have for a setting.
     pub(super) fn values(&self, id: &str) -> Vec<&OsStr> {
-        match self.is_given(id) {
-            true => self.given.get_raw(id).into_iter().flatten().collect(),
-            false => self.settled_values(id).collect(),
+        if self.is_given(id) {
+            self.given.get_raw(id).into_iter().flatten().collect()
+        } else {
+            self.settled_values(id).collect()
         }
     }
 

@@ -60,7 +60,8 @@ impl CollectionCommand {
                 );
             }
             Self::Replication { collection, placement, confirm } if confirm.yes => {
-                let (collection, keep) = (Some(collection), None);
+                let collection = Some(collection);
+                let keep = None;
                 let change =
                     ChangeCluster::SetReplication { collection, placement, keep, is_sure: true };
                 return to_exit(command::change_cluster(&confirm.admin.connect()?, &change).await);

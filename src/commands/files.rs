@@ -45,7 +45,8 @@ pub(crate) struct PutArgs {
 impl PutArgs {
     /// Also after a signal, it deletes the chunks of incomplete uploads: only this client knows of them.
     pub(crate) async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
-        let (client, request) = (self.master.connect(None)?, self.request()?);
+        let client = self.master.connect(None)?;
+        let request = self.request()?;
         let outcome = tokio::select! {
             outcome = command::put(&client, &request) => to_exit(outcome),
             code = signals.next() => Err(Exit::Interrupted(code)),

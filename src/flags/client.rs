@@ -57,7 +57,8 @@ impl AdminArgs {
     /// How a server with these flags administers its own cluster.
     pub(crate) fn of_server(listen: &ListenArgs, masters: &[ServerAddress]) -> Self {
         let master = masters.iter().map(ToString::to_string).collect();
-        let (tls, secret) = (listen.tls.authority.clone(), listen.secret.clone());
+        let tls = listen.tls.authority.clone();
+        let secret = listen.secret.clone();
         Self { master: ClientArgs { master, tls, secret } }
     }
 

@@ -27,9 +27,12 @@ pub(super) fn unreadable(path: &Path, error: &io::Error) -> Exit {
 
 /// Makes every path argument of a command and its subcommands understand `~`.
 pub(crate) fn expand_in(command: Command) -> Command {
-    let expanding = |arg: Arg| match arg.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
-        true => arg.value_parser(PathBufValueParser::new().try_map(expand_home)),
-        false => arg,
+    let expanding = |arg: Arg| {
+        if arg.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
+            arg.value_parser(PathBufValueParser::new().try_map(expand_home))
+        } else {
+            arg
+        }
     };
     command.mut_args(expanding).mut_subcommands(expand_in)
 }

@@ -75,10 +75,7 @@ fn minio_setting(name: &str) -> Result<Option<String>, Exit> {
 
 /// `file` is a path, or the name of a Docker secret.
 pub(crate) fn read_minio_secret(file: &Path) -> Result<String, Exit> {
-    match file.exists() {
-        true => read_file(file),
-        false => read_file(&Path::new("/run/secrets").join(file)),
-    }
+    if file.exists() { read_file(file) } else { read_file(&Path::new("/run/secrets").join(file)) }
 }
 
 /// Compose passes an undefined `${NAME}` as an empty value, so that counts as unset.

@@ -95,8 +95,8 @@ impl TokenArgs {
                 key => Ok(Some(key.to_owned())),
             }
         };
-        let (write, read) =
-            (key(&self.jwt_signing_key_file)?, key(&self.jwt_read_signing_key_file)?);
+        let write = key(&self.jwt_signing_key_file)?;
+        let read = key(&self.jwt_read_signing_key_file)?;
         if write.is_some() && write == read {
             return Err(Exit::Usage(
                 "the JWT read and write key files have the same key, so a read token could \

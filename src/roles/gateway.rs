@@ -39,7 +39,8 @@ pub(super) struct Host {
 /// Runs a standalone gateway until it is told to stop.
 pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
     args.memory.install()?;
-    let (at, settings) = (from_args(&args.listen)?, args.s3.read(&[])?);
+    let at = from_args(&args.listen)?;
+    let settings = args.s3.read(&[])?;
     if let Err(problem) = check_spool_directory() {
         tracing::warn!("{}", problem.message);
     }
@@ -98,7 +99,8 @@ async fn assemble(
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<GatewayPorts, Exit> {
-    let (ports, address) = (listener.ports, listener.ports.s3);
+    let ports = listener.ports;
+    let address = listener.ports.s3;
     let console = settings.console_location(ports.console.map(|address| address.port()));
     config.name = format!("{}:{}", at.advertise, address.port());
     // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.

@@ -145,7 +145,8 @@ async fn follow_certificate_files(tls: PublicTls, tasks: Tasks) {
 }
 
 async fn stop(running: impl Running, tasks: &Tasks) {
-    let (began, mut is_drained) = (Clock::System.boot(), true);
+    let began = Clock::System.boot();
+    let mut is_drained = true;
     if let Some(requests) = running.s3_requests() {
         requests.stop();
         is_drained = requests.drain(DRAIN_LIMIT).await;

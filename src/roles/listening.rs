@@ -57,7 +57,8 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
              name or IP address of this machine"
         )));
     }
-    let (identity, tokens) = (args.secret.server_identity(bind)?, args.tokens.keys()?);
+    let identity = args.secret.server_identity(bind)?;
+    let tokens = args.tokens.keys()?;
     let (bind, advertise, tls) = (bind.to_owned(), bracketed(advertise), args.tls.read(advertise)?);
     Ok(Listening { bind, advertise, identity, tokens, tls })
 }

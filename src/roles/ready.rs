@@ -90,7 +90,8 @@ fn describe_space(dir: &DirReport) -> String {
     if let Some(failure) = &dir.trouble {
         return format!("cannot be used: {failure}");
     }
-    let (free, reserved) = (ByteSize(dir.free_bytes), ByteSize(dir.min_free_bytes));
+    let free = ByteSize(dir.free_bytes);
+    let reserved = ByteSize(dir.min_free_bytes);
     let low = if dir.is_low { ", below the minimum for new data" } else { "" };
     format!("{free} free, {reserved} reserved{low}, {} volumes", dir.volumes)
 }

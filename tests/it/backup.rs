@@ -99,10 +99,12 @@ fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_a
 #[ignore = "scenario"]
 fn scenario_a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
     let server = Server::builder().start();
-    let (mut needles, data) = (Needles::default(), body(1, 5000));
+    let mut needles = Needles::default();
+    let data = body(1, 5000);
     let rotten = needles.put(&server, &data);
     let volume = volume_of(&rotten.fid);
-    let (older, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let older = tempfile::tempdir().unwrap();
+    let new = tempfile::tempdir().unwrap();
     assert!(back_up_to(&server, older.path()).status.success());
     damage(&server, &data);
     change(volume, &mut needles, &server);

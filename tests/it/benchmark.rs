@@ -149,7 +149,8 @@ fn s3_is_measured_and_only_existing_buckets_remain() {
 
 #[test]
 fn an_explicit_endpoint_and_key_need_no_master_and_a_wrong_secret_is_reported() {
-    let (server, scratch) = (Server::builder().start(), tempfile::tempdir().unwrap());
+    let server = Server::builder().start();
+    let scratch = tempfile::tempdir().unwrap();
     let caller = Caller::new(
         &server,
         &serde_json::from_str(&s3(&server, &["add-key", "--json"]).1).unwrap(),
@@ -185,7 +186,8 @@ fn collection_and_replication_are_honoured_or_the_run_fails() {
 
 #[test]
 fn kept_objects_can_be_found_and_deleted() {
-    let (server, scratch) = (Server::builder().start(), tempfile::tempdir().unwrap());
+    let server = Server::builder().start();
+    let scratch = tempfile::tempdir().unwrap();
     let command = |args: &[&str]| {
         run(dulse().args(args).env("DULSE_MASTER", server.master_address()).current_dir(&scratch))
     };
@@ -247,7 +249,8 @@ fn a_cluster_that_dies_ends_the_run_with_the_first_error_and_what_remains() {
     server.kill9();
     assert_eq!(process.wait_for_exit().code(), Some(1));
     let report: Value = serde_json::from_str(&process.stdout()).unwrap();
-    let (bucket, stderr) = (report["remaining"]["bucket"].as_str().unwrap(), process.stderr());
+    let bucket = report["remaining"]["bucket"].as_str().unwrap();
+    let stderr = process.stderr();
     assert!(stderr.contains(&format!("remain in the bucket {bucket}")), "{stderr}");
     assert!(stderr.contains("error: cannot write an object: "), "{stderr}");
 }

@@ -71,7 +71,8 @@ impl SmallDisks {
 
     /// A server's data directory, as seen from outside its namespace.
     fn dir(&self, server: usize) -> PathBuf {
-        let (pid, dir) = (self.servers[server].pid(), self.mount_point.path().display());
+        let pid = self.servers[server].pid();
+        let dir = self.mount_point.path().display();
         format!("/proc/{pid}/root{dir}").into()
     }
 
@@ -152,7 +153,8 @@ fn administer(master: &Server, args: &[&str]) -> String {
 
 /// The fid and the URL of one more file, if it is accepted.
 fn try_put(master: &Server, needles: &mut Needles, bytes: usize) -> Option<(String, String)> {
-    let (assigned, data) = (try_assign(master, "").ok()?, body(needles.len() as u64, bytes));
+    let assigned = try_assign(master, "").ok()?;
+    let data = body(needles.len() as u64, bytes);
     let answer = http::attempt(Method::PUT, &assigned.url, &[], data.clone()).ok()?;
     (answer.status == 201).then(|| {
         needles.note(&assigned.fid, &data);
@@ -278,7 +280,8 @@ fn exhaustive_a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() 
 
     // Each remaining disk gets 12 MB of new shards, which do not fit beside its 8 MB of old ones.
     let leaving = cluster.servers[0].volume_url().replace("http://", "");
-    let (master, mut uploaded) = (&cluster.master, Needles::default());
+    let master = &cluster.master;
+    let mut uploaded = Needles::default();
     std::thread::scope(|scope| {
         let drain = scope.spawn(|| administer(master, &["cluster", "drain", &leaving]));
         while !drain.is_finished() {
@@ -305,8 +308,8 @@ fn exhaustive_a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() 
 /// the recovery printed, and the policy afterwards.
 fn recover_coding_default(edit: impl FnOnce(&mut Value)) -> (String, Value) {
     let mut server = Server::builder().start();
-    let (mut needles, addresses) =
-        (Needles::default(), [server.master_address(), server.volume_address()]);
+    let mut needles = Needles::default();
+    let addresses = [server.master_address(), server.volume_address()];
     needles.put(&server, b"kept");
     assert_eq!(coding_status(&server)["policy"], "auto");
     server.kill9();

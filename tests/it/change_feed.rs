@@ -76,7 +76,8 @@ impl Consumer {
     fn finish(&mut self, master: &Server) -> (BTreeSet<String>, BTreeSet<String>) {
         let done = self.command(master).arg("--once").output().unwrap();
         assert!(done.status.success(), "{done:?}");
-        let (mut fids, mut reasons) = (BTreeSet::<String>::new(), BTreeSet::new());
+        let mut fids = BTreeSet::<String>::new();
+        let mut reasons = BTreeSet::new();
         let output = fs::read_to_string(self.dir.path().join("output")).unwrap();
         for line in output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
             match &*text(&line["op"]) {
@@ -129,7 +130,8 @@ fn a_feed_lists_then_follows_and_says_when_changes_were_missed() {
     let other = server.volume_server().flag(consumer.token_flag()).start();
     let page = |cursor: &str| ask(&other, &format!("volume={volume}&cursor={cursor}"));
 
-    let (mut seen, mut cursors) = (Vec::new(), vec![String::new()]);
+    let mut seen = Vec::new();
+    let mut cursors = vec![String::new()];
     loop {
         let page = page(cursors.last().unwrap()).json();
         let changes = page["changes"].as_array().unwrap().iter();
@@ -166,7 +168,8 @@ fn a_feed_lists_then_follows_and_says_when_changes_were_missed() {
 fn the_feed_needs_its_token_and_never_covers_s3() {
     let mut consumer = Consumer::new();
     let server = Server::builder().flag(consumer.token_flag()).start();
-    let (s3, fid) = (Caller::of(&server), submit(&server.master_url(), "data"));
+    let s3 = Caller::of(&server);
+    let fid = submit(&server.master_url(), "data");
     s3.put("/photos", Vec::new());
     s3.put("/photos/a", vec![1; 100_000]);
     assert_eq!(consumer.finish(&server).0, BTreeSet::from([fid]));
@@ -211,7 +214,8 @@ fn a_directory_that_was_put_back_refuses_a_later_cursor() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
-    let (mut consumer, master) = (Consumer::new(), Server::builder().role(Role::Master).start());
+    let mut consumer = Consumer::new();
+    let master = Server::builder().role(Role::Master).start();
     let servers = [(); 3].map(|()| master.volume_server().flag(consumer.token_flag()).start());
     let upload = |server: &Server, collection: usize| {
         let query = format!(
@@ -242,7 +246,8 @@ fn scenario_a_frozen_server_does_not_hold_up_the_changes_of_the_others() {
 #[ignore = "scenario"]
 fn scenario_a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_fids() {
     let rounds = std::env::var("DULSE_FEED_ROUNDS").map_or(3, |it| it.parse().unwrap());
-    let (mut consumer, mut random) = (Consumer::new(), StdRng::seed_from_u64(rounds as u64));
+    let mut consumer = Consumer::new();
+    let mut random = StdRng::seed_from_u64(rounds as u64);
     let master = Server::builder().role(Role::Master).flag("--default-replication=001");
     let master = master.flag("--repair-delay=1s").start();
     let mut servers = [(); 3].map(|()| master.volume_server().flag(consumer.token_flag()).start());
@@ -263,7 +268,8 @@ fn scenario_a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_
                 }
             }
         };
-        let (victim, other) = (round % 3, (round + 1) % 3);
+        let victim = round % 3;
+        let other = (round + 1) % 3;
         work(&servers[other], &mut consumer, true);
         if round == 0 {
             consumer.finish(&master);

@@ -92,7 +92,9 @@ struct Store {
 
 impl Store {
     async fn start(dir: &Path, identity: &ClusterIdentity) -> Self {
-        let (clock, metrics, tasks) = (Clock::System, Metrics::default(), Tasks::new());
+        let clock = Clock::System;
+        let metrics = Metrics::default();
+        let tasks = Tasks::new();
         let listening = Listening { identity: Some(identity.clone()), ..Listening::default() };
         let config = MasterConfig {
             peers: Vec::new(),
@@ -207,7 +209,8 @@ fn without_certificate(address: SocketAddr, route: &Route) -> String {
 }
 
 fn ask(identity: &ClusterIdentity, port: SocketAddr, route: &Route) -> Result<Value, PeerError> {
-    let (client, address) = (PeerClient::new(Some(identity)), port.to_string());
+    let client = PeerClient::new(Some(identity));
+    let address = port.to_string();
     runtime().block_on(async {
         match route.0 {
             Method::GET => client.fetch(&address, route.1, LIMIT).await,
@@ -221,7 +224,8 @@ fn ask(identity: &ClusterIdentity, port: SocketAddr, route: &Route) -> Result<Va
 fn every_route_of_a_cluster_port_is_for_members_only() {
     let dir = tempfile::tempdir().unwrap();
     let identity = || ClusterIdentity::new(&ClusterSecret::generate().unwrap()).unwrap();
-    let (ours, other) = (identity(), identity());
+    let ours = identity();
+    let other = identity();
     let store = runtime().block_on(Store::start(dir.path(), &ours));
     for Ports { public, cluster, routes } in store.ports() {
         for route in routes {

@@ -30,7 +30,8 @@ impl Secrets {
             assert!(output.status.success(), "{output:?}");
             path
         };
-        let (ours, other) = (make("ours"), make("other"));
+        let ours = make("ours");
+        let other = make("other");
         Self { dir, ours, other }
     }
 }
@@ -71,7 +72,8 @@ fn scenario_members_of_a_cluster_with_a_secret_work_together() {
     let master = member(Role::Master, &secrets.ours).start();
     let mut volume = member(Role::Volume, &secrets.ours).master_of(&master).start();
     let scratch = secrets.dir.path();
-    let (file, back) = (scratch.join("file"), scratch.join("back"));
+    let file = scratch.join("file");
+    let back = scratch.join("back");
     std::fs::write(&file, "what was put").unwrap();
     let put = client(&master, &["put", "--json", file.to_str().unwrap()], None);
     let stored: serde_json::Value = serde_json::from_slice(&put.stdout).unwrap();

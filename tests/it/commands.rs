@@ -228,7 +228,8 @@ fn scenario_with_keys_nobody_reads_or_writes_without_a_token_and_commands_have_t
     http::get(&delete).error(403, "forbidden");
 
     let assign = || http::get(&format!("{}/dir/assign", desk.server.master_url()));
-    let (assigned, other) = (assign(), assign());
+    let assigned = assign();
+    let other = assign();
     let new = assigned.json()["fid"].as_str().unwrap().to_owned();
     let put = |answer: &http::Answer| {
         let token = answer.header("authorization").unwrap();

@@ -57,7 +57,8 @@ fn scenario_disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_n
     dead_server.kill9();
     let move_disk = |from, to| {
         // Machines usually have the same paths.
-        let (file, base) = (dead.dir(from).join("disks.json"), |disks: &Disks| disks.dir(0));
+        let file = dead.dir(from).join("disks.json");
+        let base = |disks: &Disks| disks.dir(0);
         let [old, new] = [&dead, &host].map(|disks| base(disks).with_file_name(""));
         let text = fs::read_to_string(&file).unwrap();
         fs::write(file, text.replace(old.to_str().unwrap(), new.to_str().unwrap())).unwrap();
@@ -126,7 +127,8 @@ fn spawn_waiting(builder: ServerBuilder) -> Server {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_a_server_waits_for_disks_that_are_all_mounted_late() {
-    let (disks, state) = (Disks::choose(), tempfile::tempdir().unwrap());
+    let disks = Disks::choose();
+    let state = tempfile::tempdir().unwrap();
     let Some(mounts) = Mount::several(&disks, 3) else { return };
     let builder = || disks.server(&[1, 2, 3]).env("XDG_STATE_HOME", state.path().to_str().unwrap());
     let mut server = builder().start();
@@ -144,7 +146,8 @@ fn exhaustive_a_server_waits_for_disks_that_are_all_mounted_late() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_every_role_waits_for_its_one_disk_but_not_for_a_directory_that_was_deleted() {
-    let (disks, home) = (Disks::choose(), tempfile::tempdir().unwrap());
+    let disks = Disks::choose();
+    let home = tempfile::tempdir().unwrap();
     let Some(mount) = Mount::new(&disks.dir(1)) else { return };
     let master = Server::builder().role(Role::Master).start();
     let dir = disks.dir(1).join("dulse");
@@ -202,7 +205,8 @@ fn scenario_an_added_directory_is_used_only_once_its_disk_is_mounted() {
 
 #[test]
 fn a_server_waits_for_a_disk_that_only_its_master_uses() {
-    let (disks, state) = (Disks::choose(), tempfile::tempdir().unwrap());
+    let disks = Disks::choose();
+    let state = tempfile::tempdir().unwrap();
     let master = disks.dir(1).join("master");
     let Some(mount) = Mount::new(&master) else { return };
     let state = state.path().to_str().unwrap();

@@ -127,7 +127,8 @@ fn lose_indexes(needles_each: u64) {
 /// Until every volume that has files is served.
 fn accept_until_all_served(server: &Server) {
     let volumes = files(server, ".dat").len();
-    let (master, address) = (server.master_address(), server.volume_url().replace("http://", ""));
+    let master = server.master_address();
+    let address = server.volume_url().replace("http://", "");
     eventually("all volumes are served", Duration::from_secs(20), || {
         // It fails if no volume needs it: those that had no mark yet return by themselves.
         run(dulse().args(["cluster", "accept-copy", &address, "--yes", "--master", &master]));
@@ -176,7 +177,8 @@ fn swap_files(needles_each: u64) {
             files.insert(fs::metadata(&dat).unwrap().len(), dat.with_extension(&end[1..]));
         }
         let mut largest = files.into_values().rev();
-        let (one, other) = (largest.next().unwrap(), largest.next().unwrap());
+        let one = largest.next().unwrap();
+        let other = largest.next().unwrap();
         let kept = fs::read(&one).unwrap();
         fs::copy(&other, &one).unwrap();
         fs::write(&other, kept).unwrap();

@@ -47,7 +47,8 @@ struct MockServer {
 impl MockServer {
     fn start(routes: Router) -> Self {
         runtime().block_on(async {
-            let (port, tasks) = (Port::open("127.0.0.1", 0, "mock").await.unwrap(), Tasks::new());
+            let port = Port::open("127.0.0.1", 0, "mock").await.unwrap();
+            let tasks = Tasks::new();
             let address = port.address.to_string();
             let metrics = RequestMetrics::register(&Metrics::default(), "mock");
             port.serve_cluster(routes, metrics, Clock::System, &tasks);
@@ -273,9 +274,12 @@ fn a_volume_server_refuses_a_level_above_its_own() {
 #[test]
 fn a_gateway_follows_a_rollback_and_never_takes_it_for_a_missing_needle() {
     let is_new = Arc::new(AtomicBool::new(true));
-    let levels = async move || match is_new.swap(false, Ordering::Relaxed) {
-        true => Ok(Json(json!({"active": 1, "supported": 2}))),
-        false => Err(Problem::new(Code::NoRoute, "no such route")),
+    let levels = async move || {
+        if is_new.swap(false, Ordering::Relaxed) {
+            Ok(Json(json!({"active": 1, "supported": 2})))
+        } else {
+            Err(Problem::new(Code::NoRoute, "no such route"))
+        }
     };
     let cluster = MockServer::start(Router::new().route(ServerLevels::ROUTE, routing::get(levels)));
     let public = MockServer::start(Router::new().route("/{fid}", routing::get("data")));

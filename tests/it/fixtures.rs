@@ -209,7 +209,8 @@ impl ExpectedS3 {
 
 impl Response {
     fn verify(&self, caller: &Caller) {
-        let (target, checksums) = (encode(&self.target), [("x-amz-checksum-mode", "ENABLED")]);
+        let target = encode(&self.target);
+        let checksums = [("x-amz-checksum-mode", "ENABLED")];
         let answer = caller.send(Method::GET, &target, &checksums, Vec::new());
         assert_eq!(answer.status, self.status, "{target}: {:.300}", answer.text());
         for (name, value) in &self.headers {

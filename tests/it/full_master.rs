@@ -94,8 +94,10 @@ fn scenario_a_catalog_that_could_not_grow_keeps_every_acknowledged_commit() {
     const FILE_LIMIT: u64 = 6 << 20;
     let mut master = limitable_master().flag("--raft-snapshot-entries=10").start();
     let catalog: S3Catalog = Client::new(&[master.master_address()]).unwrap().into();
-    let (runtime, value) = (Runtime::new().unwrap(), "x".repeat(30_000));
-    let (mut numbers, mut acknowledged) = (0.., Vec::new());
+    let runtime = Runtime::new().unwrap();
+    let value = "x".repeat(30_000);
+    let mut numbers = 0..;
+    let mut acknowledged = Vec::new();
     let mut commit = || {
         let key = format!("key-{}", numbers.next().unwrap());
         let rows = vec![(key.clone(), Some(value.as_str().into()))];
@@ -170,13 +172,15 @@ fn exhaustive_uploads_of_objects_resume_after_another_program_filled_the_disks_o
     let start = |n: usize| addresses.both_builder(n).dir(&dirs[n]).spawn();
     let mut servers = ready((0..3).map(start).collect());
     let leader = addresses.leader(&[0, 1, 2]);
-    let (second, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let second = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     let callers: Vec<Caller> = servers.iter().map(Caller::of).collect();
     let succeeds = |n: usize, target: &str| {
         callers[n].send(Method::PUT, target, &[], Vec::new()).status == 200
     };
     eventually("a bucket", LIMIT, || succeeds(third, "/bucket").then_some(()));
-    let (mut numbers, mut acknowledged) = (0.., Vec::new());
+    let mut numbers = 0..;
+    let mut acknowledged = Vec::new();
     let mut put = |n: usize| {
         let target = format!("/bucket/{}{}", "k".repeat(900), numbers.next().unwrap());
         let answer = callers[n].send(Method::PUT, &target, &[], target.clone().into_bytes());

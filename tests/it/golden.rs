@@ -140,7 +140,8 @@ struct Cluster {
 
 fn cluster(width: &str) -> Cluster {
     let scratch = tempfile::tempdir().unwrap();
-    let (dir_a, dir_b) = (scratch.path().join("a"), scratch.path().join("b"));
+    let dir_a = scratch.path().join("a");
+    let dir_b = scratch.path().join("b");
     copy(&golden(width).join("a"), &dir_a);
     copy(&golden(width).join("b"), &dir_b);
     let master = Server::builder().role(Role::Master).start();

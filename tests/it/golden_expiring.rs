@@ -36,8 +36,9 @@ struct Store {
 
 impl Store {
     async fn start(dir: &Path, wall_secs: u64) -> Self {
-        let (clock, metrics, tasks) =
-            (Clock::manual(wall_secs * 1_000_000_000), Metrics::default(), Tasks::new());
+        let clock = Clock::manual(wall_secs * 1_000_000_000);
+        let metrics = Metrics::default();
+        let tasks = Tasks::new();
         let config = MasterConfig {
             peers: Vec::new(),
             beside: None,
@@ -165,7 +166,8 @@ fn older_files_whose_needles_have_all_expired_do_not_end_their_volume() {
             paths.each_ref().map(|path| std::fs::read(path).unwrap()),
         )
     };
-    let ((_, older), (fid, newer)) = (upload_at(0), upload_at(50));
+    let (_, older) = upload_at(0);
+    let (fid, newer) = upload_at(50);
     // This run's first report brings the mark up to date.
     let store = start(51);
     await_verdict(&store, "healthy");

@@ -65,7 +65,8 @@ fn send_slowly(mut uploads: Vec<ChunkedUpload>, data: &[u8]) -> Vec<String> {
 #[test]
 #[ignore = "scenario"]
 fn scenario_twelve_slow_uploads_of_unknown_length_are_all_stored() {
-    let (server, data) = (Server::builder().start(), body(1, 1_330 << 10));
+    let server = Server::builder().start();
+    let data = body(1, 1_330 << 10);
     let urls: Vec<String> = (0..12).map(|_| assign(&server).url).collect();
     let submit = format!("{}/submit", server.master_url());
     let direct = urls.iter().map(|url| ChunkedUpload::begin("PUT", url, "a/b"));
@@ -79,7 +80,8 @@ fn scenario_twelve_slow_uploads_of_unknown_length_are_all_stored() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_twelve_slow_post_uploads_of_unknown_length_are_all_stored() {
-    let (server, data) = (Server::builder().start(), body(1, 100 << 10));
+    let server = Server::builder().start();
+    let data = body(1, 100 << 10);
     let root = Caller::of(&server);
     root.put("/bucket", Vec::new());
     let policy = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*",
@@ -115,9 +117,11 @@ fn powershell_is_not_taken_for_a_browser() {
 }
 
 fn start_gateway(master: &Server) -> (Process, Caller) {
-    let (port, master) = (free_port(), format!("--master={}", master.master_address()));
+    let port = free_port();
+    let master = format!("--master={}", master.master_address());
     let args = vec!["s3".to_owned(), master, format!("--s3-port={port}")];
-    let (access_key, secret_key) = ("root".to_owned(), "password".to_owned());
+    let access_key = "root".to_owned();
+    let secret_key = "password".to_owned();
     let variables = vec![
         ("DULSE_S3_ACCESS_KEY".to_owned(), access_key.clone()),
         ("DULSE_S3_SECRET_KEY".to_owned(), secret_key.clone()),
@@ -130,8 +134,8 @@ fn start_gateway(master: &Server) -> (Process, Caller) {
 
 #[test]
 fn uploads_that_name_no_disk_type_use_the_only_one() {
-    let (scratch, master) =
-        (tempfile::tempdir().unwrap(), Server::builder().role(Role::Master).start());
+    let scratch = tempfile::tempdir().unwrap();
+    let master = Server::builder().role(Role::Master).start();
     let dir = format!("--dir={}:ssd", scratch.path().join("data").display());
     let _ssd = master.volume_server().no_dir().flag(dir).start();
     let assigned = eventually("a fid", LIMIT, || try_assign(&master, "").ok());
@@ -154,8 +158,8 @@ fn uploads_that_name_no_disk_type_use_the_only_one() {
 fn a_first_hdd_server_takes_no_uploads_that_need_two_and_its_loss_is_reported() {
     for (replication, is_enough) in [("001", false), ("000", true)] {
         let flag = format!("--default-replication={replication}");
-        let (scratch, master) =
-            (tempfile::tempdir().unwrap(), Server::builder().role(Role::Master).flag(flag).start());
+        let scratch = tempfile::tempdir().unwrap();
+        let master = Server::builder().role(Role::Master).flag(flag).start();
         let _ssds = ["a", "b"].map(|name| {
             let dir = format!("--dir={}:ssd", scratch.path().join(name).display());
             master.volume_server().no_dir().flag(dir).start()

@@ -183,7 +183,8 @@ fn scenario_the_last_server_of_three_gives_one_account_and_says_what_it_does_not
 fn commands_that_need_no_cluster_secret_accept_its_flag_without_reading_the_file() {
     let server = Server::builder().start();
     let fid = submit(&server.master_url(), "a file");
-    let (lookup, delete) = (format!("lookup {fid}"), format!("delete {fid}"));
+    let lookup = format!("lookup {fid}");
+    let delete = format!("delete {fid}");
     for words in ["status", "cluster wait", "cluster events", "collection list", &lookup, &delete] {
         succeeds(&server, &format!("{words} --cluster-secret-file"), &server.dir().join("absent"));
     }

@@ -32,7 +32,8 @@ fn range(url: &str, start: usize, end: usize) -> Option<Answer> {
 
 #[test]
 fn a_range_needs_only_its_own_blocks_and_verifies_them_every_time() {
-    let (server, data) = (Server::builder().start(), body(1, LEN));
+    let server = Server::builder().start();
+    let data = body(1, LEN);
     let target = assign(&server);
     assert_eq!(send(Method::PUT, &target.url, &[], data.clone()).status, 201);
     flip(&server, &target.fid, DATA_START + 2_000_000);
@@ -45,8 +46,10 @@ fn a_range_needs_only_its_own_blocks_and_verifies_them_every_time() {
 
 #[test]
 fn block_checksums_are_invisible_to_clients() {
-    let (server, data) = (Server::builder().start(), body(1, 8 << 20));
-    let (target, headers) = (assign(&server), [("seaweed-color", "red")]);
+    let server = Server::builder().start();
+    let data = body(1, 8 << 20);
+    let target = assign(&server);
+    let headers = [("seaweed-color", "red")];
     assert_eq!(send(Method::PUT, &target.url, &headers, data.clone()).status, 201);
     assert_eq!(send(Method::PUT, &target.url, &headers, data).status, 204);
     let part = range(&target.url, 0, 1).unwrap();
@@ -85,7 +88,8 @@ fn a_download_continues_from_another_replica_where_its_own_is_corrupt() {
 #[ignore = "scenario"]
 fn scenario_a_corrupt_gzip_file_is_decompressed_from_another_replica_even_if_its_magic_number_is_hit()
  {
-    let (data, mut zipped) = (body(1, LEN), Vec::new());
+    let data = body(1, LEN);
+    let mut zipped = Vec::new();
     GzEncoder::new(&data[..], Compression::none()).read_to_end(&mut zipped).unwrap();
     for at in [0, 2_000_000] {
         let (_servers, url) = corrupt_replica("", &[("content-encoding", "gzip")], &zipped, at);

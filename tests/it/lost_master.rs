@@ -18,13 +18,15 @@ const SOON: Duration = Duration::from_secs(20);
 #[ignore = "scenario"]
 fn scenario_losing_the_directory_of_the_master_beside_the_volumes_loses_no_data_and_founds_nothing()
 {
-    let (master_port, volume_port) = (free_port(), free_port());
+    let master_port = free_port();
+    let volume_port = free_port();
     let mut server =
         Server::builder().port("master-port", master_port).port("volume-port", volume_port).start();
     let mut needles = Needles::default();
     let fid = needles.put(&server, b"kept").fid;
     assert!(server.terminate().success());
-    let (state, kept) = (server.dir().join("master"), server.dir().join("kept"));
+    let state = server.dir().join("master");
+    let kept = server.dir().join("kept");
     fs::rename(&state, &kept).unwrap();
 
     server.spawn();

@@ -75,7 +75,8 @@ impl One {
 fn a_volume_server_that_is_told_of_one_master_reports_to_all_and_follows_them_by_mutual_tls() {
     let dir = tempfile::tempdir().unwrap();
     let identity = ClusterIdentity::new(&ClusterSecret::generate().unwrap()).unwrap();
-    let (port, cluster_port) = (free_port(), free_port());
+    let port = free_port();
+    let cluster_port = free_port();
     let hosts = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
     let at = |host: &str| ServerAddress { host: host.to_owned(), port, cluster_port };
     let peers = hosts.map(at);

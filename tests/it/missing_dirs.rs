@@ -53,7 +53,8 @@ impl Site {
     }
 
     fn put(&mut self) {
-        let (assigned, bytes) = (assign(&self.master), body(self.needles.len() as u64, 500));
+        let assigned = assign(&self.master);
+        let bytes = body(self.needles.len() as u64, 500);
         assert_eq!(http::send(Method::PUT, &assigned.url, &[], bytes.clone()).status, 201);
         self.needles.push((assigned.fid, bytes));
     }
@@ -152,7 +153,8 @@ fn files_below(dir: &Path) -> usize {
 #[ignore = "scenario"]
 fn scenario_without_a_directory_the_other_is_served_and_with_it_again_both_are() {
     let mut site = Site::new();
-    let (in_a, in_b) = (site.ids_in("a"), site.ids_in("b"));
+    let in_a = site.ids_in("a");
+    let in_b = site.ids_in("b");
     // Gone with its mount point, the mount point without its disk, and something that cannot be read.
     let ways: [(Way<'_>, &str); 3] = [
         (&|_| {}, "dulse.json"),
@@ -201,10 +203,13 @@ fn scenario_without_a_directory_the_other_is_served_and_with_it_again_both_are()
 #[test]
 fn a_volume_that_cannot_be_opened_takes_only_itself() {
     let mut site = Site::new();
-    let (in_a, in_b) = (site.ids_in("a"), site.ids_in("b"));
-    let (damaged, lost) = (in_a[0], in_b[0]);
+    let in_a = site.ids_in("a");
+    let in_b = site.ids_in("b");
+    let damaged = in_a[0];
+    let lost = in_b[0];
     let mut served: Vec<u64> = in_a[1..].iter().chain(&in_b[1..]).copied().collect();
-    let (dat, kept) = (site.dat("b", lost), site.scratch.path().join("lost.dat"));
+    let dat = site.dat("b", lost);
+    let kept = site.scratch.path().join("lost.dat");
     site.restart_after(|site| {
         let damaged = site.dat("a", damaged);
         let mut bytes = fs::read(&damaged).unwrap();
@@ -257,10 +262,12 @@ fn a_volume_that_cannot_be_opened_takes_only_itself() {
 #[ignore = "scenario"]
 fn scenario_a_volume_whose_file_lies_in_two_directories_is_not_served_until_one_is_moved_away() {
     let mut site = Site::new();
-    let (mut served, in_b) = (site.ids_in("a"), site.ids_in("b"));
+    let mut served = site.ids_in("a");
+    let in_b = site.ids_in("b");
     let id = in_b[0];
     served.extend(&in_b[1..]);
-    let (original, copy) = (site.dat("b", id), site.dat("a", id));
+    let original = site.dat("b", id);
+    let copy = site.dat("a", id);
     site.restart_after(|_| {
         fs::copy(&original, &copy).unwrap();
     });

@@ -136,7 +136,8 @@ fn a_directory_in_use_or_missing_is_refused_and_none_is_wrong_usage() {
 #[test]
 fn what_is_no_data_directory_is_not_sound_and_is_not_exported() {
     let scratch = tempfile::tempdir().unwrap();
-    let (empty, file) = (scratch.path().join("empty"), scratch.path().join("file"));
+    let empty = scratch.path().join("empty");
+    let file = scratch.path().join("file");
     fs::create_dir(&empty).unwrap();
     fs::write(&file, "").unwrap();
     let out = scratch.path().join("out");
@@ -202,11 +203,13 @@ fn what_was_stored_is_exported_and_damage_is_named() {
 fn an_erasure_coded_volume_is_pointed_out_and_imported_from_its_parity_shard() {
     let (server, _needles) = stopped_server();
     let scratch = tempfile::tempdir().unwrap();
-    let (shards, out) = (scratch.path().join("shards"), scratch.path().join("out"));
+    let shards = scratch.path().join("shards");
+    let out = scratch.path().join("out");
     fs::create_dir(&shards).unwrap();
     let dats = with_extension(server.dir(), "dat").into_iter();
     let dat = dats.max_by_key(|dat| fs::metadata(dat).unwrap().len()).unwrap();
-    let (original, idx) = (fs::read(&dat).unwrap(), fs::read(dat.with_extension("idx")).unwrap());
+    let original = fs::read(&dat).unwrap();
+    let idx = fs::read(dat.with_extension("idx")).unwrap();
     let mut rows: Vec<&[u8]> = idx.chunks(16).collect();
     rows.sort_unstable();
     let mut shard = original.clone();

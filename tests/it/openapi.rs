@@ -161,7 +161,8 @@ fn the_volume_server_has_exactly_the_described_routes() {
         .chain(METHODS.map(|method| ("/{fid}".to_owned(), method.to_owned())));
     let served: BTreeSet<_> = candidates.filter(|(path, method)| is_served(path, method)).collect();
     let described = operations(&description(&server, VOLUME));
-    let (missing, extra) = (&served - &described, &described - &served);
+    let missing = &served - &described;
+    let extra = &described - &served;
     assert!(missing.is_empty(), "add to master/openapi/volume.json: {missing:?}");
     assert!(extra.is_empty(), "described, but not served: {extra:?}");
 }
@@ -179,7 +180,8 @@ fn references(node: &Value) -> Vec<&str> {
 
 #[test]
 fn each_description_is_self_contained_and_has_the_manuals_error_codes() {
-    let (server, manual) = (Server::builder().start(), source("docs/reference/http-api.md"));
+    let server = Server::builder().start();
+    let manual = source("docs/reference/http-api.md");
     // Another test compares this table with the program.
     let rows = manual.split_once("## Error codes").unwrap().1.lines();
     let codes: BTreeSet<&str> =

@@ -168,7 +168,8 @@ fn plain_files_in_the_collection_s3_work_as_in_any_other() {
 fn a_restarted_volume_server_protects_s3_needles_before_it_reaches_a_master() {
     let mut master = Server::builder().role(Role::Master).start();
     let mut volume = master.volume_server().start();
-    let (fid, plain) = (batch(&master), try_assign(&master, "collection=s3").unwrap());
+    let fid = batch(&master);
+    let plain = try_assign(&master, "collection=s3").unwrap();
     store(&volume, &fid, b"secret");
     assert_eq!(put(&plain.url, b"plain").status, 201);
     let url = format!("{}/{fid}", volume.volume_url());

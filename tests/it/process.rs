@@ -53,7 +53,8 @@ fn without_settings(mut command: Command) -> Command {
 /// Runs a command to its end; panics if that takes longer than [`COMMAND_LIMIT`].
 pub fn run(command: &mut Command) -> Output {
     let scratch = tempfile::tempdir().unwrap();
-    let (out, err) = (scratch.path().join("out"), scratch.path().join("err"));
+    let out = scratch.path().join("out");
+    let err = scratch.path().join("err");
     let mut child = command
         .stdin(Stdio::null())
         .stdout(File::create(&out).unwrap())

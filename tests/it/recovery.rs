@@ -17,7 +17,8 @@ const FOUNDING: Duration = Duration::from_secs(4);
 
 /// A volume server as `--from` takes it.
 fn address_of(server: &Server) -> String {
-    let (public, cluster) = (server.volume_url(), server.volume_cluster_address());
+    let public = server.volume_url();
+    let cluster = server.volume_cluster_address();
     let port = cluster.rsplit(':').next().unwrap();
     format!("{}.{port}", public.trim_start_matches("http://"))
 }
@@ -135,7 +136,8 @@ fn exhaustive_masters_that_all_lost_their_directories_recover_every_volume_and_r
 
 #[test]
 fn masters_with_volumes_of_their_own_take_over_nobody_elses() {
-    let (ours, theirs) = (Server::builder().start(), Server::builder().start());
+    let ours = Server::builder().start();
+    let theirs = Server::builder().start();
     let fid = submit(&ours.master_url(), "ours");
     submit(&theirs.master_url(), "theirs");
     let refused = recover(&ours.master_address(), &[&theirs], &[]);
@@ -157,7 +159,8 @@ fn masters_with_volumes_of_their_own_take_over_nobody_elses() {
 
 #[test]
 fn a_server_that_is_both_recovers_from_its_own_volumes() {
-    let (master, volume) = ((free_port(), free_port()), (free_port(), free_port()));
+    let master = (free_port(), free_port());
+    let volume = (free_port(), free_port());
     let mut server = Server::builder()
         .port("master-port", master.0)
         .port("master-cluster-port", master.1)

@@ -113,13 +113,15 @@ fn scenario_copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that
         let is_same_volume = first.split(',').next() == fid.split(',').next();
         other = (is_same_volume && *first != fid).then_some(data);
     }
-    let ((fid, lost), other) = (lost.unwrap(), other.unwrap());
+    let (fid, lost) = lost.unwrap();
+    let other = other.unwrap();
     let volume = fid.split(',').next().unwrap();
     assert!(servers[1].terminate().success());
     // One copy has the second needle in the place of the first, as if that had never been written.
     let file = volume_file(&servers[1], volume);
     let mut bytes = std::fs::read(&file).unwrap();
-    let (to, from) = (place_of(&file, &lost), place_of(&file, &other));
+    let to = place_of(&file, &lost);
+    let from = place_of(&file, &other);
     // Before the data: cookie, key, length of the body and of the data. Behind the body: sum and time.
     let body = u32::from_be_bytes(bytes[from - 8..from - 4].try_into().unwrap());
     let record = from - 20..from - 4 + (body as usize + 12) / 8 * 8 + 4;
@@ -195,7 +197,8 @@ fn exhaustive_of_two_operators_who_name_different_copies_at_once_one_wins() {
         });
         std::thread::scope(|operators| {
             for server in &servers[1..] {
-                let (master, good) = (&master, address(server));
+                let master = &master;
+                let good = address(server);
                 operators.spawn(move || {
                     ask(master, &["volume", "repair", volume, "--from", &good, "--may-lose"])
                 });

@@ -221,7 +221,8 @@ fn exhaustive_a_lost_catalog_is_made_anew_from_the_volumes() {
     let before = told(caller.get(listing));
     assert_eq!(before.0.len(), 52);
 
-    let (volumes, master) = (server.volume_address(), server.master_address());
+    let volumes = server.volume_address();
+    let master = server.master_address();
     server.terminate();
     fs::remove_dir_all(server.dir().join("master")).unwrap();
     server.spawn();
@@ -253,7 +254,8 @@ fn scenario_what_was_answered_before_kill_9_is_there_and_whole() {
         let write = |thread: u64| {
             let mut stored = BTreeMap::new();
             for n in 0.. {
-                let (target, seed) = (format!("/bucket/{thread}/{}", n % 20), round * 1_000 + n);
+                let target = format!("/bucket/{thread}/{}", n % 20);
+                let seed = round * 1_000 + n;
                 let body = body(seed, 5_000);
                 let url = format!("http://{}{target}", caller.host);
                 let signed = caller.sign(&Method::PUT, &target, &[], &body);

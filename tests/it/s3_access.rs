@@ -26,8 +26,10 @@ fn new_key(server: &Server, words: &[&str]) -> Caller {
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_command_line_confines_a_user_explains_decisions_and_rotates_keys() {
-    let (server, scratch) = (Server::builder().start(), tempfile::tempdir().unwrap());
-    let (root, file) = (Caller::of(&server), scratch.path().join("app.json"));
+    let server = Server::builder().start();
+    let scratch = tempfile::tempdir().unwrap();
+    let root = Caller::of(&server);
+    let file = scratch.path().join("app.json");
     root.put("/photos", Vec::new());
     // As Notepad saves it.
     let policy = "\u{feff}{\"Version\": \"2012-10-17\",\r\n\"Statement\": {\"Sid\": \"Home\", \"Effect\": \

@@ -102,7 +102,8 @@ pub fn xml_content(text: &str) -> Vec<(String, &str)> {
     if !text.starts_with("<?xml") {
         return vec![(String::new(), text)];
     }
-    let (mut path, mut content) = (Vec::new(), Vec::new());
+    let mut path = Vec::new();
+    let mut content = Vec::new();
     for (tag, text) in text.split('<').skip(2).map(|piece| piece.split_once('>').unwrap()) {
         if tag.starts_with('/') {
             path.pop();

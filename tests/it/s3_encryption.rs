@@ -78,7 +78,8 @@ fn for_read(sse: Pairs) -> Pairs {
 }
 
 fn put_parts(store: &Store, path: &str, sse: Pairs, parts: &[&str]) {
-    let (upload, mut list) = (store.begin_upload(path, sse), String::new());
+    let upload = store.begin_upload(path, sse);
+    let mut list = String::new();
     for (number, part) in (1..).zip(parts) {
         let put = store.ok(&format!("PUT {upload}&partNumber={number}"), for_read(sse), part);
         let etag = put.header("etag").unwrap();

@@ -53,7 +53,8 @@ fn refuses(server: &Server, words: &str, message: &str) {
 #[test]
 fn an_empty_trust_store_is_reported() {
     let ca = tempfile::NamedTempFile::new().unwrap();
-    let (hook, server) = (Hook::with_tls(ca.path().to_str().unwrap()), Server::builder().start());
+    let hook = Hook::with_tls(ca.path().to_str().unwrap());
+    let server = Server::builder().start();
     administer(&server, &format!("s3 target add sink --webhook {}", hook.url));
     let test = |roots: &std::path::Path| {
         let words = ["s3", "target", "test", "sink", "--master", &server.master_address()];
@@ -72,7 +73,8 @@ fn scenario_a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() 
         ["keys", "token", "ca"].map(|name| format!("{}/{name}", dir.path().display()));
     assert!(run(dulse().args(["s3", "add-master-key", "--key-file", &keys])).status.success());
     fs::write(&token, "hunter2\n").unwrap();
-    let (s3_port, hook) = (free_port(), Hook::with_tls(&ca));
+    let s3_port = free_port();
+    let hook = Hook::with_tls(&ca);
     let mut store = Store::with(Server::builder().port("s3-port", s3_port));
     subscribe(&store, &format!("--webhook {}", hook.url));
     refuses(&store.server, "target test sink", "certificate");
@@ -120,7 +122,8 @@ fn scenario_a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() 
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_rejected_event_delays_only_its_key_and_survives_a_crash() {
-    let (mut store, hook) = (Store::start(), Hook::start());
+    let mut store = Store::start();
+    let hook = Hook::start();
     subscribe(&store, &format!("--webhook {}", hook.url));
     hook.redirect(Some("stuck"));
     for (key, body) in [("stuck", "1"), ("stuck", "22"), ("free", "333")] {
@@ -142,7 +145,8 @@ fn scenario_a_rejected_event_delays_only_its_key_and_survives_a_crash() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_dead_target_stops_no_upload_and_operators_see_it() {
-    let (store, hook) = (Store::with(Server::builder().flag(SHORT_TICKS)), Hook::start());
+    let store = Store::with(Server::builder().flag(SHORT_TICKS));
+    let hook = Hook::start();
     let server = &store.server;
     subscribe(&store, &format!("--webhook {} --max-backlog 40", hook.url));
     hook.redirect(Some(""));
@@ -195,7 +199,8 @@ fn an_invalid_target_gets_a_clear_error() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_full_queue_shows_that_it_refuses_and_the_drops_of_a_pause_outlast_it() {
-    let (store, hook) = (Store::with(Server::builder().flag(SHORT_TICKS)), Hook::start());
+    let store = Store::with(Server::builder().flag(SHORT_TICKS));
+    let hook = Hook::start();
     let server = &store.server;
     hook.redirect(Some(""));
     subscribe(&store, &format!("--webhook {} --max-backlog 2 --when-full refuse", hook.url));

@@ -74,7 +74,8 @@ impl Team {
 
     /// The statuses of a read and a write by the user, and then by the session.
     fn statuses(&self, server: &Server) -> [u16; 4] {
-        let (alice, writer) = (at(server, &self.alice), at(server, &self.writer));
+        let alice = at(server, &self.alice);
+        let writer = at(server, &self.writer);
         let token = [("x-amz-security-token", &*self.token)];
         [
             alice.get("/photos/cat").status,

@@ -118,8 +118,8 @@ fn expect(command: &mut Command, exit_code: i32, phrases: &[&str]) {
 fn contents_of(store: &Store, bucket: &str) -> Vec<String> {
     let listing = store.text(&format!("/{bucket}?versions&encoding-type=url"));
     let describe = |entry: &str| {
-        let (key, id) =
-            (entry.split_once('<').unwrap().0.replace('+', "%20"), element(entry, "VersionId"));
+        let key = entry.split_once('<').unwrap().0.replace('+', "%20");
+        let id = element(entry, "VersionId");
         let asked = [("x-amz-checksum-mode", "ENABLED"), ("x-amz-tagging-directive", "ACCESS")];
         let answer = store.signed(&format!("GET /{bucket}/{key}?versionId={id}"), &asked, "");
         let place = (id == "null", element(entry, "IsLatest"), element(entry, "LastModified"));
@@ -139,8 +139,8 @@ fn contents_of(store: &Store, bucket: &str) -> Vec<String> {
 }
 
 fn put_parts(store: &Store, key: &str, headers: &[(&str, &str)], parts: [(u32, usize); 2]) {
-    let (upload, mut list) =
-        (store.begin_upload(&format!("/bucket/{key}"), headers), String::new());
+    let upload = store.begin_upload(&format!("/bucket/{key}"), headers);
+    let mut list = String::new();
     for (number, size) in parts {
         store.ok(
             &format!("PUT {upload}&partNumber={number}"),

@@ -25,7 +25,8 @@ fn survivors(filter: &str) -> Vec<String> {
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
     for (key, tags) in [("other-tag", "a=b"), ("other-value", "temp=1"), ("tmp/a", "temp=")] {
-        let (target, tags) = (format!("/bucket/{key}"), [("x-amz-tagging", tags)]);
+        let target = format!("/bucket/{key}");
+        let tags = [("x-amz-tagging", tags)];
         assert_eq!(caller.send(Method::PUT, &target, &tags, Vec::new()).status, 200);
     }
     assert_eq!(put_rule(&caller, &format!("<Filter>{filter}</Filter>{EXPIRED}")), 200);

@@ -80,7 +80,8 @@ fn scenario_volumes_on_a_snapshot_are_detected_although_the_masters_are_current(
     server.terminate();
     put_back(&server.dir().join("master"), &snapshot.path().join("master"));
     put_back(snapshot.path(), server.dir());
-    let (master, volume) = (server.master_address(), server.volume_url().replace("http://", ""));
+    let master = server.master_address();
+    let volume = server.volume_url().replace("http://", "");
     server.spawn();
     eventually("the snapshot is accepted", LIMIT, || {
         let accept = ["cluster", "accept-copy", &volume, "--yes", "--master", &master];
@@ -104,8 +105,8 @@ fn a_running_leader_that_lacks_an_epoch_is_detected() {
         let file = fs::read(server.dir().join("catalog.lineage")).ok()?;
         let text = str::from_utf8(file.get(1..)?.split(|byte| *byte == 0).next()?).ok()?;
         let later = text.parse::<Lineage>().ok()?.advanced(7);
-        let (cluster, volume_server) =
-            (id("cluster").parse().unwrap(), id("server").parse().unwrap());
+        let cluster = id("cluster").parse().unwrap();
+        let volume_server = id("server").parse().unwrap();
         let offer = LineageOffer::new(cluster, volume_server, later, Lineage::default());
         let headers = [("content-type", "application/json")];
         let reply = send(Method::POST, &url, &headers, serde_json::to_vec(&offer).unwrap());

@@ -35,7 +35,8 @@ pub fn standalone_gateway(master: &Server) -> (Process, Caller) {
         format!("--master={}", master.master_address()),
         format!("--s3-port={port}"),
     ];
-    let (access_key, secret_key) = ("tester".to_owned(), "a-secret-of-the-test".to_owned());
+    let access_key = "tester".to_owned();
+    let secret_key = "a-secret-of-the-test".to_owned();
     let variables = vec![
         ("DULSE_S3_ACCESS_KEY".to_owned(), access_key.clone()),
         ("DULSE_S3_SECRET_KEY".to_owned(), secret_key.clone()),
@@ -97,7 +98,8 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
     let (mut servers, callers) = three_gateways(&flags);
     callers[0].put("/bucket", Vec::new());
     // The fullest volume takes seconds to copy, and its last object arrives last.
-    let (mut all, mut last_objects) = (BTreeMap::new(), BTreeMap::new());
+    let mut all = BTreeMap::new();
+    let mut last_objects = BTreeMap::new();
     for n in 0..90 {
         callers[0].put(&format!("/bucket/{n}"), body(n, 60_000));
         for (id, count) in servers.iter().flat_map(file_counts) {
@@ -109,7 +111,9 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
     let (id, count) = all.into_iter().max_by_key(|(_, count)| *count).unwrap();
     let find =
         |has| servers.iter().position(|it| file_counts(it).contains_key(&id) == has).unwrap();
-    let (holder, target, last) = (find(true), find(false), last_objects[&id]);
+    let holder = find(true);
+    let target = find(false);
+    let last = last_objects[&id];
     servers[holder].kill9();
     let copied = || volumes(&servers[target]).into_iter().find(|volume| volume["Id"] == id);
     eventually("the copy begins", LIMIT, copied);
@@ -127,7 +131,8 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
 #[ignore = "scenario"]
 fn scenario_large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
     let flags = ["--default-replication=000", "--volume-size-limit=2MB"];
-    let ((servers, callers), data) = (three_gateways(&flags), body(1, 1 << 20));
+    let (servers, callers) = three_gateways(&flags);
+    let data = body(1, 1 << 20);
     callers[0].put("/bucket", Vec::new());
     for n in 0..30 {
         callers[0].put(&format!("/bucket/{n}"), data.clone());
@@ -139,7 +144,8 @@ fn scenario_large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
 /// Creates a volume whose primary is on each server.
 fn grow_everywhere(servers: &[Server], collection: &str) {
     for server in servers {
-        let (master, address) = (server.master_url(), server.volume_url().replace("http://", ""));
+        let master = server.master_url();
+        let address = server.volume_url().replace("http://", "");
         let url = format!("{master}/vol/grow?collection={collection}&count=1&dataNode={address}");
         eventually("a volume on each server", LIMIT, || (get(&url).status == 200).then_some(()));
     }
@@ -147,7 +153,8 @@ fn grow_everywhere(servers: &[Server], collection: &str) {
 
 fn assert_even(servers: &[Server]) {
     let counts: Vec<u64> = servers.iter().map(needles).collect();
-    let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+    let least = counts.iter().min().unwrap();
+    let most = counts.iter().max().unwrap();
     assert!(most * 10 <= least * 12, "{counts:?}");
 }
 
@@ -207,7 +214,8 @@ fn scenario_a_standalone_gateway_sends_needles_to_their_primary() {
     let (servers, callers) = three_gateways(&["--default-replication=000"]);
     grow_everywhere(&servers, "s3");
     callers[0].put("/bucket", Vec::new());
-    let (port, master) = (free_port(), servers[0].master_address());
+    let port = free_port();
+    let master = servers[0].master_address();
     let args = vec!["s3".to_owned(), format!("--s3-port={port}"), format!("--master={master}")];
     let mut gateway = process(tempfile::tempdir().unwrap(), args, Vec::new());
     gateway.restart();
@@ -227,7 +235,8 @@ fn scenario_a_standalone_gateway_sends_needles_to_their_primary() {
 #[ignore = "scenario"]
 fn scenario_a_volume_server_that_joins_gets_s3_objects() {
     let first = Server::builder().start();
-    let (caller, data) = (Caller::of(&first), body(1, 8 << 20));
+    let caller = Caller::of(&first);
+    let data = body(1, 8 << 20);
     caller.put("/bucket", Vec::new());
     caller.put("/bucket/before", data.clone());
     let second = first.volume_server().start();

@@ -16,7 +16,8 @@ fn scenario_the_fid_api_is_closed_while_s3_and_administration_work() {
     let fid = Needles::default().put(&open, b"plain").fid;
     assert!(open.terminate().success());
     let server = Server::builder().dir(open.dir()).flag("--s3-only").start();
-    let (master, volume) = (server.master_url(), server.volume_url());
+    let master = server.master_url();
+    let volume = server.volume_url();
     for path in
         ["dir/assign", "submit", "vol/grow?count=1", "vol/vacuum", "col/delete?collection=a", &fid]
     {

@@ -52,8 +52,8 @@ pub fn await_finding(server: &Server, code: &str, is_expected: bool) {
 #[test]
 fn an_invalid_url_is_a_usage_error_that_does_not_repeat_the_password() {
     let dir = tempfile::tempdir().unwrap();
-    let (url, file) =
-        ("postgres://me:hunter2@127.0.0.1:1/db?sslmode=maybe", dir.path().join("url"));
+    let url = "postgres://me:hunter2@127.0.0.1:1/db?sslmode=maybe";
+    let file = dir.path().join("url");
     std::fs::write(&file, format!("\u{feff}{url}\r\n")).unwrap();
     let in_file = server("overridden").flag(format!("--catalog-url-file={}", file.display()));
     for builder in [server(url), server(NO_URL).flag(format!("--catalog-url={url}")), in_file] {
@@ -94,7 +94,8 @@ fn scenario_an_unreachable_database_gives_503_and_a_finding_while_files_are_serv
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn a_catalog_migrates_there_and_back_and_only_gateways_with_the_url_follow() {
-    let (dir, url) = (tempfile::tempdir().unwrap(), new_schema());
+    let dir = tempfile::tempdir().unwrap();
+    let url = new_schema();
     let mut running = server(NO_URL).dir(dir.path()).start();
     caller(&running, NO_URL).put("/bucket", Vec::new());
     caller(&running, NO_URL).put("/photos", Vec::new());

@@ -30,7 +30,8 @@ impl Owner {
 
     /// Not through the pooler.
     fn url(&self, password: &str) -> String {
-        let (server, name) = (superuser_url(), &self.0);
+        let server = superuser_url();
+        let name = &self.0;
         let address = server.rsplit('@').next().unwrap().split(['/', '?']).next().unwrap();
         format!("postgres://{name}:{password}@{address}/{name}")
     }
@@ -81,7 +82,8 @@ fn server(url: &str) -> (Server, Caller) {
 }
 
 fn gateway(master: &Server, url: &str) -> (Process, Caller) {
-    let (address, port) = (master.master_address(), free_port());
+    let address = master.master_address();
+    let port = free_port();
     let args = vec!["s3".to_owned(), format!("--master={address}"), format!("--s3-port={port}")];
     let envs = vec![(URL.to_owned(), url.to_owned())];
     let mut gateway = process(tempfile::tempdir().unwrap(), args, envs);
@@ -117,7 +119,8 @@ fn two_gateways_share_a_database_or_its_pooler() {
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn an_open_serializable_transaction_of_another_application_holds_up_nothing() {
-    let (url, other) = (new_schema(), Owner::with(""));
+    let url = new_schema();
+    let other = Owner::with("");
     let (server, caller) = server(&url);
     let mut psql = Command::new("psql");
     psql.args(["-Xqw", &other.url("first")]).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -159,7 +162,9 @@ fn two_gateways_and_a_backup_share_four_connections() {
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn a_gateway_takes_a_new_password_from_its_url_file_but_no_other_database() {
-    let (owner, dir, port) = (Owner::with(""), tempfile::tempdir().unwrap(), free_port());
+    let owner = Owner::with("");
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
     let file = dir.path().join("url");
     std::fs::write(&file, owner.url("first")).unwrap();
     let server = Server::builder().port("s3-port", port).env(URL, "");
@@ -193,7 +198,8 @@ fn exhaustive_a_gateway_that_cannot_create_its_buckets_answers_503() {
 #[test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 fn a_gateway_that_starts_before_its_database_has_its_buckets_once_it_is_ready() {
-    let (owner, port) = (Owner::with(""), free_port());
+    let owner = Owner::with("");
+    let port = free_port();
     as_superuser(&format!("ALTER ROLE {} NOLOGIN", owner.0));
     let url = owner.url("first");
     let server = Server::builder().port("s3-port", port).env(URL, &url);

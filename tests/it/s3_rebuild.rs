@@ -71,7 +71,8 @@ fn every_object_returns_after_an_old_master_directory_is_put_back() {
     server.terminate();
     server.restart();
     caller.put("/bucket/changed", b"old".to_vec());
-    let (master, scratch) = (server.dir().join("master"), tempfile::tempdir().unwrap());
+    let master = server.dir().join("master");
+    let scratch = tempfile::tempdir().unwrap();
     // Frozen, not stopped, so that the copy has the batches that later uploads use.
     server.signal(rustix::process::Signal::STOP);
     assert!(run(Command::new("cp").arg("-r").arg(&master).arg(scratch.path())).status.success());

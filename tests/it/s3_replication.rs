@@ -48,7 +48,8 @@ fn add_target(source: &Store, destination: &Store, options: &str) -> (bool, Stri
 }
 
 fn add_target_at(url: &str, source: &Store, destination: &Store, options: &str) -> (bool, String) {
-    let (secret, key) = (secret_file(destination), &destination.caller.access_key);
+    let secret = secret_file(destination);
+    let key = &destination.caller.access_key;
     let keys = format!("--access-key {key} --secret-key-file {}", secret.path().display());
     command(&source.server, &format!("target add offsite --s3 {url} {keys} {options}"))
 }
@@ -78,7 +79,8 @@ fn assert_refused((succeeds, text): (bool, String), message: &str) {
 #[test]
 fn existing_and_new_versions_arrive_with_their_parts_tags_and_locks() {
     const ODD: &str = "/bucket/a%20b%2B%25%C3%A9";
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     source.ok("PUT /bucket?object-lock", &[], LOCK);
     let headers = [
         ("content-type", "text/plain"),
@@ -123,7 +125,8 @@ fn existing_and_new_versions_arrive_with_their_parts_tags_and_locks() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_says_so() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     replicate(&source, &destination);
     source.ok("PUT /bucket/key", &[], "wanted");
     let marker = source.ok("DELETE /bucket/key", &[], "").header("x-amz-version-id").unwrap();
@@ -139,7 +142,8 @@ fn scenario_an_undeleted_object_returns_at_the_destination_and_a_target_without_
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_copy() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     let id_of = |request, body| source.ok(request, &[], body).header("x-amz-version-id").unwrap();
     replicate(&source, &destination);
     let [_, bad] = ["good", "bad"].map(|body| id_of("PUT /bucket/key", body));
@@ -156,7 +160,8 @@ fn scenario_a_version_that_is_current_again_is_resent_though_the_last_deleted_on
 #[test]
 #[ignore = "scenario"]
 fn scenario_an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_version() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     for store in [&source, &destination] {
         store.ok("PUT /bucket?object-lock", &[], LOCK);
     }
@@ -179,7 +184,8 @@ fn scenario_an_edit_that_would_weaken_a_lock_is_reported_and_blocks_no_later_ver
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     let like_minio = |_: &str, response: String| response.replace("<Key>/", " <Key>");
     let url = rewriting_proxy::start(&destination.caller.host, like_minio);
     assert!(add_target_at(&url, &source, &destination, "--bucket bucket").0);
@@ -197,7 +203,8 @@ fn scenario_a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_a_key_that_fails_does_not_move_the_target_to_another_gateway() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     let _second = standalone_gateway(&source.server);
     let refuse = |head: &str| {
         head.contains("/bucket/failing").then(|| rewriting_proxy::bare("500 Internal Server Error"))
@@ -223,7 +230,8 @@ fn exhaustive_a_key_that_fails_does_not_move_the_target_to_another_gateway() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_check_finds_and_repairs_what_was_changed_at_the_destination() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     replicate(&source, &destination);
     for key in ["equal", "missing", "overwritten", "revived", "tagged"] {
         source.ok(&format!("PUT /bucket/{key}"), &[], "right");
@@ -248,7 +256,8 @@ fn scenario_the_check_finds_and_repairs_what_was_changed_at_the_destination() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
-    let (mut source, destination) = (versioned(), Store::start());
+    let mut source = versioned();
+    let destination = Store::start();
     destination.ok("PUT /bucket/theirs", &[], "only copy");
     source.ok("DELETE /bucket/theirs", &[], "");
     replicate(&source, &destination);
@@ -286,15 +295,18 @@ fn scenario_an_unversioned_destination_loses_nothing_and_a_restored_source_is_pa
 #[test]
 #[ignore = "scenario"]
 fn scenario_imported_versions_and_markers_are_replicated() {
-    let (origin, source, destination) = (versioned(), versioned(), versioned());
+    let origin = versioned();
+    let source = versioned();
+    let destination = versioned();
     for (request, body) in [("PUT", "1"), ("DELETE", ""), ("PUT", "22")] {
         origin.ok(&format!("{request} /bucket/key"), &[], body);
     }
     replicate(&source, &destination);
     await_copies(&source.server);
     let secret = secret_file(&origin);
-    let (url, key, path) =
-        (origin.server.s3_url(), &origin.caller.access_key, secret.path().display());
+    let url = origin.server.s3_url();
+    let key = &origin.caller.access_key;
+    let path = secret.path().display();
     let keys = format!("--source-access-key {key} --source-secret-key-file {path}");
     administer(&source.server, &format!("s3 import {url} {keys}"));
     await_copies(&source.server);

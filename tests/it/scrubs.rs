@@ -66,7 +66,8 @@ fn status_of(server: &Server, volume: &str) -> Value {
 fn scenario_a_flipped_byte_is_found_named_and_kept_from_readers() {
     let server = Server::builder().start();
     grow(&server, 4);
-    let (mut others, mut one) = (Needles::default(), Needles::default());
+    let mut others = Needles::default();
+    let mut one = Needles::default();
     for seed in 0..20 {
         others.put(&server, &body(seed, 3000));
     }
@@ -150,7 +151,8 @@ fn what_a_scrub_found_is_known_after_a_restart() {
 fn scenario_corruption_that_a_read_finds_in_the_only_replica_is_reported_until_the_file_is_replaced()
  {
     for bytes in [5_000, 2 << 20] {
-        let (mut server, data) = (Server::builder().start(), body(1, bytes));
+        let mut server = Server::builder().start();
+        let data = body(1, bytes);
         let bad = Needles::default().put(&server, &data);
         damage(&server, &data[..1_000]);
         assert!(!attempt(Method::GET, &bad.url, &[], vec![]).is_ok_and(|it| it.status == 200));
@@ -169,7 +171,8 @@ fn scenario_corruption_that_a_read_finds_in_the_only_replica_is_reported_until_t
 fn a_scrub_or_vacuum_of_one_volume_names_the_replica_that_it_skipped() {
     let (master, mut servers) = cluster(2);
     let needle = Needles::default().put(&master, b"two replicas");
-    let (volume, absent) = (volume_of(&needle.fid), servers[1].volume_url().replace("http://", ""));
+    let volume = volume_of(&needle.fid);
+    let absent = servers[1].volume_url().replace("http://", "");
     assert!(scrub(&master, &["--volume", volume]).status.success());
     let assert_named = |job| {
         let output = run(&mut command(&master, &format!("volume {job} --volume {volume}")));
@@ -187,7 +190,8 @@ fn a_scrub_or_vacuum_of_one_volume_names_the_replica_that_it_skipped() {
 
 #[test]
 fn a_scrub_of_all_volumes_names_one_whose_file_a_running_server_has_lost() {
-    let (mut server, data) = (Server::builder().start(), body(1, 5_000));
+    let mut server = Server::builder().start();
+    let data = body(1, 5_000);
     Needles::default().put(&server, &data);
     assert!(server.terminate().success());
     std::fs::remove_file(damage(&server, &data)).unwrap();

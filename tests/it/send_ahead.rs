@@ -51,8 +51,9 @@ impl Pair {
 
     /// Calls `meanwhile` once the first half has gone to the other replica.
     fn upload(&mut self, byte: u8, meanwhile: impl FnOnce(&mut Self)) {
-        let (url, first, before) =
-            (self.servers[0].volume_url(), self.first_half(byte), self.written_by_primary());
+        let url = self.servers[0].volume_url();
+        let first = self.first_half(byte);
+        let before = self.written_by_primary();
         let second = std::iter::once_with(|| {
             self.await_half_sent(before);
             meanwhile(self);

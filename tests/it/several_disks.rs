@@ -146,7 +146,8 @@ impl Stored {
 
     pub fn add(&mut self, server: &Server) {
         for number in self.fids.len()..self.fids.len() + 8 {
-            let (target, body) = (format!("/bucket/{number}"), number.to_string());
+            let target = format!("/bucket/{number}");
+            let body = number.to_string();
             let put = || self.s3.send(reqwest::Method::PUT, &target, &[], body.clone().into());
             eventually("a PUT", LIMIT, || (put().status == 200).then_some(()));
             let submit = || try_submit(&server.master_url(), &body).ok();
@@ -343,7 +344,8 @@ fn exhaustive_a_drain_moves_the_one_master_of_a_machine_or_names_the_command_tha
     assert!(drained.contains("can be shut down"), "{drained}");
     assert!(machines[0].dir(2).join("master").is_dir());
 
-    let (leaving, master) = (machines[2].address(0), machines[2].master_address());
+    let leaving = machines[2].address(0);
+    let master = machines[2].master_address();
     let drained = told(&servers[1], &["cluster", "drain", &leaving]);
     assert!(drained.contains(&format!("`dulse cluster masters remove {master}`")), "{drained}");
     assert!(!drained.contains("can be shut down"), "{drained}");

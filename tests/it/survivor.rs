@@ -55,7 +55,8 @@ fn scenario_a_machine_that_lost_two_masters_disks_continues_with_the_catalog_of_
         let health = crate::several_disks::health(&server);
         health["masters"].as_array()?.iter().all(|it| it["entries_behind"] == 0).then_some(())
     });
-    let (url, masters) = (server.master_url(), disks.own_master_address(3));
+    let url = server.master_url();
+    let masters = disks.own_master_address(3);
     server.kill9();
     for disk in [1, 2] {
         disks.unmount(disk);

@@ -50,7 +50,9 @@ impl Files {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority_key = KeyPair::generate().unwrap();
-        let (chain, key, authority) = (dir.join("cert"), dir.join("key"), dir.join("ca"));
+        let chain = dir.join("cert");
+        let key = dir.join("key");
+        let authority = dir.join("ca");
         let certificate = params.self_signed(&authority_key).unwrap();
         write_pem(&authority, "CERTIFICATE", certificate.der());
         let files = Self { params, authority_key, chain, key, authority };
@@ -108,11 +110,13 @@ fn words(output: &[u8]) -> String {
 #[ignore = "scenario"]
 fn scenario_a_certificate_that_expires_tomorrow_warns_for_every_role_until_it_is_renewed() {
     let dir = tempfile::tempdir().unwrap();
-    let (files, tomorrow) = (Files::new(dir.path()), Clock::System.wall_secs() + 86_400);
+    let files = Files::new(dir.path());
+    let tomorrow = Clock::System.wall_secs() + 86_400;
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.not_after = time::OffsetDateTime::UNIX_EPOCH + Duration::from_secs(tomorrow);
     files.issue(&params);
-    let (server, known) = (start(Role::Server, &files, None), Some(files.authority.as_path()));
+    let server = start(Role::Server, &files, None);
+    let known = Some(files.authority.as_path());
     let notice = || {
         let status = words(&client(&server, &["status"], known).stdout);
         status.lines().find(|line| line.starts_with("CERTIFICATE_EXPIRING")).map(str::to_owned)

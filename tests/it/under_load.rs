@@ -50,7 +50,8 @@ impl Load {
     pub fn start(masters: &str) -> Self {
         let is_done = Arc::new(AtomicBool::new(false));
         let start = |number: u64| {
-            let (is_done, masters) = (is_done.clone(), masters.to_owned());
+            let is_done = is_done.clone();
+            let masters = masters.to_owned();
             std::thread::spawn(move || in_runtime(work(number, &masters, &is_done)))
         };
         let clients = (0..CLIENTS).map(start).collect();
@@ -65,7 +66,8 @@ impl Load {
 
 async fn work(number: u64, masters: &str, is_done: &AtomicBool) -> Files {
     let client = Client::new(&masters.split(',').collect::<Vec<_>>()).unwrap();
-    let (mut files, mut round) = (Files::default(), 0);
+    let mut files = Files::default();
+    let mut round = 0;
     while !is_done.load(Ordering::Relaxed) {
         round += 1;
         let data = body(round * CLIENTS + number, 1_000);
@@ -100,7 +102,8 @@ async fn read(client: &Client, fid: Fid, expected: &[u8]) -> Result<(), String> 
 
 /// Everything is as it was answered.
 pub fn check(masters: &str, all: Vec<Files>) {
-    let (mut kept, mut deleted) = (0, 0);
+    let mut kept = 0;
+    let mut deleted = 0;
     in_runtime(async {
         let client = Client::new(&masters.split(',').collect::<Vec<_>>()).unwrap();
         for files in all {
@@ -192,7 +195,8 @@ fn without_masters_the_library_reads_and_deletes_what_it_knows() {
         }
         master.kill9();
         let away = std::env::var("DULSE_AWAY_SECS").map_or(5, |secs| secs.parse().unwrap());
-        let (clock, mut reads) = (Clock::System, 0);
+        let clock = Clock::System;
+        let mut reads = 0;
         let begin = clock.boot();
         while clock.since(begin) < Duration::from_secs(away) {
             let (fid, data) = &files[reads % files.len()];

@@ -41,7 +41,8 @@ fn a_master_whose_disk_has_gone_acknowledges_nothing_and_stops() {
     for is_idle in [true, false] {
         let mut master = Server::builder().role(Role::Master).start();
         let _volume = master.volume_server().start();
-        let (dir, away) = (master.dir().to_owned(), master.dir().with_extension("unmounted"));
+        let dir = master.dir().to_owned();
+        let away = master.dir().with_extension("unmounted");
         fs::rename(&dir, &away).unwrap();
         fs::create_dir(&dir).unwrap();
         if !is_idle {

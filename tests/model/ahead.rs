@@ -62,15 +62,16 @@ impl SentAhead {
         };
         let tail_start = HEAD_LEN + head.data_len() as usize;
         let buffer = self.buffer(records.slice(HEAD_LEN..tail_start))?;
-        let (ends, checksum) =
-            ([&records[..HEAD_LEN], &records[tail_start..]].concat(), crc32c::crc32c(&buffer));
+        let ends = [&records[..HEAD_LEN], &records[tail_start..]].concat();
+        let checksum = crc32c::crc32c(&buffer);
         RecordBytes::around(&ends, buffer.into(), checksum)
     }
 
     fn buffer(&mut self, data: Bytes) -> Option<Bytes> {
-        let fate = match self.has_faults && self.rng.random_ratio(1, 5) {
-            true => *Fate::ALL.choose(&mut self.rng).unwrap(),
-            false => Fate::Intact,
+        let fate = if self.has_faults && self.rng.random_ratio(1, 5) {
+            *Fate::ALL.choose(&mut self.rng).unwrap()
+        } else {
+            Fate::Intact
         };
         let position = self.rng.random_range(0..data.len());
         self.earlier.push(data.clone());

@@ -231,8 +231,10 @@ impl World {
         let write = match value {
             Some(value) => {
                 let data = Bytes::from(value.to_string().repeat(1 + key as usize * 40));
-                let (checksum, meta) = (crc32c::crc32c(&data), NeedleMeta::default());
-                let (data, cookie) = (data.into(), COOKIE);
+                let checksum = crc32c::crc32c(&data);
+                let meta = NeedleMeta::default();
+                let data = data.into();
+                let cookie = COOKIE;
                 Write::Put(NewNeedle { key: needle_key, cookie, data, checksum, meta })
             }
             None => Write::Delete { key: needle_key, cookie: COOKIE },
@@ -361,7 +363,8 @@ impl World {
         };
         let epoch = here.config().epoch;
         let (snapshot, [dat, idx]) = Snapshot::with_pending_rows(&source).unwrap();
-        let (dir, name) = (Path::new(DIR), here.name());
+        let dir = Path::new(DIR);
+        let name = here.name();
         let disk = &self.machines[n].disk;
         disk.put(
             &staged_path(&name.dat(dir)),
@@ -527,7 +530,8 @@ fn exhaustive_replicas_stay_equal_with_more_seeds() {
 }
 
 fn run_seeds(first: u64, seeds: u64) {
-    let (mut acknowledged, mut fates) = (0, BTreeSet::new());
+    let mut acknowledged = 0;
+    let mut fates = BTreeSet::new();
     for seed in first..first + seeds {
         println!("DULSE_SEED={seed} DULSE_SEEDS=1");
         let mut world = World::new(seed);

@@ -57,7 +57,8 @@ pub(crate) fn explore_for<M: Model>(
     let root = model.fingerprint(&start);
     let mut parents: FastMap<u64, u64> = FastMap::default();
     parents.insert(root, root);
-    let (mut layer, mut depth) = (vec![start], 0);
+    let mut layer = vec![start];
+    let mut depth = 0;
     let mut found = Vec::new();
     while !layer.is_empty() {
         let mut next_layer = Vec::new();

@@ -58,7 +58,8 @@ impl Monitor {
     /// nothing (`None`); whether that can be.
     pub(crate) fn read(&mut self, found: Option<Option<usize>>) -> bool {
         self.close();
-        let (deletes, first_is_none) = (self.deletes, self.first_is_none);
+        let deletes = self.deletes;
+        let first_is_none = self.first_is_none;
         self.strike(|last, _| match found {
             Some(None) => last == 0 && !first_is_none,
             Some(Some(write)) => last == write + 1,

@@ -100,7 +100,8 @@ impl Server {
         if let Event::Configured(config) = &event {
             self.accepted = (**config).clone();
         }
-        let (mut actions, mut outputs) = (Vec::new(), Vec::new());
+        let mut actions = Vec::new();
+        let mut outputs = Vec::new();
         self.core.step(event, &mut actions);
         for action in actions {
             match action {
@@ -156,7 +157,8 @@ impl Server {
 
     fn records_of(&self, message: &Message) -> Vec<u8> {
         let MessageBody::Batch { run, .. } = &message.word else { return Vec::new() };
-        let (first, count) = (self.place(run.first), usize::try_from(run.count).unwrap());
+        let first = self.place(run.first);
+        let count = usize::try_from(run.count).unwrap();
         self.disk.records[first..first + count].to_vec()
     }
 
@@ -207,7 +209,8 @@ impl Server {
     pub(crate) fn copied(&self, from: &Self) -> Self {
         let standing = self.disk.standing.map(|_| StoredStanding::default());
         let disk = Disk { config: self.accepted.clone(), standing, ..from.disk.clone() };
-        let (clients, older) = (self.clients, self.older.clone());
+        let clients = self.clients;
+        let older = self.older.clone();
         Self { clients, older, ..Self::started(self.me, disk) }
     }
 

@@ -31,7 +31,8 @@ impl Search {
             let writes = &self.scenario().writes;
             let is_next = (0..write)
                 .all(|before| writes[before] != writes[write] || world.started & bit(before) != 0);
-            let (mut next, number) = (*world, u8::try_from(write).unwrap());
+            let mut next = *world;
+            let number = u8::try_from(write).unwrap();
             if world.started & bit(write) == 0 && is_next {
                 next.started |= bit(write);
                 next.monitor = self.tables.invoke(world.monitor, number);
@@ -102,7 +103,8 @@ impl Search {
     /// A server learns the newest configuration if it has or is assigned a replica. A restarted one
     /// learns the same one again, and the leader learns of its restart.
     fn configure(&mut self, world: &World, at: usize, found: &mut Steps) {
-        let (facts, report) = (self.tables.facts(world.servers[at]), world.reports[at]);
+        let facts = self.tables.facts(world.servers[at]);
+        let report = world.reports[at];
         let config = self.tables.configs.value(world.config);
         let is_concerned = report != 0 || config.names(server_id(at));
         let is_news = facts.epoch < config.epoch.0 || self.tables.run_of(report) != facts.run;

@@ -319,7 +319,8 @@ impl Tables {
 
     /// What readers at a server find of each needle.
     pub(crate) fn reads(&mut self, server: u32, has_lease: bool) -> [Option<Option<u8>>; NEEDLES] {
-        let (servers, Scenario { writes, weakened, .. }) = (&self.servers, &self.scenario);
+        let servers = &self.servers;
+        let Scenario { writes, weakened, .. } = &self.scenario;
         *self.reads.entry((server, has_lease)).or_insert_with(|| {
             let server = servers.value(server);
             std::array::from_fn(|needle| server.read(needle, has_lease, writes, *weakened))
@@ -389,7 +390,8 @@ impl Tables {
             (0..self.scenario.servers()).filter_map(heard).collect();
         let is_renewed = |server: &ServerId| config.is_to_be_renewed(*server, heard[server].run);
         if let Some(server) = heard.keys().copied().find(is_renewed) {
-            let (run, volumes) = (heard[&server].run, vec![config.id]);
+            let run = heard[&server].run;
+            let volumes = vec![config.id];
             return Some(Command::RenewEpochs { server, run, volumes });
         }
         let has = |set: u8, server: ServerId| set & 1 << index_of(server) != 0;

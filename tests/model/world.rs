@@ -88,7 +88,8 @@ pub(crate) const fn bit(number: usize) -> u8 {
 impl World {
     /// The first message between any two servers: they arrive in their order.
     pub(crate) fn first_messages(&self, tables: &Tables) -> impl Iterator<Item = u16> + use<> {
-        let (mut first, mut last) = ([0; NET], (u8::MAX, u8::MAX));
+        let mut first = [0; NET];
+        let mut last = (u8::MAX, u8::MAX);
         for (slot, number) in first.iter_mut().zip(self.net).take_while(|(_, number)| *number != 0)
         {
             let InFlight { from, to, .. } = *tables.message(number);
@@ -223,7 +224,8 @@ impl Search {
     /// What may as well happen at once, which keeps the search small: nobody can tell whether it did, or
     /// it only lets more be read.
     fn harmless(&mut self, world: &mut World) -> Option<(usize, Stimulus)> {
-        let (config, servers) = (world.config, 0..self.scenario().servers());
+        let config = world.config;
+        let servers = 0..self.scenario().servers();
         if world.left.crashes == 0 && world.left.put_backs == 0 {
             for at in servers.clone() {
                 world.servers[at] = self.tables.without_disk(world.servers[at]);
@@ -282,7 +284,8 @@ impl Model for Search {
     fn start(&mut self) -> World {
         let config = first_config(self.scenario().members);
         let scenario = self.scenario().clone();
-        let (mut servers, mut reports) = ([0; SERVERS], [0; SERVERS]);
+        let mut servers = [0; SERVERS];
+        let mut reports = [0; SERVERS];
         for (at, number) in servers.iter_mut().enumerate() {
             *number = self.tables.servers.number(Server::new(server_id(at), &config));
             if at < scenario.members {
@@ -340,14 +343,16 @@ impl Model for Search {
             Label::Deliver(number) | Label::Lose(number) => {
                 let InFlight { from, to, message, .. } = self.tables.message(*number);
                 let hears = if matches!(step, Label::Lose(_)) { "never hears" } else { "hears" };
-                let (epoch, word) = (message.epoch.0, &message.word);
+                let epoch = message.epoch.0;
+                let word = &message.word;
                 format!("server {to} {hears} from server {from}, epoch {epoch}: {word:?}")
             }
             Label::Plan(config, lost) => {
                 let config = self.tables.configs.value(*config);
                 let members = config.members.iter().map(|m| (index_of(m.server), m.run.0));
                 let members: Vec<(u8, u64)> = members.collect();
-                let (epoch, state) = (config.epoch.0, config.state);
+                let epoch = config.epoch.0;
+                let state = config.state;
                 format!("epoch {epoch}: {state:?}, members and runs {members:?}, lost {lost:#b}")
             }
             step => step.to_string(),

@@ -34,7 +34,8 @@ pub fn await_canary(dir: &Path) -> PathBuf {
 /// Flips one random bit of the canary's key or value.
 pub fn flip_canary_bit(path: &Path) {
     let text = if rand::random() { CANARY_KEY } else { CANARY_TYPE };
-    let (byte, bit) = (rand::random_range(0..text.len()), rand::random_range(0..8));
+    let byte = rand::random_range(0..text.len());
+    let bit = rand::random_range(0..8);
     println!("    bit {bit} of byte {byte} of {text}");
     let bytes = fs::read(path).unwrap();
     let file = OpenOptions::new().write(true).open(path).unwrap();

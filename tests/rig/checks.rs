@@ -68,7 +68,8 @@ mod tests {
         let deposed = assigned("m1", 5000, 5001, "3,01000000aa");
         let lost = [put(1, 10, 20, Ending::Ok), get(2, 12, 19)];
         let mut bad = history(many.chain([deposed]).chain(lost));
-        let (from, until) = (millis(2000), millis(6000));
+        let from = millis(2000);
+        let until = millis(6000);
         bad.isolations.push(Isolation { server: "m1".to_owned(), from, until });
         let second = Duration::from_secs(1);
         let found = findings(&bad, millis(6000), Limits { gap: second, deposed: second });

@@ -176,7 +176,8 @@ impl User {
 impl Client {
     /// One that has asked for nothing yet.
     pub fn new(name: String, cluster: &Cluster, stopwatch: &Stopwatch) -> Self {
-        let (http, masters) = (cluster.http().clone(), cluster.masters());
+        let http = cluster.http().clone();
+        let masters = cluster.masters();
         Self { name, http, stopwatch: stopwatch.clone(), masters, done: Vec::new() }
     }
 
@@ -269,7 +270,8 @@ impl Client {
         let start = self.stopwatch.now();
         let event = ask(&self.http);
         let end = self.stopwatch.now();
-        let (client, server) = (self.name.clone(), server.to_owned());
+        let client = self.name.clone();
+        let server = server.to_owned();
         self.done.push(Operation { client, server, start, end, event });
     }
 }

@@ -171,7 +171,8 @@ impl Cluster {
                 Role::Master | Role::Both => format!("--peers={}", peers.join(",")),
                 Role::Volume | Role::Gateway => format!("--master={}", peers.join(",")),
             };
-            let (dir_flag, ip) = (format!("--dir={}", dir.display()), format!("--ip={address}"));
+            let dir_flag = format!("--dir={}", dir.display());
+            let ip = format!("--ip={address}");
             let mut args = [role.command(), &ip, &secret, &joined].map(str::to_owned).to_vec();
             args.extend((*role != Role::Gateway).then_some(dir_flag));
             if role.is_master() {
@@ -183,9 +184,10 @@ impl Cluster {
             let output = tempfile::tempdir().unwrap();
             let process =
                 Process::new(output, args).envs(layout.envs()).run_by(network.runner(name));
-            let disk = match layout.has_ext4 {
-                true => Some(SmallDisk::mount_ext4(&dir).expect("an ext4 on a loop device")),
-                false => (*role == Role::Volume).then(|| SmallDisk::mount(&dir)),
+            let disk = if layout.has_ext4 {
+                Some(SmallDisk::mount_ext4(&dir).expect("an ext4 on a loop device"))
+            } else {
+                (*role == Role::Volume).then(|| SmallDisk::mount(&dir))
             };
             Node { name: name.clone(), role: *role, address: address.clone(), dir, process, disk }
         };

@@ -139,7 +139,8 @@ impl SmallDisk {
         for _ in 0..SPOILED {
             let Some(path) = files.choose(&mut rng) else { return };
             let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
-            let (mut byte, len) = ([0], file.metadata().unwrap().len());
+            let mut byte = [0];
+            let len = file.metadata().unwrap().len();
             // The superblock has eight bytes.
             if len > 8 {
                 let at = rng.random_range(8..len);

@@ -81,7 +81,8 @@ impl Network {
         };
         self.members.push(member);
         let Member { namespace, address, hardware, .. } = self.member(name);
-        let (port, network) = (format!("port{number}"), format!("{address}/24"));
+        let port = format!("port{number}");
+        let network = format!("{address}/24");
         let inside = ["-n", namespace.as_str()];
         must(ip(&["netns", "add", namespace]));
         let veth = ["link", "add", "eth0", "netns", namespace, "type", "veth", "peer", "name"];
@@ -122,7 +123,8 @@ impl Network {
             let lines: Vec<String> = from_it
                 .map(|way| {
                     let receiver = self.member(&way.receiver);
-                    let (address, hardware) = (&receiver.address, hardware(receiver));
+                    let address = &receiver.address;
+                    let hardware = hardware(receiver);
                     format!("neigh replace {address} lladdr {hardware} dev eth0 nud permanent\n")
                 })
                 .collect();
@@ -239,7 +241,8 @@ mod tests {
             return;
         }
         let mut gone = Command::new("true").spawn().unwrap();
-        let (dead, alive) = (gone.id(), std::os::unix::process::parent_id());
+        let dead = gone.id();
+        let alive = std::os::unix::process::parent_id();
         gone.wait().unwrap();
         let names = [dead, alive].map(|pid| format!("{PREFIX}{pid}-trial-of-sweeping"));
         for name in &names {

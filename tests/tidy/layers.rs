@@ -290,7 +290,8 @@ fn upward_imports<'a>(
     let Some(depth) = layers.iter().position(|layer| Some(*layer) == own) else {
         return Vec::new();
     };
-    let (mut found, mut reported) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut reported = BTreeSet::new();
     for Reference { path, line, target, route } in modules.references(module) {
         // The first other layer counts. What that one re-exports is checked there.
         let entered = route.iter().filter_map(|step| step.top_level()).find(|it| Some(*it) != own);

@@ -63,7 +63,8 @@ fn inherent_methods(item: &Item) -> Option<(String, usize)> {
 /// name the nearest.
 fn home_of<'a>(path: &'a str, name: &str, definitions: &[(&'a str, String)]) -> &'a str {
     let shared = |other: &str| {
-        let (here, there) = (path.trim_end_matches(".rs"), other.trim_end_matches(".rs"));
+        let here = path.trim_end_matches(".rs");
+        let there = other.trim_end_matches(".rs");
         here.split('/').zip(there.split('/')).take_while(|(a, b)| a == b).count()
     };
     let named = definitions.iter().filter(|(_, defined)| defined == name);

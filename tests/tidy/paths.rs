@@ -52,7 +52,8 @@ pub(crate) fn named_paths<'a>(items: impl IntoIterator<Item = &'a Item>) -> Vec<
 /// precedes the braces around them.
 fn paths_in_tokens(tokens: TokenStream, prefix: &str, found: &mut Vec<(String, usize)>) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
-    let (mut rest, mut path) = (tokens.as_slice(), prefix.to_owned());
+    let mut rest = tokens.as_slice();
+    let mut path = prefix.to_owned();
     while let [token, after @ ..] = rest {
         rest = after;
         let segment = match token {

@@ -17,7 +17,8 @@ pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
 }
 
 fn cycles(root: &str, files: &[RustFile]) -> Vec<String> {
-    let (modules, mut imports) = (Modules::new(root, files), Imports::new());
+    let modules = Modules::new(root, files);
+    let mut imports = Imports::new();
     for module in modules.production() {
         let file = module.file.path.as_str();
         for Reference { target, .. } in modules.references(module) {

@@ -38,13 +38,17 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn make(path: &Path, bytes: u64, max_bytes: u64) -> Result<(), Box<dyn Error>> {
-    let (dir, opener, name) = (rig::open_dir(path)?, rig::opener(), rig::name()?);
+    let dir = rig::open_dir(path)?;
+    let opener = rig::opener();
+    let name = rig::name()?;
     let volume = rig::create(&opener, &dir, &name)?;
     // No two needles are alike: each is another piece of the same noise.
     let noise = Bytes::from(noise(4 * max_bytes));
-    let (mut seed, mut key) = (1, 0);
+    let mut seed = 1;
+    let mut key = 0;
     while volume.report().size_bytes < bytes {
-        let (mut writes, mut batch_bytes) = (Vec::new(), 0);
+        let mut writes = Vec::new();
+        let mut batch_bytes = 0;
         while batch_bytes < COMMIT_BYTES {
             key += 1;
             let len = MIN_BYTES + next(&mut seed) % (max_bytes - MIN_BYTES + 1);
@@ -63,7 +67,9 @@ fn make(path: &Path, bytes: u64, max_bytes: u64) -> Result<(), Box<dyn Error>> {
 }
 
 fn open(path: &Path) -> Result<(), Box<dyn Error>> {
-    let (dir, opener, name) = (rig::open_dir(path)?, rig::opener(), rig::name()?);
+    let dir = rig::open_dir(path)?;
+    let opener = rig::opener();
+    let name = rig::name()?;
     let clock = Clock::System;
     let start = clock.boot();
     let volume = opener.open(&dir, &name)?;

@@ -260,8 +260,11 @@ impl VolumeServer {
     /// Starts recording the samples for the status page's graphs.
     fn keep_history(&self, clock: &Clock, tasks: &Tasks) -> Arc<History> {
         let history = Arc::<History>::default();
-        let (kept, clock, inner) = (history.clone(), clock.clone(), tasks.clone());
-        let (store, traffic) = (self.store.clone(), self.traffic.clone());
+        let kept = history.clone();
+        let clock = clock.clone();
+        let inner = tasks.clone();
+        let store = self.store.clone();
+        let traffic = self.traffic.clone();
         let look = move || Look {
             traffic: traffic.total(),
             used_bytes: store.reports().iter().map(|report| report.size_bytes).sum(),

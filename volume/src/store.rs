@@ -411,7 +411,8 @@ impl Store {
         });
         // Directories may have different reserves.
         let usable_bytes = |dir: &DataDir| {
-            let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
+            let available = dir.space().available_bytes();
+            let reserve = dir.min_free_bytes();
             [Work::Placement, Work::Reclaim].map(|work| work.usable_bytes(available, reserve))
         };
         eligible
@@ -483,7 +484,8 @@ fn without_duplicates<'a>(
 /// space. One more slot stays open inside the reserve, for a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
-        let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
+        let available = dir.space().available_bytes();
+        let reserve = dir.min_free_bytes();
         let new_volumes = Work::Placement.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;
         let takes_repair = reserve > 0 && Work::Repair.usable_bytes(available, reserve) > 0;
         let free_slots = new_volumes.max(takes_repair.into());

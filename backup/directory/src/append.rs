@@ -40,8 +40,8 @@ impl Appender {
         bytes: u64,
     ) -> io::Result<(VolumeEntry, u64)> {
         self.entry.check_lengths(&self.dir)?;
-        let ([dat, idx, vif], [dat_path, idx_path, _]) =
-            (self.entry.files, self.entry.paths(&self.dir));
+        let [dat, idx, vif] = self.entry.files;
+        let [dat_path, idx_path, _] = self.entry.paths(&self.dir);
         let written = FileDigest { bytes: dat.bytes, crc32c: dat.crc32c.unwrap_or_default() };
         let dat = download.append_to(&dat_path, written, bytes, drop).await?;
         let indexed = spawn_blocking(move || {

@@ -26,7 +26,8 @@ pub(crate) async fn write(dir: &Path, mut export: Export) -> io::Result<CatalogE
     let file =
         options.write(true).create_new(true).mode(OWNER_ONLY).open(dir.join(CATALOG)).await?;
     let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
-    let (mut written, mut rows) = (FileDigest::default(), 0);
+    let mut written = FileDigest::default();
+    let mut rows = 0;
     let failed = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
     while let Some((key, row)) = export.try_next().await.map_err(failed)? {
         let mut line = serde_json::to_vec(&(key, row.value))?;

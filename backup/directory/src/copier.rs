@@ -88,7 +88,8 @@ impl<'a> Copier<'a> {
         let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(parallel);
         let mut tails: Vec<_> = tails.collect().await;
         tails.sort_by_key(|(_, spec)| spec.id);
-        let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
+        let mut results = BTreeMap::new();
+        let mut bloated = Vec::new();
         for (tail, spec) in tails {
             if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
                 && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
@@ -189,9 +190,12 @@ impl<'a> Copier<'a> {
                 Tail::NeedsWhole
             });
         };
-        let current = |entry, digest| match digest == cursor.digest {
-            true => Tail::Current { entry, cursor, bytes, volume_bytes },
-            false => Tail::Diverged,
+        let current = |entry, digest| {
+            if digest == cursor.digest {
+                Tail::Current { entry, cursor, bytes, volume_bytes }
+            } else {
+                Tail::Diverged
+            }
         };
         let digest_before = request.copy.and_then(|copy| copy.cursor.digest);
         if bytes == 0 {
@@ -220,7 +224,8 @@ impl<'a> Copier<'a> {
         {
             return Err(io::Error::other(cause.clone()));
         }
-        let (begun, mut last) = (Clock::System.boot(), unreachable());
+        let begun = Clock::System.boot();
+        let mut last = unreachable();
         for server in self.holders(spec.id).await? {
             let replaced = self.replace(&server.cluster_url, spec).await;
             remove(&self.set.part())?;
@@ -238,7 +243,8 @@ impl<'a> Copier<'a> {
     }
 
     async fn replace(&mut self, url: &str, spec: &VolumeSpec) -> Transferred {
-        let (id, request) = (spec.id, self.request(spec.id, true));
+        let id = spec.id;
+        let request = self.request(spec.id, true);
         let ((snapshot, download), cursor) =
             match Download::tail(self.client, url, &request).await? {
                 Some((TailHeader::Whole { snapshot, cursor }, body)) => {
@@ -276,8 +282,10 @@ impl<'a> Copier<'a> {
         entry: VolumeEntry,
         cursor: Option<TailCursor>,
     ) -> io::Result<()> {
-        let (id, verify, saved, part) =
-            (entry.id, self.verify.clone(), entry.clone(), self.set.part());
+        let id = entry.id;
+        let verify = self.verify.clone();
+        let saved = entry.clone();
+        let part = self.set.part();
         let Err(damage) = spawn_blocking(move || verify(&saved, &part)).await? else {
             return self.set.stage(entry, cursor);
         };

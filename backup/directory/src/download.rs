@@ -91,11 +91,13 @@ impl Download {
         dir: &Path,
     ) -> io::Result<[FileEntry; 3]> {
         let SnapshotHeader { dat_len, idx_len, is_large, .. } = *header;
-        let ([dat_path, idx_path, vif_path], empty) = (volume.paths(dir), FileDigest::default());
+        let [dat_path, idx_path, vif_path] = volume.paths(dir);
+        let empty = FileDigest::default();
         let bar = Bar::new(&format!("volume {}", volume.id), Some(dat_len));
         let dat = self.append_to(&dat_path, empty, dat_len, |bytes| bar.advance(bytes)).await;
         bar.clear();
-        let (dat, idx) = (dat?, self.append_to(&idx_path, empty, idx_len, drop).await?);
+        let dat = dat?;
+        let idx = self.append_to(&idx_path, empty, idx_len, drop).await?;
         // The index alone does not tell the width of its offsets while records are being written.
         let width = if is_large { 5 } else { 4 };
         replace_file(&vif_path, format!("{{\"bytesOffset\": {width}}}\n").as_bytes())?;
@@ -111,7 +113,8 @@ impl Download {
         progress: impl Fn(u64),
     ) -> io::Result<FileDigest> {
         let mut file = tokio::fs::File::options().append(true).create(true).open(path).await?;
-        let (mut buffer, mut body) = (vec![0; BUFFER_BYTES], (&mut self.0).take(len));
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut body = (&mut self.0).take(len);
         let mut synced_bytes = written.bytes;
         let received = async {
             while body.limit() > 0 {

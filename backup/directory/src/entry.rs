@@ -76,7 +76,8 @@ impl VolumeEntry {
 
     /// Reads its files and checks their checksums.
     pub fn verify(&self, dir: &Path) -> io::Result<[FileDigest; 3]> {
-        let ([dat, idx, vif], [dat_path, idx_path, vif_path]) = (self.files, self.paths(dir));
+        let [dat, idx, vif] = self.files;
+        let [dat_path, idx_path, vif_path] = self.paths(dir);
         Ok([dat.verify(&dat_path)?, idx.verify(&idx_path)?, vif.verify(&vif_path)?])
     }
 }

@@ -101,7 +101,8 @@ impl VolumeSet {
 
     /// Keeps a published volume, unless its files were removed or truncated.
     async fn carry_over(&mut self, entry: &VolumeEntry) -> io::Result<()> {
-        let (id, dir) = (entry.id, self.dir.path().to_owned());
+        let id = entry.id;
+        let dir = self.dir.path().to_owned();
         let [dat, ..] = entry.paths(&dir);
         if !dat.try_exists()? {
             self.cursors.remove(&id);
@@ -201,7 +202,9 @@ impl VolumeSet {
         if needed <= free || total_bytes == 0 {
             return Ok(());
         }
-        let (dir, free, needed) = (self.dir.path().display(), ByteSize(free), ByteSize(needed));
+        let dir = self.dir.path().display();
+        let free = ByteSize(free);
+        let needed = ByteSize(needed);
         let message = format!("not enough free space in {dir}: it has {free} and needs {needed}");
         Err(io::Error::new(io::ErrorKind::StorageFull, message))
     }
@@ -231,7 +234,8 @@ fn has_expired(entry: &VolumeEntry, dir: &Path) -> Option<bool> {
 }
 
 fn read_dat<const N: usize>(entry: &VolumeEntry, dir: &Path, offset: u64) -> Option<[u8; N]> {
-    let ([dat, ..], mut bytes) = (entry.paths(dir), [0; N]);
+    let [dat, ..] = entry.paths(dir);
+    let mut bytes = [0; N];
     File::open(dat).ok()?.read_exact_at(&mut bytes, offset).ok()?;
     Some(bytes)
 }

@@ -150,7 +150,8 @@ impl BackupWriter {
 
     /// Lists a version of an S3 master key that the backup needs in its manifest.
     pub fn require_master_key(&mut self, name: &str, fingerprint: &str) {
-        let (name, fingerprint) = (name.to_owned(), fingerprint.to_owned());
+        let name = name.to_owned();
+        let fingerprint = fingerprint.to_owned();
         self.master_keys.push(MasterKeyEntry { name, fingerprint });
     }
 
@@ -320,7 +321,8 @@ impl BackupWriter {
         let total = self.set.copies.len();
         let current = specs.iter().filter(|spec| self.set.copies.contains_key(&spec.id)).count();
         let failed = self.next.failed_volumes.len() + unlisted;
-        let (copied, bytes) = (self.received.len(), self.received.values().sum());
+        let copied = self.received.len();
+        let bytes = self.received.values().sum();
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
     }
 

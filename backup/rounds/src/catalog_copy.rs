@@ -87,7 +87,8 @@ pub(crate) struct CatalogCopy {
 impl CatalogCopy {
     /// Indexes a new export. A temporary file goes into `scratch`.
     pub(crate) fn of_export(mut state: CatalogState, scratch: &Path) -> io::Result<Self> {
-        let (mut summary, mut added) = (Summary::default(), ReferenceSpool::new_in(scratch)?);
+        let mut summary = Summary::default();
+        let mut added = ReferenceSpool::new_in(scratch)?;
         for row in state.catalog.verified_rows()? {
             let (key, value) = row?;
             added.add(summary.count(&key, &value, 1)?)?;
@@ -98,8 +99,8 @@ impl CatalogCopy {
     }
 
     pub(crate) fn resume(state: CatalogState, scratch: &Path) -> io::Result<Self> {
-        let (mut summary, added) =
-            (Summary::deserialize(&state.summary)?, ReferenceSpool::new_in(scratch)?);
+        let mut summary = Summary::deserialize(&state.summary)?;
+        let added = ReferenceSpool::new_in(scratch)?;
         let now_secs = Clock::System.wall_secs();
         if now_secs.abs_diff(summary.verified_secs) >= verify_interval_secs(state.catalog.bytes()) {
             state.catalog.verified_rows().and(state.references.verified_rows())?;
@@ -110,7 +111,9 @@ impl CatalogCopy {
 
     /// Applies a file of JSON pairs, in any order.
     pub(crate) fn apply_all(&mut self, file: File) -> io::Result<()> {
-        let (mut changes, mut bytes, mut has_resealed) = (Changes::new(), 0, false);
+        let mut changes = Changes::new();
+        let mut bytes = 0;
+        let mut has_resealed = false;
         let keys_before = self.summary.master_keys();
         for line in serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter::<Line>()
         {
@@ -134,7 +137,9 @@ impl CatalogCopy {
     fn apply(&mut self, mut changes: Changes) -> io::Result<bool> {
         let old = self.state.catalog.get(changes.keys().map(String::as_str).collect())?;
         changes.retain(|key, value| old.get(key) != value.as_ref());
-        let (mut removed, mut added, mut has_resealed) = (Vec::new(), Vec::new(), false);
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
+        let mut has_resealed = false;
         for (key, value) in &changes {
             let keys_before = self.summary.master_keys.clone();
             if let Some(old) = old.get(key) {

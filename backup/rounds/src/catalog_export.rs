@@ -101,7 +101,8 @@ fn as_export(snapshot: Snapshot) -> (Export, oneshot::Receiver<Snapshot>) {
 
 async fn write_export(writer: &BackupWriter, export: Export) -> Result<CatalogCopy, Exit> {
     let base = writer.write_catalog(export).await.map_err(failed)?;
-    let (state, staging) = (writer.new_catalog_state(&base).map_err(failed)?, writer.staging());
+    let state = writer.new_catalog_state(&base).map_err(failed)?;
+    let staging = writer.staging();
     spawn_blocking(move || CatalogCopy::of_export(state, &staging))
         .await
         .map_err(failed)?

@@ -129,9 +129,11 @@ impl CatalogImport<'_> {
             return Ok(0);
         };
         self.files.map(CatalogFiles::verify).transpose().map_err(damaged)?;
-        let (mut position, wall_ms) = (0, Clock::System.wall_ns() / 1_000_000);
+        let mut position = 0;
+        let wall_ms = Clock::System.wall_ns() / 1_000_000;
         for phase in [RestorePhase::Contents, RestorePhase::Buckets] {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             for row in self.rows()? {
                 let (key, value) = row?;
                 position += 1;
@@ -183,7 +185,8 @@ impl CatalogImport<'_> {
     /// Deletes the access keys and identities that the backup does not have, unless it has no key. Returns how many
     /// keys those were.
     async fn delete_own_identities(&self) -> Result<usize, Exit> {
-        let (keys, others) = (access_key_range(), identity_ranges());
+        let keys = access_key_range();
+        let others = identity_ranges();
         let end = others.iter().chain([&keys]).map(|(_, to)| to).max();
         let mut restored = BTreeSet::new();
         for row in self.rows()? {
@@ -211,7 +214,8 @@ impl CatalogImport<'_> {
         (first, to): (String, String),
         restored: &BTreeSet<String>,
     ) -> Result<usize, Exit> {
-        let (mut next, mut deleted) = (Some(first), 0);
+        let mut next = Some(first);
+        let mut deleted = 0;
         while let Some(from) = next {
             let scan = Scan { from, to: to.clone(), limit: SCAN_ROWS, ..Scan::default() };
             let page = self.catalog.scan(&scan).await.map_err(failed)?;

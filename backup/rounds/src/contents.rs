@@ -93,10 +93,11 @@ impl Contents {
     /// Names the volumes that are left out, if there are any.
     pub fn deleted_note(&self) -> Option<String> {
         let named: Vec<_> = self.deleted.iter().take(MAX_NAMED).map(VolumeId::to_string).collect();
-        let (count, more) =
-            (self.deleted.len(), if self.deleted.len() > MAX_NAMED { ", ..." } else { "" });
+        let count = self.deleted.len();
+        let more = if self.deleted.len() > MAX_NAMED { ", ..." } else { "" };
         (count > 0).then(|| {
-            let (volumes, named) = (counted(count, "volume"), named.join(", "));
+            let volumes = counted(count, "volume");
+            let named = named.join(", ");
             format!("the restore leaves out {volumes} that an operator had deleted ({named}{more})")
         })
     }

@@ -32,7 +32,8 @@ pub(crate) async fn while_held<T>(
     staging: &Path,
     work: impl Future<Output = Result<T, Exit>>,
 ) -> Result<T, Exit> {
-    let (holder, path) = (rand::random::<u64>(), staging.join(HOLDER));
+    let holder = rand::random::<u64>();
+    let path = staging.join(HOLDER);
     fs::write(&path, holder.to_string())
         .map_err(|error| Exit::Failed(format!("cannot write {}: {error}", path.display())))?;
     let hold = GcHold::acquire_as(catalog, holder).await.map_err(failed)?;
@@ -120,7 +121,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_renewal_may_wait_for_a_call_of_the_work() {
-        let (shared_call, is_renewing) = (Mutex::new(()), Notify::new());
+        let shared_call = Mutex::new(());
+        let is_renewing = Notify::new();
         let work = async {
             let _call = shared_call.lock().await;
             is_renewing.notified().await;

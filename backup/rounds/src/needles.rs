@@ -33,7 +33,8 @@ pub(crate) fn appended_needles(
     dir: &Path,
     before: &VolumeEntry,
 ) -> io::Result<HashMap<NeedleKey, bool>> {
-    let (rows, mut is_live) = (before.files[1].bytes..volume.files[1].bytes, HashMap::new());
+    let rows = before.files[1].bytes..volume.files[1].bytes;
+    let mut is_live = HashMap::new();
     if !rows.is_empty() {
         let files = open_files(volume, dir)?;
         load_rows(&*files.idx, files.width, rows, |row| {
@@ -69,7 +70,8 @@ pub(crate) struct IndexedNeedles(NeedleMap);
 impl IndexedNeedles {
     /// Reads the index as far as the entry says, and keeps the `wanted` needles.
     pub(crate) fn read(volume: &VolumeEntry, dir: &Path, wanted: &KeyFilter) -> io::Result<Self> {
-        let (files, mut loader) = (open_files(volume, dir)?, Loader::default());
+        let files = open_files(volume, dir)?;
+        let mut loader = Loader::default();
         let enter = |IndexRow { key, offset, size }| {
             if wanted.may_contain(key) {
                 loader.enter(key, Entry { offset, size }, |_, _, _| {});

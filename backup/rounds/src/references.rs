@@ -39,7 +39,8 @@ pub struct ReferenceReport {
 impl ReferenceCheck {
     /// Collects the references of an export, in a temporary file in `scratch`.
     pub fn new(rows: CatalogRows, scratch: &Path, accepted: NeedleSet) -> io::Result<Self> {
-        let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
+        let mut spool = ReferenceSpool::new_in(scratch)?;
+        let mut references = References::default();
         for row in rows {
             let (key, value) = row?;
             let invalid =
@@ -54,7 +55,8 @@ impl ReferenceCheck {
 
     /// Checks only these references.
     pub(crate) fn of(spool: ReferenceSpool, accepted: NeedleSet) -> Self {
-        let (unchecked, report) = (spool.volumes().collect(), ReferenceReport::default());
+        let unchecked = spool.volumes().collect();
+        let report = ReferenceReport::default();
         Self { spool, unchecked, accepted, accepts_more: false, report }
     }
 
@@ -135,8 +137,9 @@ impl ReferenceReport {
 
 impl fmt::Display for ReferenceReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (missing, references, examples) =
-            (self.newly_missing, self.references, self.examples.join(", "));
+        let missing = self.newly_missing;
+        let references = self.references;
+        let examples = self.examples.join(", ");
         write!(
             f,
             "{missing} of {references} needles that the S3 catalog references are missing or corrupt, such as {examples}"

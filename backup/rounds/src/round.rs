@@ -157,7 +157,9 @@ impl Rounds {
     }
 
     pub async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
-        let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
+        let catalog = &*self.catalog;
+        let staging = writer.staging();
+        let begun = Clock::System.boot();
         let reader = Reader { catalog, owner: self.series_id, random: &rand::random::<u64> };
         let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, reader)).await;
         self.held = Clock::System.since(begun);
@@ -165,7 +167,8 @@ impl Rounds {
         let is_outdated = check_current(&writer, catalog).await?;
         let (mut report, copy) =
             check_references(&writer, copy, self.allow_missing && self.is_attended).await?;
-        let (position, has_increments) = (copy.summary.position, copy.is_incremental);
+        let position = copy.summary.position;
+        let has_increments = copy.is_incremental;
         let (export, state) = copy.finish().map_err(failed)?;
         if has_increments || position.is_some() {
             writer.set_catalog_state(state);

@@ -24,12 +24,15 @@ use super::{
 /// A [`dulse_client::backup::IndexTail`] that returns what the new records add to the digest.
 pub(crate) fn index_tail(volume: &VolumeEntry, dir: &Path) -> io::Result<u64> {
     let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
-    let (files, start) = (open_files(volume, dir)?, volume.files[0].bytes);
+    let files = open_files(volume, dir)?;
+    let start = volume.files[0].bytes;
     let [_, idx_path, _] = volume.paths(dir);
     let mut idx = BufWriter::new(File::options().append(true).open(idx_path)?);
     let mut scanner =
         Scanner::new(&*files.dat, files.superblock.version, start, start, files.dat_len);
-    let (mut bytes, mut latest, mut changed) = (Vec::new(), HashMap::new(), KeyFilter::new());
+    let mut bytes = Vec::new();
+    let mut latest = HashMap::new();
+    let mut changed = KeyFilter::new();
     while let Some(record) = scanner.advance()? {
         let record =
             record.map_err(|error| invalid(format!("a new record is corrupt: {error}")))?;

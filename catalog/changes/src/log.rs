@@ -23,7 +23,8 @@ pub fn records(segment: &str, batch: u64, keys: &mut dyn Iterator<Item = &str>) 
     let mut keys = keys.filter(|key| is_logged(key)).peekable();
     let mut records = Vec::new();
     while keys.peek().is_some() {
-        let (mut listed, mut bytes) = (Vec::new(), 0);
+        let mut listed = Vec::new();
+        let mut bytes = 0;
         while let Some(key) = keys.next_if(|_| bytes < RECORD_BYTES) {
             bytes += key.len();
             listed.push(key);

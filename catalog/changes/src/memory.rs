@@ -58,7 +58,8 @@ impl Catalog for LoggedCatalog {
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         let Some(mut walk) = since.map(Walk::since) else { return self.export() };
         Box::pin(async move {
-            let (all, mut exported) = (self.rows.snapshot(), Vec::new());
+            let all = self.rows.snapshot();
+            let mut exported = Vec::new();
             while let Some(step) = walk.next_step() {
                 match step {
                     Step::Records { from, limit } => {

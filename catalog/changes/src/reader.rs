@@ -78,11 +78,13 @@ impl Snapshot {
 impl Reader<'_> {
     /// Adds a slot for a copy of about `copy_bytes`. The `previous` position stays valid.
     pub async fn cut(self, previous: Option<Position>, copy_bytes: u64) -> Result<Cut, Problem> {
-        let (token, limit_bytes) = ((self.random)(), copy_bytes.max(MIN_LIMIT_BYTES));
+        let token = (self.random)();
+        let limit_bytes = copy_bytes.max(MIN_LIMIT_BYTES);
         let add = |all: &mut Slots| {
             self.drop_others(all, previous);
             all.open_segment += 1;
-            let (owner, segment) = (self.owner, all.open_segment);
+            let owner = self.owner;
+            let segment = all.open_segment;
             all.slots.push(Slot { token, owner, segment, backlog_bytes: 0, limit_bytes });
             all.slots.drain(..all.slots.len().saturating_sub(MAX_SLOTS));
         };

@@ -52,7 +52,8 @@ async fn measure(
     first: u64,
     end: u64,
 ) -> Result<BTreeMap<u64, u64>, Problem> {
-    let (mut sizes, mut next) = (BTreeMap::new(), (first < end).then(|| log::segment_start(first)));
+    let mut sizes = BTreeMap::new();
+    let mut next = (first < end).then(|| log::segment_start(first));
     while let Some(from) = next {
         let records;
         (records, next) = page(catalog, from, &log::segment_start(end)).await?;

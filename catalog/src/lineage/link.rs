@@ -141,7 +141,8 @@ impl<'a> Link<'a> {
     }
 
     async fn anchor_ends(&self, anchors_masters: bool) -> Result<bool, Problem> {
-        let (mut has_marked, mut epochs_before) = (false, None);
+        let mut has_marked = false;
+        let mut epochs_before = None;
         for _ in 0..MAX_ATTEMPTS {
             let Compared { masters, database, .. } = self.reconcile(&mut has_marked).await?;
             let epochs = (masters.records.own.epoch(), database.records.own.epoch());
@@ -152,9 +153,10 @@ impl<'a> Link<'a> {
             if has_masters_part && (has_database_part || !anchors_masters) {
                 return Ok(has_marked);
             }
-            let (end, old, other, is_last) = match epochs.1 > database_before && !has_masters_part {
-                true => (self.masters, &masters, &database, !anchors_masters),
-                false => (self.database, &database, &masters, has_masters_part),
+            let (end, old, other, is_last) = if epochs.1 > database_before && !has_masters_part {
+                (self.masters, &masters, &database, !anchors_masters)
+            } else {
+                (self.database, &database, &masters, has_masters_part)
             };
             let new = self.extended(&old.records, &other.records.own);
             if end.write(old, &new, Commit::default()).await? && is_last {
@@ -191,9 +193,10 @@ impl<'a> Link<'a> {
             // Another gateway may have extended the masters' record between the two reads.
             masters = self.read_masters().await?;
         }
-        match masters.records.own.includes(&database.records.other) {
-            true => Ok(Compared { masters, database, is_database_behind }),
-            false => Err(diverged()),
+        if masters.records.own.includes(&database.records.other) {
+            Ok(Compared { masters, database, is_database_behind })
+        } else {
+            Err(diverged())
         }
     }
 

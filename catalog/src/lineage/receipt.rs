@@ -35,7 +35,8 @@ pub async fn commit_anchored_lazily(
     anchor: impl Future<Output = Result<(), Problem>>,
     spent: Option<&Mutex<Vec<String>>>,
 ) -> Result<CommitOutcome, Problem> {
-    let (key, mut commit) = (format!("{RECEIPT_PREFIX}{token:016x}"), commit.clone());
+    let key = format!("{RECEIPT_PREFIX}{token:016x}");
+    let mut commit = commit.clone();
     let earlier: Vec<String> = (0..SPENT_PER_COMMIT).map_while(|_| spent?.lock().pop()).collect();
     commit.rows.extend(earlier.iter().map(|key| (key.clone(), None)));
     commit.rows.push((key.clone(), Some("".into())));
@@ -93,8 +94,8 @@ pub struct ReceiptSweeper {
 impl ReceiptSweeper {
     /// Deletes those that the previous call saw too. Calls must be further apart than a request lasts.
     pub async fn sweep(&mut self, catalog: &dyn Catalog) -> Result<(), Problem> {
-        let (from, to) =
-            (RECEIPT_PREFIX.to_owned(), behind_all(RECEIPT_PREFIX).unwrap_or_default());
+        let from = RECEIPT_PREFIX.to_owned();
+        let to = behind_all(RECEIPT_PREFIX).unwrap_or_default();
         let scan = Scan { from, to, limit: RECEIPTS_PER_SWEEP, ..Scan::default() };
         let keys = catalog.scan(&scan).await?.items.into_iter().filter_map(|item| match item {
             Item::Row(key, _) => Some(key.to_string()),
@@ -125,7 +126,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_commit_is_acknowledged_only_if_it_is_anchored_and_still_there() {
-        let (catalog, commit) = (MemoryCatalog::default(), writing("a", Some("")));
+        let catalog = MemoryCatalog::default();
+        let commit = writing("a", Some(""));
         let outcome = commit_anchored(&catalog, &commit, 1, ready(Ok(()))).await;
         assert_eq!(outcome, Ok(CommitOutcome::Committed));
 
@@ -142,7 +144,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_spent_receipt_goes_with_the_next_commit_and_a_lost_one_is_noticed() {
-        let (catalog, commit) = (MemoryCatalog::default(), writing("a", Some("")));
+        let catalog = MemoryCatalog::default();
+        let commit = writing("a", Some(""));
         let spent = Mutex::default();
         for token in 0..3 {
             let outcome =
@@ -160,7 +163,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_receipt_of_an_interrupted_request_goes_with_the_second_sweep() {
-        let (catalog, mut sweeper) = (MemoryCatalog::default(), ReceiptSweeper::default());
+        let catalog = MemoryCatalog::default();
+        let mut sweeper = ReceiptSweeper::default();
         let commit = writing("a", Some(""));
         assert_eq!(commit_anchored(&catalog, &commit, 1, pending()).now_or_never(), None);
         for rows in [2, 1] {

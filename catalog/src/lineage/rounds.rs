@@ -39,7 +39,8 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_a_round_but_never_one_that_began_before_their_call() {
-        let (rounds, count) = (SharedRounds::default(), AtomicU64::new(0));
+        let rounds = SharedRounds::default();
+        let count = AtomicU64::new(0);
         let round = || async {
             count.fetch_add(1, Ordering::SeqCst);
             tokio::task::yield_now().await;

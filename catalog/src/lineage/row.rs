@@ -41,7 +41,8 @@ pub fn marker_row() -> (String, Option<Arc<str>>) {
 
 /// The revision of a catalog's marker. It scans, because a lookup makes the masters anchor their catalog.
 pub async fn marker_revision(catalog: &dyn Catalog) -> Result<Option<u64>, Problem> {
-    let (from, to) = (OUTDATED_KEY.to_owned(), format!("{OUTDATED_KEY}\0"));
+    let from = OUTDATED_KEY.to_owned();
+    let to = format!("{OUTDATED_KEY}\0");
     let page = catalog.scan(&Scan { from, to, limit: 1, ..Scan::default() }).await?;
     Ok(page.items.into_iter().find_map(|item| match item {
         Item::Row(_, row) => Some(row.revision),

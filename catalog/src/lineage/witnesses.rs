@@ -81,7 +81,9 @@ impl<'a> Witnesses<'a> {
         if replies.iter().any(|reply| evidence(reply).is_some()) {
             return Err(superseded());
         }
-        let (head, mut stored, mut rows) = (self.lineage.head(), 0, Vec::new());
+        let head = self.lineage.head();
+        let mut stored = 0;
+        let mut rows = Vec::new();
         for ((server, confirmed), reply) in self.confirmed.iter_mut().zip(replies) {
             if reply == Some(LineageReply::Stored) {
                 stored += 1;
@@ -215,7 +217,8 @@ mod tests {
         let mut fixture: serde_json::Value = serde_json::from_str(fixture).unwrap();
         let rows: BTreeMap<String, Option<Arc<str>>> =
             serde_json::from_value(fixture["level 3"]["masters"].take()).unwrap();
-        let (masters, rows) = (MemoryCatalog::default(), rows.into_iter().collect());
+        let masters = MemoryCatalog::default();
+        let rows = rows.into_iter().collect();
         assert!(try_commit(&masters, &Commit { rows, ..Commit::default() }).await.unwrap());
         masters
     }
@@ -239,7 +242,8 @@ mod tests {
         for (tokens, is_rollback) in
             [(&[1, 2, 3][..], false), (&[1, 2, 3, 4], true), (&[1, 2], true), (&[1, 2, 9], true)]
         {
-            let (masters, server) = (stored_masters().await, holding(tokens));
+            let masters = stored_masters().await;
+            let server = holding(tokens);
             read(&masters, &server, 1).await.anchor().await.unwrap();
             let marker = marker_revision(&masters).await.unwrap();
             assert_eq!(marker.is_some(), is_rollback, "{tokens:?}");
@@ -250,8 +254,9 @@ mod tests {
 
     #[tokio::test]
     async fn neither_a_long_absence_nor_a_deposed_leader_raises_an_alarm() {
-        let (masters, absent, present) =
-            (stored_masters().await, holding(&[1, 2, 3]), holding(&[]));
+        let masters = stored_masters().await;
+        let absent = holding(&[1, 2, 3]);
+        let present = holding(&[]);
         let mut deposed = read(&masters, &present, 2).await;
         for _ in 0..300 {
             read(&masters, &present, 2).await.anchor().await.unwrap();

@@ -52,7 +52,8 @@ impl Verifier {
     }
 
     pub(crate) fn finish(self) -> Result<(), String> {
-        let (read, written) = (self.offset, self.expected.len());
+        let read = self.offset;
+        let written = self.expected.len();
         if read < written {
             return Err(format!("content mismatch: read {read} of the {written} bytes written"));
         }

@@ -44,7 +44,9 @@ struct Remaining {
 
 impl Report {
     pub(crate) fn new<T: Target>(workload: &Workload<T>, interrupted: bool) -> Self {
-        let (plan, phases, keys) = (workload.plan, workload.finish(), workload.remaining_keys());
+        let plan = workload.plan;
+        let phases = workload.finish();
+        let keys = workload.remaining_keys();
         let remaining = |location| Remaining { objects: keys.len(), location, is_kept: plan.keep };
         let is_at_limit =
             phases.first().is_some_and(|write| write.requests == u64::from(MAX_OBJECTS));
@@ -62,7 +64,8 @@ impl Report {
 
     pub(crate) fn table(&self) -> String {
         let api = if self.api == "s3" { "S3" } else { self.api };
-        let (size, concurrency) = (ByteSize(self.size_bytes), self.concurrency);
+        let size = ByteSize(self.size_bytes);
+        let concurrency = self.concurrency;
         let mut text =
             format!("{api} API, {size} objects, concurrency {concurrency}, latency in ms\n");
         add_table(&mut text, COLUMNS, self.phases.iter().map(row).collect());

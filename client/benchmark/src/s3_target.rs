@@ -104,7 +104,8 @@ impl S3Target {
             .map_err(|cause| unreachable(CallError::Request(cause)))?;
         let exchange = async {
             let response = self.http.forward(&self.host, request).await?;
-            let (status, body) = (response.status(), Body::new(response.into_body()));
+            let status = response.status();
+            let body = Body::new(response.into_body());
             if status.is_success() {
                 return Ok(body);
             }

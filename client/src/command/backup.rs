@@ -25,7 +25,8 @@ pub fn report_backup(
     manifest: &Manifest,
     summary: CopySummary,
 ) -> Result<Outcome, ClientError> {
-    let (CopySummary { total, copied, retained, failed, .. }, dir) = (summary, dir.display());
+    let CopySummary { total, copied, retained, failed, .. } = summary;
+    let dir = dir.display();
     say::data(&format!(
         "{dir} has {}, {copied} of them copied in this run",
         counted(total, "volume")
@@ -34,7 +35,8 @@ pub fn report_backup(
         say::data(&format!("{retained} of them are no longer in the cluster, and stay in {dir}"))?;
     }
     if let Some(catalog) = manifest.catalog {
-        let (rows, references) = (catalog.rows, catalog.references);
+        let rows = catalog.rows;
+        let references = catalog.references;
         say::data(&format!(
             "its S3 catalog has {rows} rows, which reference {references} needles"
         ))?;

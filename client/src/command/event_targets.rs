@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn a_queue_that_no_gateway_measures_is_not_shown_as_empty() {
-        let (mut text, mut target) = (String::new(), EventTargetStatus::default());
+        let mut text = String::new();
+        let mut target = EventTargetStatus::default();
         (target.name, target.state) = ("sink".to_owned(), "unknown".to_owned());
         add_event_targets(&mut text, &[target]);
         let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();

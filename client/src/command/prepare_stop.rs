@@ -20,7 +20,8 @@ pub async fn prepare_stop(
     limit: Duration,
 ) -> Result<Outcome, ClientError> {
     let began = Instant::now();
-    let (mut last_response_at, mut printed) = (began, String::new());
+    let mut last_response_at = began;
+    let mut printed = String::new();
     loop {
         let call = client.post_to_the_leader(PREPARE_STOP_ROUTE, &server, CALL_LIMIT);
         let reason = match timeout(LEADERLESS_LIMIT, call).await {

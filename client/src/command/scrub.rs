@@ -26,14 +26,16 @@ pub async fn scrub(
 
 fn render(done: &WorkProgress<VolumeScrub>) -> String {
     let mut lines = Vec::new();
-    let (mut volumes, mut found) = (0_u64, 0_u64);
+    let mut volumes = 0_u64;
+    let mut found = 0_u64;
     for server in &done.servers {
         for scrub in &server.volumes {
             volumes += 1;
             found += scrub.findings.len() as u64 + scrub.more_findings;
             lines.extend(scrub.findings.iter().map(|finding| line(server, scrub, finding)));
             if scrub.more_findings > 0 {
-                let (volume, more) = (scrub.job.volume, scrub.more_findings);
+                let volume = scrub.job.volume;
+                let more = scrub.more_findings;
                 lines.push(format!("volume {volume} on {}: {more} more", server.server));
             }
         }
@@ -42,7 +44,8 @@ fn render(done: &WorkProgress<VolumeScrub>) -> String {
         0 => "no errors".to_owned(),
         _ => counted(found, "corrupt record"),
     };
-    let (volumes, read) = (counted(volumes, "volume"), ByteSize(done.total_bytes));
+    let volumes = counted(volumes, "volume");
+    let read = ByteSize(done.total_bytes);
     lines.push(format!("{volumes}, {read} read: {verdict}"));
     lines.join("\n")
 }
@@ -60,7 +63,8 @@ fn line(
         (None, None) if *offset == 0 => return format!("volume {}: {reason}", scrub.job.volume),
         (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
     };
-    let (volume, server) = (scrub.job.volume, &server.server);
+    let volume = scrub.job.volume;
+    let server = &server.server;
     format!("volume {volume} on {server}, offset {offset}: {what}: {reason}")
 }
 

@@ -29,7 +29,8 @@ fn went_well(vacuum: &VolumeVacuum) -> bool {
 
 fn render(done: &WorkProgress<VolumeVacuum>) -> String {
     let mut lines = Vec::new();
-    let (mut compacted, mut reclaimed) = (0_u64, 0_u64);
+    let mut compacted = 0_u64;
+    let mut reclaimed = 0_u64;
     for server in &done.servers {
         for VolumeVacuum { job, last } in &server.volumes {
             let Some(last) = last else { continue };
@@ -51,7 +52,8 @@ fn in_words(last: &VacuumOutcome) -> String {
     if let Some(error) = error {
         return format!("vacuum failed, volume unchanged: {error}");
     }
-    let (before, after) = (ByteSize(*before_bytes), ByteSize(*after_bytes));
+    let before = ByteSize(*before_bytes);
+    let after = ByteSize(*after_bytes);
     match expired {
         0 => format!("{before} to {after}"),
         expired => format!("{before} to {after}, {expired} expired needles deleted"),

@@ -38,9 +38,11 @@ pub(super) async fn report<W: VolumeWork>(
     is_well: impl Fn(&W) -> bool,
     render: impl Fn(&WorkProgress<W>) -> String,
 ) -> Result<Outcome, ClientError> {
-    let (done, missing) = (watch(work).await?, work.missing());
+    let done = watch(work).await?;
+    let missing = work.missing();
     let is_well = done.servers.iter().flat_map(|server| &server.volumes).all(is_well);
-    let (mut text, omissions) = (render(&done), work.omissions());
+    let mut text = render(&done);
+    let omissions = work.omissions();
     for omission in &omissions {
         eprintln!("error: {omission}");
     }

@@ -4,9 +4,11 @@ use crate::field::{MAX_SHARDS, Weights, multiply};
 
 /// Each weight's products with the 16 low nibbles, and with the 16 high ones.
 pub(super) static NIBBLE_PRODUCTS: [[u8; 32]; 256] = {
-    let (mut products, mut entry) = ([[0; 32]; 256], 0);
+    let mut products = [[0; 32]; 256];
+    let mut entry = 0;
     while entry < 256 * 16 {
-        let (weight, nibble) = (entry / 16, entry % 16);
+        let weight = entry / 16;
+        let nibble = entry % 16;
         products[weight][nibble] = multiply(weight as u8, nibble as u8);
         products[weight][16 + nibble] = multiply(weight as u8, (nibble as u8) << 4);
         entry += 1;

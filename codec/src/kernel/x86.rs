@@ -14,9 +14,12 @@ use crate::field::{Weights, multiply};
 /// Multiplication by each weight as an 8×8 bit matrix: byte 7 − i selects the input bits whose sum
 /// is output bit i. GFNI's own multiplication is tied to another polynomial.
 static BIT_MATRICES: [i64; 256] = {
-    let (mut matrices, mut entry) = ([0; 256], 0);
+    let mut matrices = [0; 256];
+    let mut entry = 0;
     while entry < 256 * 64 {
-        let (weight, output_bit, input_bit) = (entry / 64, entry / 8 % 8, entry % 8);
+        let weight = entry / 64;
+        let output_bit = entry / 8 % 8;
+        let input_bit = entry % 8;
         let bit = multiply(weight as u8, 1 << input_bit) >> output_bit & 1;
         matrices[weight] |= (bit as i64) << (8 * (7 - output_bit) + input_bit);
         entry += 1;

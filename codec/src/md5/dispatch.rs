@@ -45,7 +45,8 @@ fn compress_some(states: &mut [State], streams: &[&[Block]]) -> usize {
 #[expect(unsafe_code, reason = "each kernel's CPU features are detected before its call")]
 fn compress_in_vectors(states: &mut [State], streams: &[&[Block]]) -> Option<usize> {
     let count = streams.len().min(x86::LANES);
-    let (states, streams) = (&mut states[..count], &streams[..count]);
+    let states = &mut states[..count];
+    let streams = &streams[..count];
     if count < 4 || !is_x86_feature_detected!("avx2") {
         return None;
     }

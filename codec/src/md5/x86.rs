@@ -69,9 +69,14 @@ fn transposed(streams: &[&[Block]; LANES], index: usize, half: usize) -> [__m256
     let mut quarters = [[_mm256_setzero_si256(); 4]; 2];
     for (quarter, streams) in quarters.iter_mut().zip(streams.as_chunks::<4>().0) {
         let row = |lane: usize| from_bytes(streams[lane][index].as_chunks().0[half]);
-        let (a, b, c, d) = (row(0), row(1), row(2), row(3));
-        let (ab_low, ab_high) = (_mm256_unpacklo_epi32(a, b), _mm256_unpackhi_epi32(a, b));
-        let (cd_low, cd_high) = (_mm256_unpacklo_epi32(c, d), _mm256_unpackhi_epi32(c, d));
+        let a = row(0);
+        let b = row(1);
+        let c = row(2);
+        let d = row(3);
+        let ab_low = _mm256_unpacklo_epi32(a, b);
+        let ab_high = _mm256_unpackhi_epi32(a, b);
+        let cd_low = _mm256_unpacklo_epi32(c, d);
+        let cd_high = _mm256_unpackhi_epi32(c, d);
         *quarter = [
             _mm256_unpacklo_epi64(ab_low, cd_low),
             _mm256_unpackhi_epi64(ab_low, cd_low),

@@ -125,24 +125,29 @@ pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
             cluster.tick();
         }
     });
-    let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());
+    let http_too = http.clone();
+    let inner = tasks.clone();
+    let mut traffic = ClusterTraffic::default();
     tasks.spawn("history", async move {
         let look = || traffic.look(&http_too.cluster, &http_too.assessor);
         http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
     });
-    let (http_too, inner) = (http.clone(), tasks.clone());
+    let http_too = http.clone();
+    let inner = tasks.clone();
     tasks.spawn("S3 history", async move {
         let look = || Look { traffic: http_too.cluster.gateways.traffic(), ..Look::default() };
         http_too.s3_history.keep(http_too.cluster.clock.clone(), inner, look).await;
     });
     tasks.spawn("graph file", graphs::file::keep(http.clone()));
-    let (http_too, inner) = (http.clone(), tasks.clone());
+    let http_too = http.clone();
+    let inner = tasks.clone();
     tasks.spawn("forecast", async move {
         http_too.forecaster.observe(&http_too.cluster, &inner).await;
     });
     tasks.spawn_loop("master probes", master_probes::run(http.cluster.clone(), http.peers.clone()));
     tasks.spawn_loop("server probes", reachability::run(http.cluster.clone(), http.peers.clone()));
-    let (assigner, inner) = (http.assigner.clone(), tasks.clone());
+    let assigner = http.assigner.clone();
+    let inner = tasks.clone();
     let clock = http.cluster.clock.clone();
     tasks.spawn("unfinished volumes", async move {
         while inner.pause(clock.until_tick(UNFINISHED_TICK)).await {
@@ -173,7 +178,8 @@ pub fn serve(
     catalog: &CatalogService,
     tasks: &Tasks,
 ) -> Router {
-    let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
+    let metrics = http.metrics.clone();
+    let clock = http.cluster.clock.clone();
     let requests = RequestMetrics::register(&metrics, "master");
     public.serve(public_routes, requests, clock.clone(), tasks);
     let background = middleware::from_fn_with_state(tasks.clone(), in_background);

@@ -25,7 +25,8 @@ pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<A
     let build: Family<[(&str, &str); 2], Gauge> = Family::default();
     build.get_or_create(&[("role", "master"), ("version", env!("CARGO_PKG_VERSION"))]).set(1);
     metrics.add("master_build_info", "Version of the running dulse binary", build);
-    let (found, noticed) = (CodeCounts::default(), CodeCounts::default());
+    let found = CodeCounts::default();
+    let noticed = CodeCounts::default();
     metrics.compute(move |encoder| {
         let assessment = assessor.latest();
         encode_counts(encoder, &cluster)?;

@@ -36,7 +36,8 @@ impl LoneLog {
     pub fn founded(is_leader: bool) -> Self {
         let mut state = ClusterState::default();
         state.apply(&Command::FoundCluster { cluster: cluster() });
-        let (applied, term) = (AtomicU64::new(1), AtomicU64::new(1));
+        let applied = AtomicU64::new(1);
+        let term = AtomicU64::new(1);
         Self { state: Mutex::new(state.into()), applied, is_leader, term }
     }
 

@@ -84,11 +84,13 @@ impl Master {
         metrics: Metrics,
         tasks: &Tasks,
     ) -> Result<Self, MasterStartError> {
-        let (at, identity) = (&config.listening, config.listening.identity.as_ref());
+        let at = &config.listening;
+        let identity = config.listening.identity.as_ref();
         let public = Port::open_for_clients(at, config.port, "--master-port").await?;
         let flag = "--master-cluster-port";
         let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
-        let (public_address, cluster_address) = (public.address, cluster.address);
+        let public_address = public.address;
+        let cluster_address = cluster.address;
         let address = advertised(&at.advertise, public_address, cluster_address)?;
         check_peers(&config.peers, &address)?;
         let client = PeerClient::new(identity);

@@ -63,7 +63,8 @@ impl Master {
         master: &ServerAddress,
         peers: &[ServerAddress],
     ) -> Result<(), Problem> {
-        let (leader, master) = (self.raft.status.leadership().leader, master.to_string());
+        let leader = self.raft.status.leadership().leader;
+        let master = master.to_string();
         let mut response = Err(self.http.cluster.log.not_leading(None));
         for peer in leader.iter().chain(peers) {
             let address = peer.cluster();

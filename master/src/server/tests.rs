@@ -37,7 +37,8 @@ fn config(dir: &std::path::Path) -> MasterConfig {
 
 impl Running {
     async fn start(dir: &std::path::Path) -> Self {
-        let (tasks, clock) = (Tasks::new(), Clock::manual(1));
+        let tasks = Tasks::new();
+        let clock = Clock::manual(1);
         let metrics = Metrics::default();
         let master = Master::start(config(dir), clock.clone(), metrics, &tasks).await.unwrap();
         Self { master, tasks, clock, peers: PeerClient::new(None) }
@@ -74,7 +75,8 @@ async fn a_master_founds_a_cluster_takes_heartbeats_and_remembers_after_a_restar
     brought.foreign = vec![foreign(7, "000")];
     let response = running.beat(&brought).await;
     assert!(response.is_leader && response.configs.len() == 1);
-    let (cluster, config) = (response.cluster, response.configs[0].clone());
+    let cluster = response.cluster;
+    let config = response.configs[0].clone();
     running.stop().await;
 
     let running = Running::start(dir.path()).await;

@@ -96,7 +96,8 @@ impl Batch<'_> {
     /// A range that an earlier commit of the batch emptied still counts as occupied. The commits are
     /// concurrent, so the conflict is ordered before that one.
     pub(super) fn decide(self, reads: &Reads, found: &Found) -> (Vec<bool>, Writes) {
-        let (mut outcomes, mut writes) = (Vec::new(), Writes::new());
+        let mut outcomes = Vec::new();
+        let mut writes = Writes::new();
         let mut first_range = 0;
         for commit in self.commits {
             let mut ranges = first_range..first_range + commit.expect_none.len();

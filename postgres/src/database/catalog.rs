@@ -94,8 +94,10 @@ impl PostgresCatalog {
     }
 
     fn open(url: DatabaseUrl, reload: Option<Box<Reload>>) -> Result<Self, String> {
-        let (pool, tasks) = (Pool::new(url, reload)?, Tasks::new());
-        let (for_lookups, committer) = (pool.clone(), Arc::new(Committer::new(pool.clone())));
+        let pool = Pool::new(url, reload)?;
+        let tasks = Tasks::new();
+        let for_lookups = pool.clone();
+        let committer = Arc::new(Committer::new(pool.clone()));
         let look_up = move |lookups: Vec<Vec<String>>| {
             let pool = for_lookups.clone();
             async move {
@@ -256,7 +258,8 @@ impl Database for PostgresCatalog {
 
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async {
-            let (connection, mut retries) = (self.pool.connect().await?, Retries::default());
+            let connection = self.pool.connect().await?;
+            let mut retries = Retries::default();
             while let Err(failure) = with_timeout(schema::create(&connection)).await {
                 retries.after(failure).await?;
             }

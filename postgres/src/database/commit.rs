@@ -51,7 +51,8 @@ struct Decision {
 
 impl Decision {
     fn make(&mut self, batch: Batch<'_>, reads: &Reads, found: &Found) -> Writes {
-        let ((holds, writes), revision) = (batch.decide(reads, found), batch.shard_revision(found));
+        let (holds, writes) = batch.decide(reads, found);
+        let revision = batch.shard_revision(found);
         self.holds = holds;
         let earlier = self.shard.replace((batch.shard, revision));
         self.is_shard_shared = earlier.is_some_and(|it| it.0 == batch.shard && it.1 != revision);
@@ -80,7 +81,8 @@ impl Committer {
     }
 
     async fn apply_together(&self, commits: &[Commit]) -> Vec<Outcome> {
-        let (mut retries, mut decision) = (Retries::default(), Decision::default());
+        let mut retries = Retries::default();
+        let mut decision = Decision::default();
         let problem = loop {
             let Err(failure) = self.attempt(commits, &mut decision).await else {
                 let outcome =
@@ -95,9 +97,12 @@ impl Committer {
             return vec![Err(problem); commits.len()];
         }
         // A conflict may have been with a commit that was not applied after all.
-        let outcome = |holds| match holds {
-            true => Ok(CommitOutcome::Unknown(problem.clone())),
-            false => Err(unavailable("the connection was lost")),
+        let outcome = |holds| {
+            if holds {
+                Ok(CommitOutcome::Unknown(problem.clone()))
+            } else {
+                Err(unavailable("the connection was lost"))
+            }
         };
         decision.holds.into_iter().map(outcome).collect()
     }
@@ -135,7 +140,8 @@ async fn attempt_locking(
     if writes.is_empty() {
         return Ok(());
     }
-    let (begin, columns) = (begin(session), batch.columns(&writes));
+    let begin = begin(session);
+    let columns = batch.columns(&writes);
     let dependencies = (&batch.dependencies(&decision.holds), &found);
     durably(session, locked_write::write(session, &begin, dependencies, &columns)).await
 }
@@ -166,9 +172,10 @@ async fn durably(
     timeout(RESPONSE_LIMIT, commit)
         .await
         .map_err(|_| Failure::Unknown(NO_RESPONSE.to_owned()))??;
-    match session.has_skipped_standby() {
-        true => Err(Failure::Unknown("the wait for the standby was cancelled".to_owned())),
-        false => Ok(()),
+    if session.has_skipped_standby() {
+        Err(Failure::Unknown("the wait for the standby was cancelled".to_owned()))
+    } else {
+        Ok(())
     }
 }
 
@@ -190,7 +197,8 @@ async fn begin_and_find(session: &Session, reads: &Reads) -> Result<Found, Failu
 
 /// COMMIT is pipelined after the writes. If a write fails, COMMIT rolls back without returning an error.
 async fn write_and_commit(session: &Session, columns: &Columns<'_>) -> Result<(), Failure> {
-    let (client, values) = (&session.client, Unlogged(&columns.values));
+    let client = &session.client;
+    let values = Unlogged(&columns.values);
     let rows: [Parameter<'_>; 4] = [
         (&columns.revision, Type::INT8),
         (&columns.keys, Type::BYTEA_ARRAY),

@@ -41,11 +41,13 @@ impl Connector {
         let tls = url.tls.connector().map_err(|cause| Failure::Final(unavailable(cause)))?;
         let hosts = &url.hosts;
         let first =
-            match hosts.iter().any(|it| it.get_load_balance_hosts() == LoadBalanceHosts::Random) {
-                true => rand::random_range(0..hosts.len()),
-                false => self.primary.load(Ordering::Relaxed),
+            if hosts.iter().any(|it| it.get_load_balance_hosts() == LoadBalanceHosts::Random) {
+                rand::random_range(0..hosts.len())
+            } else {
+                self.primary.load(Ordering::Relaxed)
             };
-        let (mut causes, mut is_full) = (Vec::new(), false);
+        let mut causes = Vec::new();
+        let mut is_full = false;
         for (index, host) in hosts.iter().enumerate().cycle().skip(first).take(hosts.len()) {
             let open = Connection::open(host, tls.clone(), url.settings.clone());
             let cause = match timeout(url::connect_timeout(host), open).await {
@@ -74,9 +76,10 @@ impl Connector {
         let known = self.url.lock().clone();
         let Some(reload) = &self.reload else { return known };
         // Otherwise old and new connections could write to different copies of the database.
-        let reloaded = reload().and_then(|url| match url.has_same_target(&known) {
-            true => Ok(Arc::new(url)),
-            false => {
+        let reloaded = reload().and_then(|url| {
+            if url.has_same_target(&known) {
+                Ok(Arc::new(url))
+            } else {
                 Err("its hosts, database, options or pool size have changed, which needs a restart"
                     .to_owned())
             }
@@ -109,9 +112,10 @@ impl managed::Manager for Connector {
     }
 
     async fn recycle(&self, session: &mut Session, _: &Metrics) -> RecycleResult<Failure> {
-        match session.client.is_closed() || session.may_be_in_transaction {
-            true => Err(RecycleError::message("the connection is unusable")),
-            false => Ok(()),
+        if session.client.is_closed() || session.may_be_in_transaction {
+            Err(RecycleError::message("the connection is unusable"))
+        } else {
+            Ok(())
         }
     }
 }

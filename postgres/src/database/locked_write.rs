@@ -85,7 +85,8 @@ pub(super) async fn write(
     let revision_of =
         |key: &String| found.rows.get(key.as_str()).map_or(0, |row| row.revision.cast_signed());
     let read_revisions: Vec<i64> = reads.keys.iter().map(revision_of).collect();
-    let ((lows, highs), values) = (bounds_of(&reads.ranges), Unlogged(&columns.values));
+    let (lows, highs) = bounds_of(&reads.ranges);
+    let values = Unlogged(&columns.values);
     let locks = key_locks(session.protocol, reads, columns);
     let lock = if locks.is_some() { LOCK_KEYS } else { LOCK_ALL };
     let (lock_ids, are_exclusive): (Vec<i32>, Vec<bool>) = locks.into_iter().flatten().unzip();
@@ -102,7 +103,8 @@ pub(super) async fn write(
         (&lock_ids, Type::INT4_ARRAY),
         (&are_exclusive, Type::BOOL_ARRAY),
     ];
-    let (client, mut is_unchanged) = (&session.client, None);
+    let client = &session.client;
+    let mut is_unchanged = None;
     let (began, staged, applied) = join3(
         client.batch_execute(begin),
         client.execute_typed(STAGE, &parameters),

@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn only_a_gap_among_the_versions_of_one_key_shares_the_lock_of_their_writers() {
-        let (protocol, id) = (Protocol::PrefixLocking, lock_id(b"vb\0k"));
+        let protocol = Protocol::PrefixLocking;
+        let id = lock_id(b"vb\0k");
         let version = Columns { keys: vec![b"vb\0k\0ff"], ..Columns::default() };
         assert_eq!(key_locks(protocol, &Reads::default(), &version), Some([(id, true)].into()));
         for (from, to) in [("vb\0k\0", "vb\0k\u{1}"), ("vb\0k\0a\0", "vb\0k\0f")] {

@@ -31,7 +31,8 @@ pub(super) async fn in_transaction<T>(
     session: &Session,
     read: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let (client, begin) = (&session.client, session.begin(session.protocol.read_mode()));
+    let client = &session.client;
+    let begin = session.begin(session.protocol.read_mode());
     with_timeout(async {
         let (began, result, ended) =
             join3(client.batch_execute(&begin), read, client.batch_execute("COMMIT")).await;
@@ -71,7 +72,8 @@ async fn fetch_rows(pool: &Pool, keys: &[&[u8]]) -> Result<HashMap<Arc<str>, Row
 
 pub(super) async fn scan(pool: &Pool, scan: &Scan) -> Result<Page, Problem> {
     let limit = scan.limit.min(MAX_PAGE_ROWS);
-    let (mut items, mut next) = (Vec::new(), Some(scan.from.clone()));
+    let mut items = Vec::new();
+    let mut next = Some(scan.from.clone());
     while items.len() < limit
         && let Some(from) = next.take().filter(|from| *from < scan.to)
     {
@@ -122,11 +124,13 @@ pub(super) async fn chunk(
     fold: Option<&Fold>,
     only_heads: bool,
 ) -> Result<Chunk, Failure> {
-    let (limit, fold) = match stored::may_have_counters(from, to) {
-        true => (wanted + usize::from(SHARDS), None),
-        false => (wanted, fold),
+    let (limit, fold) = if stored::may_have_counters(from, to) {
+        (wanted + usize::from(SHARDS), None)
+    } else {
+        (wanted, fold)
     };
-    let (from, to) = (stored::stored_bound(from), stored::stored_bound(to));
+    let from = stored::stored_bound(from);
+    let to = stored::stored_bound(to);
     let fetched = session.range((&from, &to), limit, fold, only_heads).await?;
     let is_cut = fetched.len() == limit;
     let mut rows = Rows::with_capacity(fetched.len());

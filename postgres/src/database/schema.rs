@@ -70,7 +70,9 @@ pub(super) async fn upgrade(
     from: Protocol,
     to: Protocol,
 ) -> Result<(), Failure> {
-    let (old, new, version) = (from.checksum_column(), to.checksum_column(), to.schema_version());
+    let old = from.checksum_column();
+    let new = to.checksum_column();
+    let version = to.schema_version();
     // Commits lock the tables in this order.
     let statements = format!(
         "SET LOCAL lock_timeout = '250ms';
@@ -128,8 +130,9 @@ fn as_race(error: tokio_postgres::Error) -> Failure {
         SqlState::DUPLICATE_OBJECT,
         SqlState::INTERNAL_ERROR,
     ];
-    match error.code().is_some_and(|code| races.contains(code)) {
-        true => Failure::Serialization,
-        false => error.into(),
+    if error.code().is_some_and(|code| races.contains(code)) {
+        Failure::Serialization
+    } else {
+        error.into()
     }
 }

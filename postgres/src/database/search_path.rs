@@ -12,7 +12,8 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (mut settings, mut others) = (String::new(), Vec::new());
+        let mut settings = String::new();
+        let mut others = Vec::new();
         let mut words = words(text).into_iter();
         while let Some(mut word) = words.next() {
             if word == "-c" {
@@ -35,7 +36,9 @@ impl Options {
 
 /// Splits at whitespace that is not escaped with a backslash.
 fn words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut chars) = (Vec::new(), String::new(), text.chars());
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut chars = text.chars();
     while let Some(char) = chars.next() {
         match char {
             '\\' => word.extend(chars.next()),
@@ -65,9 +68,10 @@ fn identifiers(path: &str) -> Result<String, String> {
             Some(inner) => inner.replace("\"\"", "\""),
             None => name.to_ascii_lowercase(),
         };
-        match name.is_empty() || name.contains(char::is_control) {
-            true => Err("search_path must be a comma-separated list of schemas".to_owned()),
-            false => Ok(format!("\"{}\"", name.replace('"', "\"\""))),
+        if name.is_empty() || name.contains(char::is_control) {
+            Err("search_path must be a comma-separated list of schemas".to_owned())
+        } else {
+            Ok(format!("\"{}\"", name.replace('"', "\"\"")))
         }
     });
     Ok(quoted.collect::<Result<Vec<_>, _>>()?.join(", "))

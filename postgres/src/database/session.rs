@@ -112,7 +112,8 @@ impl Session {
     ) -> Result<Rows, Failure> {
         let sql = self.with_checksum_column(sql);
         let rows = self.client.query_typed_raw(&sql, parameters.iter().cloned()).await?;
-        let (mut rows, mut decoded) = (std::pin::pin!(rows), Vec::new());
+        let mut rows = std::pin::pin!(rows);
+        let mut decoded = Vec::new();
         while let Some(row) = rows.try_next().await? {
             decoded.push(stored::decode(&row, only_heads)?);
         }
@@ -136,7 +137,9 @@ impl Session {
         fold: Option<&Fold>,
         only_heads: bool,
     ) -> Result<Rows, Failure> {
-        let (from, to, limit) = (from.as_bytes(), to.as_bytes(), limit as i64);
+        let from = from.as_bytes();
+        let to = to.as_bytes();
+        let limit = limit as i64;
         let bounds: [Parameter<'_>; 3] =
             [(&from, Type::BYTEA), (&to, Type::BYTEA), (&limit, Type::INT8)];
         let Some(fold) = fold else { return self.select(RANGE, &bounds, only_heads).await };

@@ -19,17 +19,19 @@ pub(super) fn shard_key(key: &str, shard: u8) -> String {
 
 /// The keys of the stored rows that make up a row.
 pub(super) fn stored_keys(key: &str) -> Vec<String> {
-    match counter::is_counter(key) {
-        true => (0..SHARDS).map(|shard| shard_key(key, shard)).collect(),
-        false => vec![key.to_owned()],
+    if counter::is_counter(key) {
+        (0..SHARDS).map(|shard| shard_key(key, shard)).collect()
+    } else {
+        vec![key.to_owned()]
     }
 }
 
 /// The key of the row that a stored row belongs to.
 pub(super) fn owner_key(stored: &str) -> &str {
-    match counter::is_counter(stored) {
-        true => stored.split_once('\0').map_or(stored, |(key, _)| key),
-        false => stored,
+    if counter::is_counter(stored) {
+        stored.split_once('\0').map_or(stored, |(key, _)| key)
+    } else {
+        stored
     }
 }
 
@@ -57,9 +59,10 @@ pub(super) fn add_shard(sum: Row, shard: Row) -> Row {
 
 /// The row with `key`, from a lookup of stored rows.
 pub(super) fn assemble(key: &str, stored: impl Fn(&str) -> Option<Row>) -> Option<Row> {
-    match counter::is_counter(key) {
-        true => stored_keys(key).iter().filter_map(|key| stored(key)).reduce(add_shard),
-        false => stored(key),
+    if counter::is_counter(key) {
+        stored_keys(key).iter().filter_map(|key| stored(key)).reduce(add_shard)
+    } else {
+        stored(key)
     }
 }
 
@@ -77,8 +80,10 @@ pub(super) fn decode(
     row: &tokio_postgres::Row,
     only_head: bool,
 ) -> Result<(Arc<str>, Row), Failure> {
-    let (key, value): (&[u8], &[u8]) = (row.try_get(0)?, row.try_get(3)?);
-    let (revision, stored): (i64, i64) = (row.try_get(1)?, row.try_get(2)?);
+    let key: &[u8] = row.try_get(0)?;
+    let value: &[u8] = row.try_get(3)?;
+    let revision: i64 = row.try_get(1)?;
+    let stored: i64 = row.try_get(2)?;
     let revision = revision.cast_unsigned();
     match (str::from_utf8(key), str::from_utf8(value)) {
         (Ok(key), Ok(value)) if checksum(key, revision, value) == stored => {

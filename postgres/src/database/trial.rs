@@ -25,7 +25,8 @@ pub async fn test_database(
     let schema = format!("dulse_test_{:016x}", rand::random::<u64>());
     let temporary =
         DatabaseUrl { settings: format!("SET LOCAL search_path = {schema}; "), ..url.clone() };
-    let (admin, clients) = (open(url)?, [open(temporary.clone())?, open(temporary)?]);
+    let admin = open(url)?;
+    let clients = [open(temporary.clone())?, open(temporary)?];
     match admin.get(&[]).await {
         // Gateways will create their tables in the URL's own schema.
         Err(problem) if problem.code == Code::NotFound => {

@@ -203,7 +203,8 @@ impl Parameters {
                 .map(|it| it.split(',').map(|it| it.trim().to_owned()).collect::<Vec<_>>())
         };
         let (hosts, ports) = authority.split(',').map(host_and_port).unzip();
-        let (mut hosts, ports) = (list("host").unwrap_or(hosts), list("port").unwrap_or(ports));
+        let mut hosts = list("host").unwrap_or(hosts);
+        let ports = list("port").unwrap_or(ports);
         let addresses = list("hostaddr").unwrap_or_default();
         if hosts == [""] && !addresses.is_empty() {
             hosts = vec![String::new(); addresses.len()];

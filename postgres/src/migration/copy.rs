@@ -129,7 +129,8 @@ impl<'a> Target<'a> {
     }
 
     pub(super) async fn apply(self, changes: &[Change]) -> Result<(), Problem> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for (key, value) in changes {
             // A write to a counter would be added to it.
             let reset = counter::is_counter(key).then(|| (key.to_string(), None));

@@ -9,7 +9,8 @@ use crate::selection::is_local;
 
 pub(super) async fn digest(catalog: &dyn Catalog) -> Result<Migrated, Problem> {
     let mut rows = 0;
-    let (mut export, mut sha256) = (catalog.export().await?, Context::new(&SHA256));
+    let mut export = catalog.export().await?;
+    let mut sha256 = Context::new(&SHA256);
     while let Some((key, row)) = export.try_next().await? {
         if !is_local(&key) {
             for text in [&key, &row.value] {

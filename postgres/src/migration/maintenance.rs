@@ -109,11 +109,10 @@ impl Migration {
         let now = self.placements().await?;
         if !now.database_in_use().is_some_and(State::is_authoritative) {
             return Err(refused(
-                match resumable(now.masters, now.database) || resumable(now.database, now.masters) {
-                    true => "the source is retired already: run the migration again to finish it",
-                    false => {
-                        "the database does not have the cluster's current catalog: correct --catalog-url"
-                    }
+                if resumable(now.masters, now.database) || resumable(now.database, now.masters) {
+                    "the source is retired already: run the migration again to finish it"
+                } else {
+                    "the database does not have the cluster's current catalog: correct --catalog-url"
                 },
             ));
         }
@@ -146,7 +145,8 @@ impl Migration {
             let rows = vec![marker_row(), no_epoch, (MIGRATION_KEY.to_owned(), None)];
             return recorded.change(masters, current, rows).await.map(drop);
         }
-        let (now, database) = (self.placements().await?, self.database()?);
+        let now = self.placements().await?;
+        let database = self.database()?;
         if now.database_in_use().is_some_and(State::is_authoritative)
             && !self.backends(now)?.has_diverged().await?
         {
@@ -214,8 +214,9 @@ impl Migration {
         }
         // No migration may copy from it any more.
         retired.write(vec![(MIGRATION_KEY.to_owned(), None)]).await?;
-        let (mut deleted, mut next, mut reported_at) =
-            (0, Some(String::new()), Clock::System.boot());
+        let mut deleted = 0;
+        let mut next = Some(String::new());
+        let mut reported_at = Clock::System.boot();
         while let Some(from) = next {
             let rows;
             (rows, next) = retired.delete_page(&from).await?;

@@ -89,8 +89,8 @@ impl Migration {
     /// Refuses a database of another cluster.
     pub(super) async fn placements(&self) -> Result<Placements, Problem> {
         require_feature_level(&*self.masters).await?;
-        let (cluster, masters) =
-            (self.masters.cluster_id().await?, Recorded::read(&*self.masters).await?);
+        let cluster = self.masters.cluster_id().await?;
+        let masters = Recorded::read(&*self.masters).await?;
         let database = Recorded::read(self.database()?).await?;
         if database.placement.is_some_and(|found| found.cluster != cluster) {
             return Err(is_foreign());
@@ -173,9 +173,10 @@ impl Migration {
             // Its next log numbers its segments from 1 again.
             trim(target.catalog).await?;
             self.database()?.upgrade_schema(&*self.masters).await;
-            let (state, marker) = match source.catalog.logs_changes().await? {
-                true => (State::Current, Some("".into())),
-                false => (State::Frozen, None),
+            let (state, marker) = if source.catalog.logs_changes().await? {
+                (State::Current, Some("".into()))
+            } else {
+                (State::Frozen, None)
             };
             let rows = vec![(MIGRATION_KEY.to_owned(), marker)];
             source = source.change(Placement { state, ..receiving }, rows).await?;
@@ -192,7 +193,8 @@ impl Migration {
         to: Backend,
         now: Placements,
     ) -> Result<Option<Placement>, Problem> {
-        let (backends, database) = (self.backends(now)?, self.database()?);
+        let backends = self.backends(now)?;
+        let database = self.database()?;
         let in_use = now.database_in_use().filter(|state| state.is_authoritative());
         let id = match (to, now.masters.database_in_use(), in_use) {
             (_, Some(_), None) => {
@@ -277,7 +279,8 @@ async fn pause_and_retire(transfer: &mut Transfer<'_>, to: Backend) -> Result<bo
     (transfer.progress)(Progress::Paused);
     if to == Backend::Embedded {
         // The database may have been rolled back since the migration began. After the switch, nothing would tell.
-        let (masters, database) = (transfer.target.admitted(), transfer.source.admitted());
+        let masters = transfer.target.admitted();
+        let database = transfer.source.admitted();
         Backends { masters, database }.verify().await?;
     }
     let Some(proof) = transfer.finish().await? else { return Ok(false) };
@@ -290,7 +293,8 @@ async fn retire(
     to: Backend,
     proof: Option<Arc<str>>,
 ) -> Result<(), Problem> {
-    let (source, mut rows) = (transfer.source, log::ending());
+    let source = transfer.source;
+    let mut rows = log::ending();
     if source.placement.state() != Some(State::Frozen) {
         return Err(refused(
             "the source still accepts writes: --abort the migration, and run it again",

@@ -188,7 +188,8 @@ impl<'a> Transfer<'a> {
         if !self.follows_log {
             return Ok(0);
         }
-        let (reader, bytes) = (log_reader(self.source.catalog), self.cursor.copied.bytes);
+        let reader = log_reader(self.source.catalog);
+        let bytes = self.cursor.copied.bytes;
         let cut = reader.cut(self.cursor.position, bytes).await?;
         if cut.is_incremental() {
             let mut snapshot = reader.read(cut).await?;
@@ -213,7 +214,9 @@ impl<'a> Transfer<'a> {
 
     /// Returns the number of changes, and those of the compared rows that now equal the snapshot's.
     async fn apply(&mut self, snapshot: &mut Snapshot) -> Result<(u64, Keys), Problem> {
-        let (mut page, mut count, mut equal) = (Vec::new(), 0, Keys::new());
+        let mut page = Vec::new();
+        let mut count = 0;
+        let mut equal = Keys::new();
         while let Some((key, value)) = snapshot.next_change().await? {
             // The copy has yet to reach the others.
             if !is_local(&key) && *key < *self.cursor.copied.next {
@@ -274,7 +277,8 @@ impl<'a> Transfer<'a> {
         let value: Arc<str> = serde_json::to_string(&self.cursor)
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))?
             .into();
-        let (target, keys) = (self.target, [CURSOR_KEY.to_owned()]);
+        let target = self.target;
+        let keys = [CURSOR_KEY.to_owned()];
         // A repeated write conflicts with its own first attempt, so the row decides.
         let written = target.write(vec![(CURSOR_KEY.to_owned(), Some(value.clone()))]).await;
         let row = with_retries(|| target.catalog.get(&keys)).await?.pop().flatten();
@@ -287,7 +291,8 @@ impl<'a> Transfer<'a> {
 
 /// Most rows are versions of objects, which each bucket counts in the second field of its counter.
 async fn estimate_rows(catalog: &dyn Catalog) -> Result<u64, Problem> {
-    let (mut rows, mut next) = (0, Some("+".to_owned()));
+    let mut rows = 0;
+    let mut next = Some("+".to_owned());
     while let Some(from) = next {
         let page = catalog
             .scan(&Scan { from, to: ",".to_owned(), limit: PAGE_ROWS, ..Scan::default() })

@@ -77,13 +77,14 @@ pub(super) async fn require_unused(
 }
 
 pub(crate) async fn require_feature_level(masters: &dyn Catalog) -> Result<(), Problem> {
-    match masters.feature_level().await? >= FEATURE_LEVEL {
-        true => Ok(()),
-        false => Err(Problem::new(
+    if masters.feature_level().await? >= FEATURE_LEVEL {
+        Ok(())
+    } else {
+        Err(Problem::new(
             REFUSED,
             "older gateways would ignore the database: upgrade every server, then run `dulse cluster \
              finalize-upgrade`",
-        )),
+        ))
     }
 }
 

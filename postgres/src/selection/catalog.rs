@@ -158,9 +158,10 @@ impl SelectedCatalog {
         let attempt = || async {
             let before = self.selector.verify(false).await?;
             let rows = start(self.selector.backend(before)).await?;
-            match self.refresh(before).await? == before {
-                true => Ok(rows),
-                false => Err(refusal::is_migrating()),
+            if self.refresh(before).await? == before {
+                Ok(rows)
+            } else {
+                Err(refusal::is_migrating())
             }
         };
         self.selector.following(attempt).await
@@ -208,9 +209,10 @@ impl Catalog for SelectedCatalog {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
-        match self.is_for_masters(commit.rows.iter().map(|(key, _)| key)) {
-            true => self.selector.masters.commit(commit),
-            false => Box::pin(self.selector.following(move || self.commit_guarded(commit))),
+        if self.is_for_masters(commit.rows.iter().map(|(key, _)| key)) {
+            self.selector.masters.commit(commit)
+        } else {
+            Box::pin(self.selector.following(move || self.commit_guarded(commit)))
         }
     }
 
@@ -225,8 +227,8 @@ impl Catalog for SelectedCatalog {
                 return self.commit(commit).await;
             }
             self.has_lineages.store(true, Ordering::Relaxed);
-            let (anchor, token) =
-                (self.selector.following(|| self.anchor_commits()), Lineage::random_token());
+            let anchor = self.selector.following(|| self.anchor_commits());
+            let token = Lineage::random_token();
             let before = self.selector.following(|| self.selector.selected()).await?.database();
             let spent = Some(&self.spent_receipts);
             let outcome = commit_anchored_lazily(self, commit, token, anchor, spent).await?;

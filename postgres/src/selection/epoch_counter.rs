@@ -74,8 +74,8 @@ pub(super) async fn detect_rollback(
 /// Returns the database's epoch, which is no longer behind.
 async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch, Problem> {
     for _ in 0..MAX_ATTEMPTS {
-        let (witnessed, masters_marker) =
-            (Epoch::read(masters).await?, marker_revision(masters.0).await?);
+        let witnessed = Epoch::read(masters).await?;
+        let masters_marker = marker_revision(masters.0).await?;
         let found = Epoch::read(database).await?;
         if found.value >= witnessed.value && masters_marker.is_none() {
             return Ok(found);

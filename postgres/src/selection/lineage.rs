@@ -51,9 +51,10 @@ impl<'a> Backends<'a> {
 
     /// Refuses masters that have diverged, and makes every existing clone of them diverge.
     pub(crate) async fn exclude_clones(self) -> Result<(), Problem> {
-        match has_lineages(self.masters.0).await? {
-            true => self.link().exclude_clones().await,
-            false => self.require_owner().await,
+        if has_lineages(self.masters.0).await? {
+            self.link().exclude_clones().await
+        } else {
+            self.require_owner().await
         }
     }
 

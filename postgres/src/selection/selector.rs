@@ -177,10 +177,9 @@ impl Selector {
         let placement = Recorded::read(database).await?;
         let is_switching =
             resumable(binding.masters, placement) || resumable(placement, binding.masters);
-        let state = binding.admit(placement).map_err(|refused| match is_switching {
-            true => refusal::is_migrating(),
-            false => refused,
-        })?;
+        let state = binding
+            .admit(placement)
+            .map_err(|refused| if is_switching { refusal::is_migrating() } else { refused })?;
         let backends = Backends {
             masters: (&*self.masters, binding.masters),
             database: (database, placement),

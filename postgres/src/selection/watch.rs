@@ -174,8 +174,8 @@ impl Watcher {
             self.may_be_reported = false;
             return Ok(());
         };
-        let (expect, rows) =
-            (vec![(FAULT_KEY.to_owned(), row.revision)], vec![(FAULT_KEY.to_owned(), None)]);
+        let expect = vec![(FAULT_KEY.to_owned(), row.revision)];
+        let rows = vec![(FAULT_KEY.to_owned(), None)];
         masters.commit(&Commit { expect, rows, ..Commit::default() }).await.map(drop)
     }
 }

@@ -134,7 +134,8 @@ impl Catalog for Alternating<'_> {
 async fn two_gateways_on_a_database_conform() {
     Schema::with(async |schema| {
         let [database, other] = schema.gateways().await;
-        let (gateways, calls) = ([&database, &other], AtomicUsize::new(0));
+        let gateways = [&database, &other];
+        let calls = AtomicUsize::new(0);
         conformance::check(&Alternating { gateways, calls }).await.unwrap();
         let selected = SelectedCatalog::new(Cluster::new().masters, Some(Arc::new(database)));
         conformance::check(&selected).await.unwrap();
@@ -170,7 +171,8 @@ fn random_key(rng: &mut StdRng) -> String {
 #[ignore = "needs DULSE_TEST_POSTGRES"]
 async fn random_calls_of_several_gateways_have_the_results_of_the_reference() {
     Schema::with(async |schema| {
-        let (gateways, reference) = (schema.gateways::<6>().await, MemoryCatalog::default());
+        let gateways = schema.gateways::<6>().await;
+        let reference = MemoryCatalog::default();
         let rng = &mut StdRng::seed_from_u64(1);
         for step in 0..300 {
             let mut commit = writing(&random_key(rng), rng.random_bool(0.85).then_some("1 -2"));
@@ -191,7 +193,8 @@ async fn random_calls_of_several_gateways_have_the_results_of_the_reference() {
             let delimiter = (*["/", "/", "é", "a/", "\0", "a\0"].choose(rng).unwrap()).to_owned();
             let fold = Fold { behind: rng.random_range(1..4), delimiter };
             let fold = rng.random_bool(0.7).then_some(fold);
-            let (limit, only_heads) = (*[1, 2, 7, 1_000].choose(rng).unwrap(), rng.random());
+            let limit = *[1, 2, 7, 1_000].choose(rng).unwrap();
+            let only_heads = rng.random();
             let scan = Scan { from: key, to: random_key(rng), limit, fold, only_heads };
             if step % 2 == 0 {
                 assert_eq!(listing(gateway, scan.clone()).await, listing(&reference, scan).await);
@@ -237,7 +240,8 @@ async fn a_commit_that_a_reader_missed_after_its_fence_was_deleted_is_never_appl
     Schema::with(async |schema| {
         let [writer, collector] = schema.gateways().await;
         for round in 0..60 {
-            let (fence, object) = (format!("f{round}"), format!("o{round}"));
+            let fence = format!("f{round}");
+            let object = format!("o{round}");
             put(&collector, &fence, "").await.unwrap();
             let revision = collector.get(std::slice::from_ref(&fence)).await.unwrap()[0]
                 .clone()
@@ -353,7 +357,8 @@ async fn the_schema_is_upgraded_at_its_feature_level_while_gateways_go_on() {
         assert_eq!(schema.stored_version().await, "1");
         let is_upgraded = AtomicBool::new(false);
         let count = async |gateway: &PostgresCatalog| {
-            let (mut added, mut afterwards) = (0, 0);
+            let mut added = 0;
+            let mut afterwards = 0;
             while afterwards < 5 {
                 afterwards += usize::from(is_upgraded.load(Ordering::Relaxed));
                 put(gateway, "+count", "1").await.unwrap();

@@ -54,7 +54,8 @@ async fn an_idle_original_leaves_its_clone_behind() {
     let (original, _) = in_use().await;
     let gateway = original.with_url();
     gateway.verify().await.unwrap();
-    let (clone, before) = (original.clone_masters().await, original.database.all());
+    let clone = original.clone_masters().await;
+    let before = original.database.all();
     Arc::new(gateway).spawn_watcher("idle:8333".to_owned(), &Tasks::new());
     let anchored = async {
         while original.database.all() == before {
@@ -201,7 +202,8 @@ async fn the_stored_rows_of_each_level_keep_their_meaning() {
 
 #[tokio::test]
 async fn a_stored_copy_is_resumed_with_the_changes_since_its_position() {
-    let (cluster, events) = (stored("level 5, copying").await, Mutex::new(Vec::new()));
+    let cluster = stored("level 5, copying").await;
+    let events = Mutex::new(Vec::new());
     let note = |event| events.lock().push(event);
     cluster.migration().migrate(Backend::Postgres, &note).await.unwrap();
     let events = events.into_inner();
@@ -221,7 +223,8 @@ async fn a_gateway_finishes_a_stored_switch() {
 #[tokio::test]
 async fn an_anchored_commit_waits_for_a_switch() {
     let cluster = stored("level 5, switching").await;
-    let (gateway, commit) = (cluster.taking_over_after(Duration::ZERO), writing("left", None));
+    let gateway = cluster.taking_over_after(Duration::ZERO);
+    let commit = writing("left", None);
     assert_eq!(gateway.commit_anchored(&commit).await, Ok(CommitOutcome::Committed));
 }
 

@@ -35,7 +35,8 @@ impl Link {
         let relaying = link.clone();
         Tasks::new().spawn_contained(async move {
             while let Ok((client, _)) = listener.accept().await {
-                let (link, server) = (relaying.clone(), TcpStream::connect(&server).await.unwrap());
+                let link = relaying.clone();
+                let server = TcpStream::connect(&server).await.unwrap();
                 Tasks::new().spawn_contained(async move { drop(link.relay(client, server).await) });
             }
         });
@@ -45,8 +46,8 @@ impl Link {
 
     async fn relay(&self, mut client: TcpStream, mut server: TcpStream) -> io::Result<()> {
         client.set_nodelay(true).and(server.set_nodelay(true))?;
-        let ((mut requests, mut to_client), (mut replies, mut to_server)) =
-            (client.split(), server.split());
+        let (mut requests, mut to_client) = client.split();
+        let (mut replies, mut to_server) = server.split();
         let send = async {
             let mut buffer = vec![0; 1 << 16];
             while let length @ 1.. = requests.read(&mut buffer).await? {

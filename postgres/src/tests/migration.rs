@@ -35,7 +35,8 @@ fn rows_of(cluster: &Cluster, backend: Backend) -> Rows {
 
 /// A cluster whose target has a stale copy, with rows that were since changed, added and deleted.
 async fn before_migration(to: Backend, count: usize) -> (Cluster, Rows) {
-    let (cluster, from) = (Cluster::new(), DIRECTIONS[usize::from(to == Backend::Postgres)]);
+    let cluster = Cluster::new();
+    let from = DIRECTIONS[usize::from(to == Backend::Postgres)];
     let (source, target) = gateways(&cluster, to);
     for (key, value) in [("+usage", "5 5"), ("changed", "old"), ("deleted", "old"), ("same", "old")]
     {
@@ -122,7 +123,8 @@ async fn no_write_fails_or_is_lost_wherever_the_command_dies() {
     for to in DIRECTIONS {
         for polls in 0.. {
             let (cluster, mut rows) = before_migration(to, 3).await;
-            let (idle, busy) = (cluster.taking_over_after(Duration::ZERO), cluster.with_url());
+            let idle = cluster.taking_over_after(Duration::ZERO);
+            let busy = cluster.with_url();
             put(&idle, "same", "old").await.unwrap();
             let mut command = Box::pin(migrate(&cluster, to));
             let mut result = None;
@@ -148,11 +150,13 @@ async fn no_write_fails_or_is_lost_wherever_the_command_dies() {
 async fn writes_go_on_throughout_a_migration() {
     for to in DIRECTIONS {
         let (cluster, mut rows) = before_migration(to, 1_500).await;
-        let (gateway, is_done) = (cluster.taking_over_after(Duration::MAX), Cell::new(false));
+        let gateway = cluster.taking_over_after(Duration::MAX);
+        let is_done = Cell::new(false);
         put(&gateway, "same", "old").await.unwrap();
         let writer = async {
             for n in (1..).take_while(|_| !is_done.get()) {
-                let (written, deleted) = (format!("o\0{}", n * 7), format!("o\0{}", n * 11));
+                let written = format!("o\0{}", n * 7);
+                let deleted = format!("o\0{}", n * 11);
                 let mut commit = writing(&written, Some("newer"));
                 commit.rows.extend([(deleted.clone(), None), ("+n".to_owned(), Some("1".into()))]);
                 drop(gateway.commit(&commit).await.unwrap());
@@ -251,7 +255,8 @@ async fn a_database_that_is_rolled_back_during_its_migration_leaves_the_masters_
         result = migration.migrate(Backend::Embedded, &note) => panic!("{result:?}"),
         () = has_copied.notified() => {}
     }
-    let (dump, gateway) = (cluster.database.all(), cluster.with_url());
+    let dump = cluster.database.all();
+    let gateway = cluster.with_url();
     put(&gateway, "lost", "").await.unwrap();
     assert!(may_delete(&gateway).await);
     cluster.database.restore(&dump).await;
@@ -271,7 +276,8 @@ async fn advance(command: &mut (impl Future + Unpin), calls: usize) {
 async fn a_second_command_that_meets_the_last_step_leaves_the_target_ready_to_serve() {
     for head_start in 0..30 {
         let (cluster, _) = before_migration(Backend::Postgres, 3).await;
-        let (migration, last_event) = (cluster.migration(), Mutex::new(None));
+        let migration = cluster.migration();
+        let last_event = Mutex::new(None);
         let note = |event| *last_event.lock() = Some(event);
         let mut first = Box::pin(migration.migrate(Backend::Postgres, &note).fuse());
         let mut second = Box::pin(migrate(&cluster, Backend::Postgres).fuse());
@@ -292,7 +298,8 @@ async fn a_second_command_that_meets_the_last_step_leaves_the_target_ready_to_se
 #[tokio::test]
 async fn an_anchored_commit_does_not_take_a_migration_for_a_rollback() {
     let (cluster, _) = before_migration(Backend::Embedded, 3).await;
-    let (gateway, deletion) = (cluster.taking_over_after(Duration::MAX), writing("same", None));
+    let gateway = cluster.taking_over_after(Duration::MAX);
+    let deletion = writing("same", None);
     let mut request = gateway.commit_anchored(&deletion);
     while cluster.database.data().contains_key("same") {
         assert_eq!((&mut request).now_or_never(), None);
@@ -348,7 +355,8 @@ async fn a_copy_that_differs_is_not_used_and_is_repeated() {
 
 #[tokio::test]
 async fn a_database_with_a_current_or_foreign_catalog_is_not_overwritten() {
-    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let cluster = Cluster::new();
+    let other = Cluster::new();
     put(&cluster.without_url(), "a", "old").await.unwrap();
     let old_masters = cluster.masters.all();
     migrate(&cluster, Backend::Postgres).await.unwrap();

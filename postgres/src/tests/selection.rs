@@ -49,7 +49,8 @@ async fn a_cluster_with_an_embedded_catalog_keeps_it_and_leaves_a_database_blank
 
 #[tokio::test]
 async fn an_empty_or_foreign_database_is_refused_until_the_right_one_is_back() {
-    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let cluster = Cluster::new();
+    let other = Cluster::new();
     let gateway = cluster.with_url();
     put(&gateway, "a", "ours").await.unwrap();
     put(&other.with_url(), "a", "theirs").await.unwrap();
@@ -69,7 +70,8 @@ async fn an_empty_or_foreign_database_is_refused_until_the_right_one_is_back() {
 
 #[tokio::test]
 async fn a_new_cluster_does_not_claim_the_database_of_another() {
-    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let cluster = Cluster::new();
+    let other = Cluster::new();
     put(&other.with_url(), "a", "").await.unwrap();
     let before = other.database.all();
     let intruder = SelectedCatalog::new(cluster.masters.clone(), Some(other.database.clone()));

@@ -147,7 +147,8 @@ impl TargetAdmin {
 fn describe(status: EventTargetStatus, target: Target) -> TargetInfo {
     let Target { settings, paused_by, last_error, .. } = target;
     let kind = settings.endpoint.kind();
-    let (name, s3) = (&status.name, settings.endpoint.s3().cloned());
+    let name = &status.name;
+    let s3 = settings.endpoint.s3().cloned();
     let (arn, minio_arn) = match s3 {
         Some(_) => (format!("arn:aws:iam::{ACCOUNT}:role/{name}"), String::new()),
         None => (

@@ -127,7 +127,8 @@ impl Gateway {
             StdRng::from_seed(rand::random()),
         );
         store.keyring.set_file(config.key_file);
-        let (local, opened_at) = (config.local_volumes.clone(), clock.boot());
+        let local = config.local_volumes.clone();
+        let opened_at = clock.boot();
         let needles = Arc::new(HttpNeedles { master, volumes, local, tokens, clock });
         Self {
             storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),

@@ -83,9 +83,10 @@ fn read_block(path: &Path, offset: u64, length: u64) -> Result<Vec<u8>> {
     let (file, _) = open(path)?;
     let mut block = vec![0; HASH_BYTES + length as usize];
     file.read_exact_at(&mut block, offset)?;
-    match hash(&block[HASH_BYTES..]).as_flattened() == &block[..HASH_BYTES] {
-        true => Ok(block),
-        false => Err(Error::damaged(format!("checksum mismatch in the block at byte {offset}"))),
+    if hash(&block[HASH_BYTES..]).as_flattened() == &block[..HASH_BYTES] {
+        Ok(block)
+    } else {
+        Err(Error::damaged(format!("checksum mismatch in the block at byte {offset}")))
     }
 }
 

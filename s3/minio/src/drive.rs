@@ -97,7 +97,8 @@ impl Drive {
 
     /// Oldest first. It fails if the bucket does not exist.
     pub fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
-        let (bucket, relative) = (self.root.join(bucket), PathBuf::from(directory_of(key)));
+        let bucket = self.root.join(bucket);
+        let relative = PathBuf::from(directory_of(key));
         let is_possible = relative.components().all(|it| matches!(it, Component::Normal(_)));
         let dir = bucket.join(relative);
         if is_possible && exists(&dir.join(META_FILE))? {
@@ -109,7 +110,8 @@ impl Drive {
 
     /// The JSON of users, groups, policies and service accounts, by keys such as `users/NAME/identity.json`.
     pub fn identities(&self) -> Result<BTreeMap<String, String>> {
-        let (mut documents, mut bytes) = (BTreeMap::new(), 0);
+        let mut documents = BTreeMap::new();
+        let mut bytes = 0;
         for kind in IDENTITY_DIRS {
             let dir = self.root.join(SYSTEM_DIR).join("config/iam").join(kind);
             if !exists(&dir)? {

@@ -93,7 +93,8 @@ fn every_range_has_its_bytes() {
 #[test]
 fn a_part_file_takes_precedence_over_inline_data_without_the_mark() {
     let dir = stored(&file(&records(&[])));
-    let (newer, parts) = (DATA.to_ascii_uppercase(), "07070707-0707-0707-0707-070707070707");
+    let newer = DATA.to_ascii_uppercase();
+    let parts = "07070707-0707-0707-0707-070707070707";
     fs::create_dir(dir.path().join(parts)).unwrap();
     fs::write(dir.path().join(parts).join("part.1"), with_hashes(&newer)).unwrap();
     let content = xl_meta::read(dir.path()).unwrap().remove(0).content.unwrap();

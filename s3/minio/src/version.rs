@@ -66,7 +66,8 @@ impl Version {
             DELETE_MARKER => (true, outer.record("DelObj")?),
             other => return Err(Error::unsupported(format!("a version has the type {other}"))),
         };
-        let (mut internal, mut headers) = (BTreeMap::new(), Vec::new());
+        let mut internal = BTreeMap::new();
+        let mut headers = Vec::new();
         for field in record.record("MetaSys")?.strings() {
             let (name, value) = field?;
             internal.insert(name.trim_start_matches(INTERNAL).to_owned(), value);
@@ -85,9 +86,10 @@ impl Version {
         {
             return Ok(None);
         }
-        let id = match record.bytes("ID")? == [0; 16] {
-            true => NULL_VERSION.to_owned(),
-            false => uuid(record, "ID")?,
+        let id = if record.bytes("ID")? == [0; 16] {
+            NULL_VERSION.to_owned()
+        } else {
+            uuid(record, "ID")?
         };
         let mut content = None;
         if !is_marker {
@@ -127,7 +129,8 @@ fn check_support(record: Record<'_>, internal: &BTreeMap<String, &[u8]>) -> Resu
 }
 
 fn parts(record: Record<'_>) -> Result<Vec<Part>> {
-    let (numbers, sizes) = (record.numbers("PartNums")?, record.numbers("PartSizes")?);
+    let numbers = record.numbers("PartNums")?;
+    let sizes = record.numbers("PartSizes")?;
     if numbers.len() != sizes.len()
         || sizes.len() > MAX_PARTS
         || sizes.iter().any(|size| *size > MAX_PART_BYTES)

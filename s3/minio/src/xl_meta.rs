@@ -66,7 +66,8 @@ fn inline_offsets(tail: &[u8], file_bytes: usize) -> Result<InlineOffsets<'_>> {
     };
     let count = rmp::decode::read_map_len(&mut rest).map_err(|_| invalid())?;
     for _ in 0..within_limit(count.into())? {
-        let (id, data) = (take_bytes(&mut rest)?, take_bytes(&mut rest)?);
+        let id = take_bytes(&mut rest)?;
+        let data = take_bytes(&mut rest)?;
         if !data.is_empty() {
             offsets.insert(id, (file_bytes - rest.len() - data.len()) as u64);
         }

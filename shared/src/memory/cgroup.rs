@@ -19,7 +19,8 @@ struct Mount {
 /// The lowest limit of the process's cgroup and its ancestors. `root` is that of the file system.
 pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
     let read = |path| Some(String::from_utf8_lossy(&fs::read(root.join(path)).ok()?).into_owned());
-    let (memberships, mounts) = (read("proc/self/cgroup")?, read("proc/self/mountinfo")?);
+    let memberships = read("proc/self/cgroup")?;
+    let mounts = read("proc/self/mountinfo")?;
     let limit = |mount: Mount| {
         let own = memberships.lines().find_map(|line| mount.version.cgroup_in(line))?;
         let own = Path::new(own).strip_prefix(&mount.top).ok()?;

@@ -129,7 +129,8 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
         };
         if needs_driver {
             // On the caller's thread, which saves two handovers and must not block meanwhile.
-            let (driver, shared_work) = (Driver(Some(self.0.clone())), begin_shared_work());
+            let driver = Driver(Some(self.0.clone()));
+            let shared_work = begin_shared_work();
             self.0.tasks.spawn_contained(async move {
                 driver.run().await;
                 drop(shared_work);
@@ -176,7 +177,8 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
 
 impl<Q, A> State<Q, A> {
     fn take_batch(&mut self, max_weight: usize) -> Vec<Call<Q, A>> {
-        let (mut calls, mut weight) = (Vec::new(), 0);
+        let mut calls = Vec::new();
+        let mut weight = 0;
         while let Some(call) =
             self.queue.pop_front_if(|call| calls.is_empty() || weight + call.weight <= max_weight)
         {

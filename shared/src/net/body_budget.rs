@@ -159,7 +159,8 @@ impl Account<'_> {
         if self.charge.units() < MIN_EVICTED_UNITS {
             return next.await;
         }
-        let (begun, eviction) = (Instant::now(), Arc::new(Notify::new()));
+        let begun = Instant::now();
+        let eviction = Arc::new(Notify::new());
         let key = (begun.checked_sub(self.lag).unwrap_or(begun), rand::random());
         self.budget.awaited.lock().insert(key, eviction.clone());
         let _awaited = Awaited(self.budget, key);
@@ -184,7 +185,8 @@ impl Account<'_> {
         if units(bytes) <= held {
             return Ok(());
         }
-        let (missing, remaining) = (units(bytes) - held, units(max_bytes.max(bytes)) - held);
+        let missing = units(bytes) - held;
+        let remaining = units(max_bytes.max(bytes)) - held;
         self.budget.add(&mut self.charge, missing, remaining).await
     }
 

@@ -131,7 +131,8 @@ impl Credentials {
     fn new(secret: &ClusterSecret) -> Result<Self, rcgen::Error> {
         let seed = secret.authority_seed();
         let pkcs8 = PrivatePkcs8KeyDer::from([&PKCS8_BEFORE_SEED[..], &seed].concat());
-        let (key, params) = (KeyPair::try_from(&pkcs8)?, authority_params(&secret.fingerprint())?);
+        let key = KeyPair::try_from(&pkcs8)?;
+        let params = authority_params(&secret.fingerprint())?;
         let authority = params.self_signed(&key)?;
         let member_key = KeyPair::generate_for(&PKCS_ED25519)?;
         let member =

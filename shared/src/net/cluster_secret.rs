@@ -149,7 +149,8 @@ fn is_damaged_text_form(text: &str) -> bool {
 fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; HASH_BYTES] {
     let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
     parts.iter().for_each(|part| context.update(part));
-    let (tag, mut hash) = (context.sign(), [0; HASH_BYTES]);
+    let tag = context.sign();
+    let mut hash = [0; HASH_BYTES];
     hash.iter_mut().zip(tag.as_ref()).for_each(|(to, from)| *to = *from);
     hash
 }
@@ -195,7 +196,8 @@ mod tests {
 
     #[test]
     fn generated_secrets_round_trip_and_are_unique() {
-        let (one, other) = (ClusterSecret::generate().unwrap(), ClusterSecret::generate().unwrap());
+        let one = ClusterSecret::generate().unwrap();
+        let other = ClusterSecret::generate().unwrap();
         assert_eq!(one.to_text().parse(), Ok(one.clone()));
         assert_eq!(one.to_text().replace('\n', "\r\n\r\n").parse(), Ok(one.clone()));
         assert_ne!(one, other);
@@ -257,7 +259,8 @@ mod tests {
             format!("{text}{RANDOM_TEXT}"),
         ];
         for at in 0..text.len() {
-            let (before, after) = (&text[..at], &text[at + 1..]);
+            let before = &text[..at];
+            let after = &text[at + 1..];
             damaged.extend([after.into(), format!("{before}{after}"), format!("{before}x{after}")]);
         }
         for text in damaged {

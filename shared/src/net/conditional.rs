@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn if_match_is_strong_and_overrides_the_date() {
         let verdict = |tags: Option<&str>| {
-            let (if_match, if_unmodified_since) = (tags.map(str::to_owned), Some(THEN - 1));
+            let if_match = tags.map(str::to_owned);
+            let if_unmodified_since = Some(THEN - 1);
             HERE.evaluate(&Conditions { if_match, if_unmodified_since, ..Conditions::default() })
         };
         assert_eq!(verdict(None), Verdict::Failed);

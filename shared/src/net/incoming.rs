@@ -198,7 +198,8 @@ mod tests {
     const SHORT: Duration = Duration::from_millis(300);
 
     async fn receive(mut body: Incoming) -> Result<Duration, (Duration, Problem)> {
-        let (begun, mut pace) = (Instant::now(), Pace::with_patience(SHORT));
+        let begun = Instant::now();
+        let mut pace = Pace::with_patience(SHORT);
         loop {
             match pace.next_chunk(&mut body).await {
                 Ok(Some(_)) => {}

@@ -40,7 +40,8 @@ impl Listening {
 
 impl Default for Listening {
     fn default() -> Self {
-        let (bind, advertise) = ("127.0.0.1".to_owned(), "127.0.0.1".to_owned());
+        let bind = "127.0.0.1".to_owned();
+        let advertise = "127.0.0.1".to_owned();
         Self { bind, advertise, identity: None, tokens: TokenKeys::default(), tls: None }
     }
 }

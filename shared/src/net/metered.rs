@@ -21,7 +21,8 @@ impl<A> Metered<A> {
 
 impl<A: Answer> Answer for Metered<A> {
     async fn answer(&self, request: Request) -> Response {
-        let (start, verb) = (self.clock.boot(), request.method().clone());
+        let start = self.clock.boot();
+        let verb = request.method().clone();
         let response = self.routes.answer(request).await;
         self.metrics.observe(&verb, response.status(), self.clock.since(start).as_secs_f64());
         response

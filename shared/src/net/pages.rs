@@ -61,7 +61,8 @@ impl Frame {
     /// The tabs, and the path of each on a master.
     pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
         let [cluster, volumes, events, _] = Self::TABS;
-        let (files, s3) = (("Files", "/ui/fids"), ("S3", "/ui/s3"));
+        let files = ("Files", "/ui/fids");
+        let s3 = ("S3", "/ui/s3");
         vec![cluster, files, s3, volumes, ("Collections", "/ui/collections"), events]
     }
 

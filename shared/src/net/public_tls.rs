@@ -188,7 +188,8 @@ impl Authorities {
         let chain = read_chain(chain_file)?;
         if let Some(name) = name {
             let name_of_server = name_of(name).map_err(|error| refused(&error))?;
-            let (now, others) = (UnixTime::now(), chain.get(1..).unwrap_or_default());
+            let now = UnixTime::now();
+            let others = chain.get(1..).unwrap_or_default();
             self.verifier
                 .verify_server_cert(&chain[0], others, &name_of_server, &[], now)
                 .map_err(|error| refused(&format!("{error}: {RULES} (this server is {name})")))?;

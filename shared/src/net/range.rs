@@ -66,7 +66,8 @@ enum Spec {
 
 fn parse(spec: &str) -> Option<Spec> {
     let (first, last) = spec.split_once('-')?;
-    let (first, last) = (first.trim(), last.trim());
+    let first = first.trim();
+    let last = last.trim();
     if first.is_empty() {
         return Some(Spec::Suffix(number(last)?));
     }

@@ -164,7 +164,8 @@ pub(super) fn spawn_server(
     clock: Clock,
     tasks: &Tasks,
 ) {
-    let (settings, write_limit) = (handler.settings(), WRITE_LIMIT);
+    let settings = handler.settings();
+    let write_limit = WRITE_LIMIT;
     let shared = Arc::new(Shared { secure, handler, settings, metrics, clock, write_limit });
     tasks.spawn("port", accept_loop(listener, shared, tasks.clone()));
 }

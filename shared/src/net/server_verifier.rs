@@ -63,7 +63,8 @@ impl ServerCertVerifier for ServerVerifier {
         let parsed = ParsedCertificate::try_from(certificate)?;
         // A self-signed certificate is usually a CA, which rustls does not accept as the end of a chain.
         if !self.trusted.contains(certificate) {
-            let (roots, algorithms) = (&self.roots, self.algorithms.all);
+            let roots = &self.roots;
+            let algorithms = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 roots,
@@ -118,10 +119,8 @@ mod tests {
     #[test]
     fn each_mode_checks_what_libpq_does() {
         let [key, other_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
-        let (ca, stranger) = (
-            params(true).self_signed(&key).unwrap(),
-            params(false).self_signed(&other_key).unwrap(),
-        );
+        let ca = params(true).self_signed(&key).unwrap();
+        let stranger = params(false).self_signed(&other_key).unwrap();
         let issued = params(false).signed_by(&other_key, &Issuer::new(params(true), key)).unwrap();
         let accepts = |verification, certificate: &rcgen::Certificate, name: &'static str| {
             let verifier = ServerVerifier::new(verification, vec![ca.der().clone()]);

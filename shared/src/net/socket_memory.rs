@@ -45,7 +45,8 @@ pub(super) struct BudgetedStream {
 
 impl BudgetedStream {
     pub(super) fn new(stream: TcpStream) -> Self {
-        let (wanted_unsent_bytes, unsent_bytes) = (UNLIMITED_BYTES, UNLIMITED_BYTES);
+        let wanted_unsent_bytes = UNLIMITED_BYTES;
+        let unsent_bytes = UNLIMITED_BYTES;
         let runtime = Handle::current().id();
         Self {
             stream,

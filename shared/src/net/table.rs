@@ -109,7 +109,8 @@ impl<R> Table<R> {
     pub fn heads(&self) -> Vec<Head> {
         let order = order(self.columns, &self.asked.sort);
         let head = |column: &Column<R>| {
-            let (title, is_number) = (column.title, column.is_number);
+            let title = column.title;
+            let is_number = column.is_number;
             let is_reversed =
                 order.filter(|(by, _)| by.title == title).map(|(_, reversed)| reversed);
             let minus = if is_reversed == Some(false) { "-" } else { "" };

@@ -185,7 +185,8 @@ mod tests {
         };
         let list = Claim { may_list: true, ..fid.into() };
         assert!(!check(&ours, list) && check(&key.sign(list, NOW), list));
-        let (third, fourth) = (Claim { more: 2, ..fid.into() }, Claim { more: 3, ..fid.into() });
+        let third = Claim { more: 2, ..fid.into() };
+        let fourth = Claim { more: 3, ..fid.into() };
         assert!(!check(&ours, third) && check(&key.sign(third, NOW), third));
         assert!(!check(&key.sign(third, NOW), fourth));
         for len in 0..ours.len() {

@@ -181,7 +181,8 @@ mod tests {
             }
             Ok(())
         };
-        let (mut ours, object) = (WriteLimited::new(ours, LIMIT), vec![7; 3 * BURST_BYTES]);
+        let mut ours = WriteLimited::new(ours, LIMIT);
+        let object = vec![7; 3 * BURST_BYTES];
         tokio::try_join!(biased; reading, ours.write_all(&object)).unwrap();
     }
 

@@ -111,7 +111,8 @@ impl ConnectionThreads {
                 .enable_all()
                 .max_blocking_threads((MAX_BLOCKING_THREADS / count).max(MIN_BLOCKING_THREADS))
                 .build()?;
-            let (handle, connections) = (runtime.handle().clone(), Arc::default());
+            let handle = runtime.handle().clone();
+            let connections = Arc::default();
             let flag = Arc::<AtomicBool>::default();
             all.threads.push(ConnectionThread {
                 runtime: handle,
@@ -178,14 +179,16 @@ mod tests {
     #[tokio::test]
     async fn connections_are_spread_evenly_and_a_panic_releases_its_slot() {
         let threads = ConnectionThreads::start(3).unwrap();
-        let (tracker, seen) = (TaskTracker::new(), Arc::new(Mutex::new(Vec::new())));
+        let tracker = TaskTracker::new();
+        let seen = Arc::new(Mutex::new(Vec::new()));
         threads.spawn(&tracker, async { panic!("a careless handler") });
         while threads.all.threads.iter().any(|t| Arc::strong_count(&t.connections) > 1) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let gate = Arc::new(Semaphore::new(0));
         for _ in 0..9 {
-            let (seen, gate) = (seen.clone(), gate.clone());
+            let seen = seen.clone();
+            let gate = gate.clone();
             threads.spawn(&tracker, async move {
                 seen.lock().push(thread::current().id());
                 drop(gate.acquire().await);
@@ -204,7 +207,8 @@ mod tests {
     #[test]
     fn the_threads_end_although_a_connection_hangs() {
         let threads = ConnectionThreads::start(2).unwrap();
-        let (tracker, kept) = (TaskTracker::new(), Arc::new(()));
+        let tracker = TaskTracker::new();
+        let kept = Arc::new(());
         for _ in 0..2 {
             let kept = (threads.clone(), kept.clone());
             threads.spawn(&tracker, async move {

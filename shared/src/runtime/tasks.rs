@@ -50,7 +50,8 @@ impl Tasks {
 
     /// A new, empty set on the same threads, with its own shutdown and failure state.
     pub fn independent(&self) -> Self {
-        let (connections, background) = (self.connections.clone(), self.background.clone());
+        let connections = self.connections.clone();
+        let background = self.background.clone();
         Self { connections, background, ..Self::default() }
     }
 

@@ -231,7 +231,8 @@ impl Mirror<'_> {
 
     /// Waits while another command uses the directory.
     async fn open(&self) -> Result<BackupWriter, Failure> {
-        let (dir, mut is_waiting) = (&self.args.dir, false);
+        let dir = &self.args.dir;
+        let mut is_waiting = false;
         loop {
             destination::refuse_unmounted(dir).map_err(Failure::Final)?;
             if (self.has_published || is_waiting) && !BackupDir::is_at(dir) {

@@ -32,7 +32,8 @@ pub(crate) fn run(args: &BenchmarkArgs) -> Result<(), Exit> {
 
 /// Asks the masters for the endpoint and the credentials, unless the flags give them.
 async fn s3_target(args: &BenchmarkArgs, bucket: String) -> Result<S3Target, Exit> {
-    let (keys, http) = (args.keys()?, args.admin.http()?);
+    let keys = args.keys()?;
+    let http = args.admin.http()?;
     let http = match &args.endpoint {
         Some(endpoint) if !endpoint.is_https => PeerClient::for_public_ports(None),
         Some(_) if !http.url("", "").starts_with("https:") => {

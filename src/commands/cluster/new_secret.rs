@@ -34,7 +34,8 @@ impl NewSecretArgs {
     /// Writes the file and prints what to do with it.
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let secret = ClusterSecret::generate().map_err(failed)?;
-        let (path, fingerprint) = (self.file.display(), secret.fingerprint());
+        let path = self.file.display();
+        let fingerprint = secret.fingerprint();
         write_new(&self.file, secret.to_text().as_bytes()).map_err(|error| self.failed(&error))?;
         let text = format!(
             "wrote a new cluster secret to {path}; its fingerprint is {fingerprint}\n\

@@ -50,7 +50,8 @@ pub(crate) async fn continue_alone(
     peers: &PeerClient,
 ) -> Result<(), Exit> {
     let survivor = Survivor::open(dir).map_err(|error| Exit::Failed(error.to_string()))?;
-    let ((term, index), cluster) = (survivor.last_entry(), survivor.cluster());
+    let (term, index) = survivor.last_entry();
+    let cluster = survivor.cluster();
     eprintln!("this master of cluster {cluster} has the log up to term {term}, entry {index}");
     let mut needs_consent = survivor.finalizes_upgrade();
     if needs_consent {

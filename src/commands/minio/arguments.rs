@@ -43,7 +43,8 @@ pub(super) struct Arguments {
 impl Arguments {
     /// `None` if the command is not `server`.
     pub(super) fn parse(words: &[String]) -> Result<Option<Self>, String> {
-        let (mut parsed, mut is_server) = (Self::default(), false);
+        let mut parsed = Self::default();
+        let mut is_server = false;
         let server = ServerArgs::augment_args(clap::Command::new("server"));
         let mut words = words.iter().cloned();
         while let Some(word) = words.next() {

@@ -168,7 +168,8 @@ fn set_defaults(arguments: &Arguments, given_ports: &[u16], dulse: &mut Command)
 /// MinIO serves TLS if it finds a certificate. dulse's own settings take precedence.
 fn set_certificate(arguments: &mut Arguments, dulse: &mut Command) -> Result<(), Exit> {
     let mut path_of = |flag| arguments.flags.remove(flag).map(PathBuf::from);
-    let (certs, config) = (path_of("certs-dir"), path_of("config-dir"));
+    let certs = path_of("certs-dir");
+    let config = path_of("config-dir");
     let config = config.or_else(|| Some(env::home_dir()?.join(".minio")));
     let Some(certs) = certs.or_else(|| Some(config?.join("certs"))) else { return Ok(()) };
     let shown = certs.display();

@@ -5,7 +5,8 @@ const MAX_DIRS: usize = 256;
 
 /// Expands each range such as `{1...4}`.
 pub(super) fn expand(patterns: &[String]) -> Result<Vec<String>, String> {
-    let (mut dirs, mut pending) = (Vec::new(), patterns.to_vec());
+    let mut dirs = Vec::new();
+    let mut pending = patterns.to_vec();
     pending.reverse();
     while let Some(pattern) = pending.pop() {
         if pattern.contains("://") {

@@ -68,7 +68,8 @@ impl ExportArgs {
         let mut advance = |bytes| bar.add(bytes);
         let mut shards = ShardOptions::default();
         (shards.dirs, shards.without_stubs) = (self.shards.clone(), self.may_lose);
-        let (dir, to) = (&self.dir, &self.to);
+        let dir = &self.dir;
+        let to = &self.to;
         let report =
             export_with_shards(&disk, dir, to, &options, &shards, &Clock::System, &mut advance);
         bar.clear();

@@ -43,7 +43,8 @@ impl ImportEcArgs {
         let volumes = self.select()?;
         let options = ImportOptions { salvage: self.salvage, ..ImportOptions::default() };
         let importer = Importer::new(&RealDisk, &self.dirs, &self.to, options).map_err(failed)?;
-        let (total, out) = (volumes.len(), self.to.display());
+        let total = volumes.len();
+        let out = self.to.display();
         let complete = volumes.iter().filter(|volume| import(&importer, volume)).count();
         if complete < total {
             return Err(Exit::Failed(format!(
@@ -74,7 +75,8 @@ impl ImportEcArgs {
 /// Imports a volume and prints the result. Returns whether nothing was lost.
 fn import(importer: &Importer<'_>, volume: &EcVolume) -> bool {
     let label = format!("volume {}", volume.name.stem());
-    let (mut report, mut bar) = (ImportReport::default(), None::<(Phase, Bar)>);
+    let mut report = ImportReport::default();
+    let mut bar = None::<(Phase, Bar)>;
     let mut show = |Progress { phase, done_bytes, total_bytes }| {
         if let Some((_, finished)) = bar.take_if(|(shown, _)| *shown != phase) {
             finished.clear();

@@ -94,18 +94,20 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
     match command {
         CatalogCommand::Status { output, admin } => {
             let status = connect(&admin)?.status().await.map_err(request_failed)?;
-            match output.json {
-                true => print_line(&serde_json::json!(status).to_string()),
-                false => print_status(&status),
+            if output.json {
+                print_line(&serde_json::json!(status).to_string())
+            } else {
+                print_status(&status)
             }
         }
         CatalogCommand::Migrate { to: Some(to), admin, .. } => {
             migrate(&connect(&admin)?, to.into()).await?
         }
         CatalogCommand::Migrate { to: None, admin, .. } => {
-            match connect(&admin)?.abort().await.map_err(request_failed)? {
-                true => print_line("the migration was aborted, and writes go on"),
-                false => print_line("no migration is unfinished"),
+            if connect(&admin)?.abort().await.map_err(request_failed)? {
+                print_line("the migration was aborted, and writes go on")
+            } else {
+                print_line("no migration is unfinished")
             }
         }
         CatalogCommand::Test(args) => args.run(std::future::pending()).await?,

@@ -30,7 +30,8 @@ impl TestArgs {
         let url = self.url.url()?.ok_or_else(missing)?;
         // The checks panic at a violation, which is printed below.
         std::panic::set_hook(Box::new(|_| {}));
-        let (mut has_failed, mut interruption) = (false, None);
+        let mut has_failed = false;
+        let mut interruption = None;
         let mut report = |name: &str, result: Result<(), String>| {
             has_failed |= result.is_err();
             print_line(&result.map_or_else(

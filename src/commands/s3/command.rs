@@ -283,9 +283,10 @@ pub(crate) async fn find_full_access_key(
 }
 
 fn parse_endpoint(text: &str) -> Result<String, String> {
-    match text.starts_with("http://") || text.starts_with("https://") {
-        true => Ok(text.to_owned()),
-        false => Err("must begin with http:// or https://".to_owned()),
+    if text.starts_with("http://") || text.starts_with("https://") {
+        Ok(text.to_owned())
+    } else {
+        Err("must begin with http:// or https://".to_owned())
     }
 }
 

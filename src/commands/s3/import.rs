@@ -98,7 +98,8 @@ pub(crate) struct ImportArgs {
 
 impl ImportArgs {
     pub(super) async fn run(&self) -> Result<(), Exit> {
-        let (source, tasks) = (self.source()?, Tasks::new());
+        let source = self.source()?;
+        let tasks = Tasks::new();
         let options = self.options();
         options.validate(&source, &self.buckets).map_err(Exit::Usage)?;
         let restores = options.restores();
@@ -115,9 +116,12 @@ impl ImportArgs {
         }
         let is_json = self.output.json;
         let failed_identities = if self.users { self.import_users(&source).await? } else { 0 };
-        let report = move |finding: &ImportFinding| match is_json {
-            true => print_line(&json!(finding).to_string()),
-            false => print_line(&finding.to_string()),
+        let report = move |finding: &ImportFinding| {
+            if is_json {
+                print_line(&json!(finding).to_string())
+            } else {
+                print_line(&finding.to_string())
+            }
         };
         let import = Import::new(data.gateway, source, options, report);
         let progress = || format!("so far: {}", summary(import.counts()));

@@ -124,9 +124,10 @@ impl PermissionArgs {
 
 pub(super) fn parse_bucket(text: &str) -> Result<String, &'static str> {
     let name = text.trim();
-    match name != "*" && name.contains(['/', '*']) {
-        true => Err("expected a bucket name or *; a prefix or a pattern requires a policy"),
-        false => Ok(name.to_owned()),
+    if name != "*" && name.contains(['/', '*']) {
+        Err("expected a bucket name or *; a prefix or a pattern requires a policy")
+    } else {
+        Ok(name.to_owned())
     }
 }
 

@@ -66,7 +66,8 @@ impl S3Data {
         if let [Some(loss)] = loss.as_slice()
             && (faults == 0 || accepts_loss)
         {
-            let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
+            let expect = vec![(key.clone(), loss.revision)];
+            let rows = vec![(key, None)];
             let commit = Commit { expect, rows, ..Commit::default() };
             let ending = self.catalog.commit(&commit);
             if faults > 0 {
@@ -188,7 +189,9 @@ impl S3Data {
         let (trusted_ms, wall_ms) = self.admin.clocks().await.map_err(request_failed)?;
         let minutes = trusted_ms.abs_diff(wall_ms) / 60_000;
         let direction = if wall_ms < trusted_ms { "behind" } else { "ahead of" };
-        let (days, hours, minutes) = (minutes / 1_440, minutes / 60 % 24, minutes % 60);
+        let days = minutes / 1_440;
+        let hours = minutes / 60 % 24;
+        let minutes = minutes % 60;
         print_line(&format!(
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
@@ -204,7 +207,8 @@ impl S3Data {
 
     /// Prints the quarantined needles, and returns their number.
     async fn list_quarantine(&self) -> Result<u64, Exit> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let listed = self.admin.list_quarantine(|needle| {
             (count, bytes) = (count + 1, bytes + needle.size);
             let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };

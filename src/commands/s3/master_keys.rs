@@ -38,7 +38,8 @@ pub(crate) struct AddMasterKeyArgs {
 
 impl AddMasterKeyArgs {
     pub(super) fn run(&self) -> Result<(), Exit> {
-        let (path, is_new) = (self.key_file.display(), !self.key_file.exists());
+        let path = self.key_file.display();
+        let is_new = !self.key_file.exists();
         let version = KeyFile::add_version(&self.key_file, &self.name)
             .map_err(|error| Exit::Failed(format!("cannot add a key to {path}: {error}")))?;
         print_line(&format!("added {version} to {path}"));

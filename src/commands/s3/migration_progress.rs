@@ -18,7 +18,8 @@ struct State {
 
 impl MigrationProgress {
     pub(super) fn show(&self, progress: Progress) {
-        let (mut state, has_bars) = (self.0.lock(), stderr().is_terminal());
+        let mut state = self.0.lock();
+        let has_bars = stderr().is_terminal();
         match progress {
             Progress::Estimated(rows) if has_bars => state.total_rows = rows,
             Progress::Copied(rows) if has_bars => state.draw("copying rows", rows),

@@ -41,15 +41,15 @@ pub(crate) struct CheckArgs {
 pub(super) async fn run(ReplicationCommand::Check(args): ReplicationCommand) -> Result<(), Exit> {
     let CheckArgs { bucket, repair, output, key_file, admin } = args;
     let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
-    let show = |key: &str, cause: &str| match output.json {
-        true => print_line(&json!({"key": key, "difference": cause}).to_string()),
-        false => print_line(&format!("{}: {cause}", key.escape_debug())),
+    let show = |key: &str, cause: &str| {
+        if output.json {
+            print_line(&json!({"key": key, "difference": cause}).to_string())
+        } else {
+            print_line(&format!("{}: {cause}", key.escape_debug()))
+        }
     };
     let report = admin.check_replication(&bucket, repair, show).await.map_err(request_failed)?;
-    print_line(&match output.json {
-        true => json!(report).to_string(),
-        false => summary(report),
-    });
+    print_line(&if output.json { json!(report).to_string() } else { summary(report) });
     if report.unlisted > 0 {
         eprintln!(
             "warning: the destination does not list {}: a failback by import would miss them",

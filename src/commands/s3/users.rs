@@ -193,11 +193,12 @@ pub(super) async fn can_i(args: CanIArgs) -> Result<(), Exit> {
             Code::BadRequest => Exit::Usage(problem.message),
             _ => request_failed(problem),
         })?;
-    match args.output.json {
-        true => print_line(
+    if args.output.json {
+        print_line(
             &json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string(),
-        ),
-        false => print_line(&verdict.reason),
+        );
+    } else {
+        print_line(&verdict.reason);
     }
     if verdict.is_allowed { Ok(()) } else { Err(Exit::Reported) }
 }

@@ -95,7 +95,8 @@ impl TargetEntry {
     }
 
     fn refuse_stray_keys(&self) -> Result<(), String> {
-        let (is_nats, is_s3) = (self.nats.is_some(), self.s3.is_some());
+        let is_nats = self.nats.is_some();
+        let is_s3 = self.s3.is_some();
         let keys = [
             ("subject", self.subject.is_some(), is_nats),
             ("nats-user", self.nats_user.is_some(), is_nats),

@@ -107,7 +107,8 @@ fn is_hidden(path: &Path) -> bool {
 
 /// None if the directory stands for no bucket, or for one of MinIO's, which only an import creates.
 fn bucket_of(path: &Path, is_new: bool) -> Result<Option<String>, String> {
-    let (name, shown) = (path.file_name().unwrap_or_default().to_string_lossy(), path.display());
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let shown = path.display();
     let data_dir = dulse_shared::disk::parent(path);
     if OWN.contains(&&*name) || is_hidden(path) {
         return Ok(None);

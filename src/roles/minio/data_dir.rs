@@ -41,7 +41,8 @@ impl MinioDirs {
             return refuse(dirs).map(|()| Self::default());
         }
         let given = dirs.to_vec();
-        let (mut takeover, mut shared_dir) = (None, None);
+        let mut takeover = None;
+        let mut shared_dir = None;
         match dirs {
             [dir] if is_minios(dir) && !is_initialized(dir) => {
                 shared_dir = Some(dir.clone());

@@ -304,13 +304,14 @@ impl Takeover {
     }
 
     fn require_unchanged(&self, before: &Record, now: &Record) -> Result<(), String> {
-        match before.fingerprint == now.fingerprint {
-            true => Ok(()),
-            false => Err(format!(
+        if before.fingerprint == now.fingerprint {
+            Ok(())
+        } else {
+            Err(format!(
                 "MinIO's data has changed since its import began. Stop MinIO, delete {}, which has \
                  only the unfinished import, and start again",
                 self.own_dir.display()
-            )),
+            ))
         }
     }
 

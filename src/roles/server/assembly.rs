@@ -132,7 +132,8 @@ impl<S: Storage> Running for Server<S> {
 
 fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_at: &Listening) {
     let url = |address| listening::url(&plan.listening, address);
-    let (ports, mut ready) = (storage.ports(), ReadyText::default());
+    let ports = storage.ports();
+    let mut ready = ReadyText::default();
     ready.listener("master", &url(ports.master), ports.master_cluster);
     match ports.volume_cluster {
         Some(cluster) => ready.listener("volume server", &url(ports.volume), cluster),
@@ -148,8 +149,9 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: GatewayPorts, s3_
 /// A command to try, for the master at `url`.
 fn first_command(args: &ServerArgs, url: &str) -> String {
     let curl = args.listen.tls.authority.curl();
-    match args.fid_api.s3_only {
-        true => format!("{curl} {url}/cluster/health"),
-        false => format!("{curl} -F file=@README.md {url}/submit"),
+    if args.fid_api.s3_only {
+        format!("{curl} {url}/cluster/health")
+    } else {
+        format!("{curl} -F file=@README.md {url}/submit")
     }
 }

@@ -120,6 +120,7 @@ fn masters(own: &Master, listening: &Listening, peers: Vec<ServerAddress>) -> Ve
 }
 
 fn address_of(master: &Master, host: String) -> ServerAddress {
-    let (port, cluster_port) = (master.public_address().port(), master.cluster_address().port());
+    let port = master.public_address().port();
+    let cluster_port = master.cluster_address().port();
     ServerAddress { host, port, cluster_port }
 }

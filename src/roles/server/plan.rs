@@ -35,8 +35,8 @@ impl<'a> ServerPlan<'a> {
         let listening = listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?;
         listening::warn_of_open_writes(&listening, args.fid_api);
         let address = |port, given, role| {
-            let (host, cluster_port) =
-                (listening.advertise.clone(), cluster_port(given, port, role)?);
+            let host = listening.advertise.clone();
+            let cluster_port = cluster_port(given, port, role)?;
             Ok::<_, Exit>(ServerAddress { host, port, cluster_port })
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;

@@ -28,7 +28,8 @@ fn cluster(volume_servers: usize) -> (Server, Vec<Server>) {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_server_is_drained_and_forgotten_through_a_follower() {
-    let ((_file, flag), addresses) = (token_file(TOKEN), Addresses::choose());
+    let (_file, flag) = token_file(TOKEN);
+    let addresses = Addresses::choose();
     let mut masters =
         [0, 1, 2].map(|n| addresses.master_with(n, &[&flag, "--default-replication=000"]));
     for master in &mut masters {
@@ -139,7 +140,8 @@ fn scenario_a_balance_moves_volumes_to_a_new_server() {
         upload(&master, &format!("collection={collection}"), 5 << 20);
     }
     let added = add_server();
-    let (balance, target) = (json!({"do": "balance"}), address(&added));
+    let balance = json!({"do": "balance"});
+    let target = address(&added);
     await_preview(&master, &balance, &format!("to {target}"));
     assert!(complete(&master, &balance, "done").contains("are balanced"));
     assert!(fetch(&master, "/ui/volumes").text().contains(&target));

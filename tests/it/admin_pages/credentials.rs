@@ -27,8 +27,10 @@ fn nothing_runs_without_the_token_or_from_another_origin() {
     let (_file, flag) = token_file(TOKEN);
     let server = Server::builder().flag(flag).start();
     let request = maintenance(&address(&server));
-    let (bearer, signature) = (format!("Bearer {TOKEN}"), sign("", TOKEN, 0, &request));
-    let (bearer, signed) = (("authorization", &*bearer), ("x-dulse-signature", &*signature));
+    let bearer = format!("Bearer {TOKEN}");
+    let signature = sign("", TOKEN, 0, &request);
+    let bearer = ("authorization", &*bearer);
+    let signed = ("x-dulse-signature", &*signature);
     post(&server, &[], &request).error(401, "unauthorized");
     for headers in [
         &[("authorization", "Bearer wrong")][..],
@@ -100,9 +102,11 @@ fn scenario_only_an_administrators_key_works_with_several_disks_and_s3_only() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_roles_session_works_once_it_may_manage_the_cluster() {
-    let (server, file) = (Server::builder().start(), declaration());
+    let server = Server::builder().start();
+    let file = declaration();
     command(&server, &format!("s3 apply {}/s3.toml", file.path().display()));
-    let (team, request) = (Team::sign_in(&server), maintenance(&address(&server)));
+    let team = Team::sign_in(&server);
+    let request = maintenance(&address(&server));
     let signature = sign(&team.writer.access_key, &team.writer.secret_key, 0, &request);
     let headers = [("x-dulse-signature", &*signature), ("x-dulse-session-token", &*team.token)];
     let await_status = |headers: &[(&str, &str)], status: u16| {

@@ -89,7 +89,8 @@ fn format_1_is_restored_whole_and_is_not_saved_into_an_emptied_directory() {
 fn samples_from_the_future_or_from_before_the_span_are_not_restored() {
     let (mut master, file) = stopped_master();
     let now_secs = Clock::System.wall_secs();
-    let (old, future) = (now_secs - 7_200, u64::MAX);
+    let old = now_secs - 7_200;
+    let future = u64::MAX;
     fs::write(file, fixture_at([old, future]).to_string()).unwrap();
     master.restart();
     await_continuation(&master, "/ui/history.json?span=day", &json!({"at": [old]}));

@@ -22,7 +22,8 @@ fn await_event(master: &Server, words: &str) {
 #[test]
 #[ignore = "scenario"]
 fn scenario_every_master_lists_all_versions_and_records_a_dead_master() {
-    let (addresses, version) = (Addresses::choose(), env!("BUILD_VERSION"));
+    let addresses = Addresses::choose();
+    let version = env!("BUILD_VERSION");
     let mut servers = [0, 1, 2].map(|n| addresses.both(n, &[]));
     for server in &mut servers {
         server.await_ready();

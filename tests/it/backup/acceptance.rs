@@ -44,8 +44,8 @@ fn scenario_missing_needles_are_accepted_once_and_a_later_loss_is_refused_again(
     let dir = back_up(&server);
     for (key, message) in [("cat", "1 of 1 needles"), ("dog", "1 of 2 needles")] {
         root.put(&format!("/photos/{key}"), "never mirrored".into());
-        let (volume, (dat, _)) =
-            (volume_with(server.dir(), b"never mirrored"), find(server.dir(), b"never mirrored"));
+        let volume = volume_with(server.dir(), b"never mirrored");
+        let (dat, _) = find(server.dir(), b"never mirrored");
         server.kill9();
         for suffix in ["dat", "idx", "vif", "dulse"] {
             fs::remove_file(dat.with_extension(suffix)).unwrap();

@@ -62,11 +62,12 @@ fn scenario_the_loss_of_a_needle_whose_row_is_unchanged_does_not_reach_the_backu
     let index = fs::read_to_string(dir.path().join("references.jsonl")).unwrap();
     let (needle, cookies): (String, String) =
         serde_json::from_str(index.lines().next().unwrap()).unwrap();
-    let ([cookie], (volume, key)) =
-        (serde_json::from_str::<[u32; 1]>(&cookies).unwrap(), needle.split_once(',').unwrap());
+    let [cookie] = serde_json::from_str::<[u32; 1]>(&cookies).unwrap();
+    let (volume, key) = needle.split_once(',').unwrap();
     let fid = format!("{},{key}{cookie:08x}", u32::from_str_radix(volume, 16).unwrap());
     // As if a wrong catalog had released it.
-    let (entry, garbage) = (format!("x{:015}\0wrong", 1), json!({"needles": [fid]}).to_string());
+    let entry = format!("x{:015}\0wrong", 1);
+    let garbage = json!({"needles": [fid]}).to_string();
     call_master(
         &server,
         "/leader/catalog/commit",

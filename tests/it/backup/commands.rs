@@ -37,7 +37,8 @@ pub fn command(server: &Server, words: &str) -> Command {
 
 /// A program that will run dulse's commands against this server.
 pub fn run_by(server: &Server, program: &str) -> Command {
-    let (inner, mut outer) = (command(server, ROUND), Command::new(program));
+    let inner = command(server, ROUND);
+    let mut outer = Command::new(program);
     for (name, value) in inner.get_envs() {
         match value {
             Some(value) => outer.env(name, value),

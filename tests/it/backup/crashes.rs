@@ -29,7 +29,8 @@ use crate::{
 /// Runs `dulse WORDS DIR`. Returns each state that a kill, a torn write or a power loss could have left.
 pub(super) fn crash_states(server: &Server, words: &str, dir: &Path) -> BTreeSet<Image> {
     let dir = dir.canonicalize().unwrap();
-    let (mut disk, trace) = (TracedDisk::of(&dir), tempfile::NamedTempFile::new().unwrap());
+    let mut disk = TracedDisk::of(&dir);
+    let trace = tempfile::NamedTempFile::new().unwrap();
     let mut strace = run_by(server, "strace");
     strace.args(STRACE_FLAGS).arg("-o").arg(trace.path()).arg(program());
     let done = run(strace.args(words.split(' ')).arg(&dir));
@@ -62,8 +63,9 @@ fn scenario_every_state_of_a_round_restores() {
     if !can_trace() {
         return;
     }
-    let (server, mut old, mut new) =
-        (Server::builder().start(), Needles::default(), Needles::default());
+    let server = Server::builder().start();
+    let mut old = Needles::default();
+    let mut new = Needles::default();
     let assign = |name| try_assign(&server, &format!("collection={name}")).ok().unwrap();
     let [grown, vacuumed, pruned] = ["grown", "vacuumed", "pruned"].map(assign);
     for file in [&grown, &vacuumed, &pruned] {
@@ -85,7 +87,8 @@ fn scenario_every_state_of_a_round_restores() {
     fs::write(&torn, [fs::read(&torn).unwrap(), vec![7; 50]].concat()).unwrap();
 
     let states = crash_states(&server, &format!("{ROUND} --prune"), dir.path());
-    let (backups, mut counts) = ([previous.path(), dir.path()].map(published_files), [0, 0, 0]);
+    let backups = [previous.path(), dir.path()].map(published_files);
+    let mut counts = [0, 0, 0];
     let without_pruned = |files: &BTreeMap<String, Vec<u8>>| {
         let mut files = files.clone();
         files.retain(|name, _| name != "backup.json" && !name.starts_with("pruned"));

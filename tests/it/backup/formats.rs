@@ -37,10 +37,11 @@ fn edit_manifest(dir: &Path, edit: impl FnOnce(&mut Value)) {
 
 #[test]
 fn a_backup_of_format_1_restores_and_is_continued() {
-    let (dir, copy) = (fixture(1), fixture(1));
+    let dir = fixture(1);
+    let copy = fixture(1);
     assert_intact(dir.path());
-    let (in_place, uploaded) =
-        (Server::builder().dir(copy.path()).start(), Server::builder().start());
+    let in_place = Server::builder().dir(copy.path()).start();
+    let uploaded = Server::builder().start();
     assert!(in_place.stderr().contains("no S3 catalog"));
     fails(&uploaded, "cluster restore", dir.path(), "no S3 catalog");
     for server in [&in_place, &uploaded] {
@@ -70,7 +71,8 @@ fn a_backup_of_format_3_restores_once() {
 #[test]
 fn a_backup_of_format_4_restores_once() {
     restores_once(4);
-    let (dir, server) = (fixture(4), Server::builder().start());
+    let dir = fixture(4);
+    let server = Server::builder().start();
     assert!(succeeds(&server, "cluster restore", dir.path()).contains("leaves out 1 volume"));
 }
 

@@ -75,7 +75,8 @@ fn snapshot(server: &mut Server) -> TempDir {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage() {
-    let (server, mut files) = (Server::builder().start(), Needles::default());
+    let server = Server::builder().start();
+    let mut files = Needles::default();
     let [large, small, other] = [50_000, 1_000, 1_001].map(|len| files.put(&server, &body(1, len)));
     let dir = back_up(&server);
     let is_appended = |command| {
@@ -104,11 +105,13 @@ fn scenario_a_copy_grows_across_vacuums_until_it_is_overtaken_or_mostly_garbage(
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_copy_continues_from_the_surviving_replica() {
-    let ((master, mut servers), mut files) = (cluster(2), Needles::default());
+    let (master, mut servers) = cluster(2);
+    let mut files = Needles::default();
     let file = files.put(&master, b"first");
     let dir = back_up(&master);
     overwrite(&mut files, &file, b"second");
-    let (before, first) = (inode(&dir), copies(&master, &file.fid).remove(0));
+    let before = inode(&dir);
+    let first = copies(&master, &file.fid).remove(0);
     lose(&master, servers.iter_mut().find(|it| first.starts_with(&it.volume_url())).unwrap());
     files.assert_kept(&master);
     succeeds(&master, ROUND, dir.path());
@@ -119,9 +122,11 @@ fn scenario_a_copy_continues_from_the_surviving_replica() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_hard_links_to_a_backup_are_not_changed_by_the_next_run() {
-    let (server, mut files) = (Server::builder().start(), Needles::default());
+    let server = Server::builder().start();
+    let mut files = Needles::default();
     files.put(&server, b"first");
-    let (dir, dated) = (back_up(&server), tempfile::tempdir().unwrap());
+    let dir = back_up(&server);
+    let dated = tempfile::tempdir().unwrap();
     assert!(
         run(Command::new("cp").arg("-al").arg(dir.path().join(".")).arg(dated.path()))
             .status
@@ -137,9 +142,11 @@ fn scenario_hard_links_to_a_backup_are_not_changed_by_the_next_run() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup() {
-    let (server, mut files) = (Server::builder().start(), Needles::default());
+    let server = Server::builder().start();
+    let mut files = Needles::default();
     let mut file = files.put(&server, b"first");
-    let (dir, drill) = (back_up(&server), tempfile::tempdir().unwrap());
+    let dir = back_up(&server);
+    let drill = tempfile::tempdir().unwrap();
     let linked = run(Command::new("cp").arg("-al").arg(dir.path().join(".")).arg(drill.path()));
     assert!(linked.status.success());
     let promoted = Server::builder().dir(drill.path()).start();
@@ -152,11 +159,13 @@ fn scenario_a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup(
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() {
-    let (mut server, mut files) = (Server::builder().start(), Needles::default());
+    let mut server = Server::builder().start();
+    let mut files = Needles::default();
     let file = files.put(&server, b"version 1");
     let old = snapshot(&mut server);
     overwrite(&mut files, &file, b"version 2");
-    let (intact, damaged) = (back_up(&server), tempfile::tempdir().unwrap());
+    let intact = back_up(&server);
+    let damaged = tempfile::tempdir().unwrap();
     damage(&server, b"version 2");
     fails(&server, ROUND, damaged.path(), "kept despite the damage");
     let before = [dat(&intact), dat(&damaged)];
@@ -182,7 +191,8 @@ fn scenario_a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() 
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
-    let (mut server, mut files) = (Server::builder().start(), Needles::default());
+    let mut server = Server::builder().start();
+    let mut files = Needles::default();
     let file = files.put(&server, b"version 1");
     let old = snapshot(&mut server);
     overwrite(&mut files, &file, b"version 2");
@@ -217,7 +227,8 @@ fn scenario_a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing(
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_lost_volume_stays_and_continues_only_if_it_is_restored_from_this_copy() {
-    let (mut server, mut files) = (Server::builder().start(), Needles::default());
+    let mut server = Server::builder().start();
+    let mut files = Needles::default();
     let file = files.put(&server, b"version 1");
     let older = back_up(&server);
     overwrite(&mut files, &file, b"version 2");

@@ -77,7 +77,8 @@ fn scenario_a_run_that_dies_after_publishing_is_completed_by_whoever_opens_the_d
 
 #[test]
 fn a_first_run_that_is_killed_does_not_pass_for_a_backup() {
-    let (server, dir) = (slow_server(), tempfile::tempdir().unwrap());
+    let server = slow_server();
+    let dir = tempfile::tempdir().unwrap();
     add_ballast(&server);
     drop(Background::copying(&server, dir.path()));
     assert_failure(verify(dir.path()), "no finished backup");
@@ -111,7 +112,8 @@ fn scenario_a_run_that_loses_its_hold_is_not_published() {
 
 #[test]
 fn the_library_backs_up_volumes_but_never_replaces_a_backup_that_has_a_catalog() {
-    let (server, mut files) = (Server::builder().start(), Needles::default());
+    let server = Server::builder().start();
+    let mut files = Needles::default();
     files.put(&server, b"a plain file");
     let client = Client::new(&[server.master_address()]).unwrap();
     let run = |dir: &Path| {

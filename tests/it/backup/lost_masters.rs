@@ -63,7 +63,8 @@ fn scenario_an_older_catalog_does_not_replace_a_backup_even_after_a_rebuild() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
-    let (mut server, mut files) = (Server::builder().start(), Needles::default());
+    let mut server = Server::builder().start();
+    let mut files = Needles::default();
     let old = copy_master(&mut server);
     files.put(&server, b"in a volume that the copy does not know");
     roll_back(&mut server, &old);
@@ -110,7 +111,8 @@ fn scenario_a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
 fn scenario_a_recovery_pauses_purges_even_without_a_stored_lineage() {
     let mut server = Server::builder().start();
     store_cat(&server, b"meow");
-    let (volumes, master) = (server.volume_address(), server.master_address());
+    let volumes = server.volume_address();
+    let master = server.master_address();
     server.terminate();
     fs::remove_dir_all(server.dir().join("master")).unwrap();
     fs::remove_file(server.dir().join("catalog.lineage")).unwrap();

@@ -60,9 +60,11 @@ fn a_check_fails_for_an_unavailable_volume_that_no_object_references() {
 #[test]
 fn a_replica_on_an_unreachable_server_is_given_up_only_on_request() {
     let master = Server::builder().role(Role::Master).start();
-    let (mut lost, mut files) = (master.volume_server().start(), Needles::default());
+    let mut lost = master.volume_server().start();
+    let mut files = Needles::default();
     files.put(&master, b"backed up");
-    let (dir, _spare) = (back_up(&master), master.volume_server().start());
+    let dir = back_up(&master);
+    let _spare = master.volume_server().start();
     let volume = volume_with(dir.path(), b"backed up");
     lose(&master, &mut lost);
     fails(
@@ -78,7 +80,8 @@ fn a_replica_on_an_unreachable_server_is_given_up_only_on_request() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_it() {
-    let ((master, mut lost), mut files) = (cluster(2), Needles::default());
+    let (master, mut lost) = cluster(2);
+    let mut files = Needles::default();
     let stored = files.put(&master, b"backed up");
     let dir = back_up(&master);
     assert_eq!(send(Method::PUT, &stored.url, &[], "lost with its servers".into()).status, 201);

@@ -30,7 +30,8 @@ fn await_state(server: &Server, state: &str) {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_promoted() {
-    let (server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
+    let server = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
     let mut files = Needles::default();
     let rotten = files.put(&server, b"rots before it is mirrored");
     crate::scrubs::damage(&server, b"rots before it is mirrored");
@@ -50,7 +51,8 @@ fn scenario_a_mirror_reports_a_failure_recovers_and_ends_when_its_directory_is_p
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
-    let (mut server, dir) = (Server::builder().start(), tempfile::tempdir().unwrap());
+    let mut server = Server::builder().start();
+    let dir = tempfile::tempdir().unwrap();
     succeeds(&server, ROUND, dir.path());
     succeeds(&server, &format!("{ROUND} --name site-b --max-age 1s"), dir.path());
     server.kill9();
@@ -76,7 +78,8 @@ fn scenario_the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
 #[test]
 fn a_mirror_whose_key_file_lacks_a_needed_key_publishes_and_fails() {
     let [(current, _), (outdated, _)] = [(); 2].map(|()| KeyFile::with(["payroll"]));
-    let (store, dir) = (start_with(&current), tempfile::tempdir().unwrap());
+    let store = start_with(&current);
+    let dir = tempfile::tempdir().unwrap();
     store.ok("PUT /bucket/key", SSE_KMS, "secret");
     let round = |keys: &KeyFile| format!("{ROUND} --name site-b {}", keys.flag());
     fails(&store.server, &round(&outdated), dir.path(), "key file lacks version");
@@ -98,9 +101,11 @@ fn contradictory_flags_are_refused() {
 
 #[test]
 fn neither_a_promotion_nor_a_failback_reissues_a_fid() {
-    let (mut site, mut files) = (Server::builder().start(), Needles::default());
+    let mut site = Server::builder().start();
+    let mut files = Needles::default();
     let root = store_cat(&site, b"meow");
-    let (dirs, mut volumes) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), BTreeSet::new());
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let mut volumes = BTreeSet::new();
     for (number, dir) in dirs.iter().enumerate() {
         succeeds(&site, ROUND, dir.path());
         let kept = files.put(&site, b"mirrored");
@@ -123,8 +128,8 @@ fn neither_a_promotion_nor_a_failback_reissues_a_fid() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_round_ends_the_hold_of_one_that_was_killed() {
-    let (server, dir) =
-        (Server::builder().flag("--repair-rate=1MB").start(), tempfile::tempdir().unwrap());
+    let server = Server::builder().flag("--repair-rate=1MB").start();
+    let dir = tempfile::tempdir().unwrap();
     let holds = || {
         let scan = json!({"from": "h", "to": "i", "limit": 9});
         call_master(&server, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()

@@ -45,14 +45,15 @@ fn scenario_a_promoted_site_is_at_risk_until_a_raised_collection_has_its_replica
 #[ignore = "scenario"]
 fn scenario_the_default_replication_is_restored_in_both_ways() {
     let source = Server::builder().flag("--default-replication=001").start();
-    let (second, mut files) = (source.volume_server().start(), Needles::default());
+    let second = source.volume_server().start();
+    let mut files = Needles::default();
     files.put(&source, b"two replicas");
     let dir = back_up(&source);
     drop((source, second));
 
     let copy = copy_of(dir.path());
-    let (promoted, uploaded) =
-        (Server::builder().dir(copy.path()).start(), Server::builder().start());
+    let promoted = Server::builder().dir(copy.path()).start();
+    let uploaded = Server::builder().start();
     let _others = [&promoted, &uploaded].map(|server| server.volume_server().start());
     succeeds(&uploaded, "cluster restore", dir.path());
     for server in [&promoted, &uploaded] {
@@ -66,7 +67,8 @@ fn scenario_the_default_replication_is_restored_in_both_ways() {
 #[ignore = "scenario"]
 fn scenario_a_lowered_replication_is_restored_although_the_superblock_has_the_old_one() {
     let source = Server::builder().start();
-    let (_second, mut files) = (source.volume_server().start(), Needles::default());
+    let _second = source.volume_server().start();
+    let mut files = Needles::default();
     administer(&source, "cluster set-replication 001");
     files.put(&source, b"lowered");
     eventually("the lowering", LIMIT, || {
@@ -83,7 +85,8 @@ fn scenario_a_lowered_replication_is_restored_although_the_superblock_has_the_ol
 #[ignore = "scenario"]
 fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_returns() {
     let source = Server::builder().role(Role::Master).start();
-    let (mut lost, mut files) = (source.volume_server().start(), Needles::default());
+    let mut lost = source.volume_server().start();
+    let mut files = Needles::default();
     files.put(&source, b"lost with its server");
     let deleted = submit_to(&source, "deleted");
     let dir = back_up(&source);
@@ -96,8 +99,8 @@ fn scenario_a_deleted_collection_stays_deleted_and_a_volume_that_was_given_up_re
     succeeds(&source, ROUND, dir.path());
 
     let copy = copy_of(dir.path());
-    let (promoted, uploaded) =
-        (Server::builder().dir(copy.path()).start(), Server::builder().start());
+    let promoted = Server::builder().dir(copy.path()).start();
+    let uploaded = Server::builder().start();
     assert!(succeeds(&uploaded, "cluster restore", dir.path()).contains("leaves out 1 volume"));
     let status = |server: &Server| get(&format!("{}/{deleted}", server.volume_url())).status;
     for server in [&promoted, &uploaded] {
@@ -131,7 +134,8 @@ fn scenario_a_coded_volume_is_coded_again_however_small_it_is() {
     let (source, _servers) = cluster();
     let volume = volume_of(&submit_to(&source, "coded")).to_owned();
     administer(&source, &format!("volume encode {volume} --code 2+1"));
-    let (dir, (restored, servers)) = (back_up(&source), cluster());
+    let dir = back_up(&source);
+    let (restored, servers) = cluster();
     succeeds(&restored, "cluster restore", dir.path());
     assert_eq!(
         call_master(&restored, "/admin/intent", &json!([]))["codes"],

@@ -16,7 +16,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Makes changes, and puts back the master directory from before them.
 fn roll_back(server: &mut Server, changes: impl FnOnce()) {
     server.terminate();
-    let (master, copy) = (server.dir().join("master"), copy_of(&server.dir().join("master")));
+    let master = server.dir().join("master");
+    let copy = copy_of(&server.dir().join("master"));
     server.restart();
     changes();
     server.terminate();

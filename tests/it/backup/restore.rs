@@ -72,8 +72,10 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     let root = populate(&source);
     root.put("/busy", Vec::new());
     (0..BUSY_KEYS).for_each(|number| overwrite(&root, number));
-    let (expected, dir) = (observe(&source, &root), tempfile::tempdir().unwrap());
-    let (started, mut next) = (Clock::System.boot(), BUSY_KEYS);
+    let expected = observe(&source, &root);
+    let dir = tempfile::tempdir().unwrap();
+    let started = Clock::System.boot();
+    let mut next = BUSY_KEYS;
     let mut backup = Background::start(&source, "cluster backup", dir.path());
     while backup.is_running() && Clock::System.since(started) < LIMIT {
         overwrite(&root, next);
@@ -97,7 +99,8 @@ fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores
     assert!(report.contains("quarantined") && !report.contains("\n0 needles"), "{report}");
     let volume = volume_with(dir.path(), &body(1, 64));
     for (servers, replicas) in [(one, 1), (three, 2)] {
-        let (server, root) = (&servers[0], at(&servers[0], &root));
+        let server = &servers[0];
+        let root = at(&servers[0], &root);
         administer(server, "s3 check");
         files.assert_kept(server);
         assert!(instant_of(&root) + BUSY_KEYS < next, "every key was overwritten after the export");
@@ -128,7 +131,8 @@ fn scenario_replication_is_restored_and_one_server_has_to_be_asked_for() {
     at(&one, &root).put("/photos/dog", "new".into());
     assert_intact(back_up(&one).path());
 
-    let (master, copy) = (Server::builder().role(Role::Master).start(), copy_of(dir.path()));
+    let master = Server::builder().role(Role::Master).start();
+    let copy = copy_of(dir.path());
     let _servers =
         [master.volume_server().start(), master.volume_server().dir(copy.path()).start()];
     assert!(administer(&master, "s3 keys").contains(&root.access_key));
@@ -142,7 +146,8 @@ fn scenario_replication_is_restored_and_one_server_has_to_be_asked_for() {
 fn a_cluster_with_data_of_its_own_is_refused() {
     let source = Server::builder().start();
     store_cat(&source, b"backed up");
-    let (dir, used) = (back_up(&source), Server::builder().start());
+    let dir = back_up(&source);
+    let used = Server::builder().start();
     Needles::default().put(&used, b"its own");
     fails(&used, "cluster restore", dir.path(), "has a volume 1 of its own");
     let own = store_cat(&used, b"its own");
@@ -155,12 +160,15 @@ fn a_cluster_with_data_of_its_own_is_refused() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_restore_that_stops_half_way_locks_s3_and_resumes() {
-    let (source, mut files) = (Server::builder().start(), Needles::default());
+    let source = Server::builder().start();
+    let mut files = Needles::default();
     files.put(&source, b"in the first volume");
     let root = store_cat(&source, b"in a later volume");
-    let (dir, other) = (back_up(&source), back_up(&source));
+    let dir = back_up(&source);
+    let other = back_up(&source);
     let mut target = Server::builder().start();
-    let (generated, damage) = (Caller::of(&target), find(dir.path(), b"in a later volume"));
+    let generated = Caller::of(&target);
+    let damage = find(dir.path(), b"in a later volume");
     flip(&damage);
     fails(&target, "cluster restore", dir.path(), "checksum mismatch");
     target.kill9();

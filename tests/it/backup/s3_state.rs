@@ -108,7 +108,8 @@ pub fn observe(server: &Server, root: &Caller) -> S3State {
     let listed = |name: &str| (name.to_owned(), administer(server, &format!("s3 {name} --json")));
     let mut state = S3State::from(["keys", "users"].map(listed));
     let mut read = |target: String| {
-        let (signed, anonymous) = (root.get(&target), get(&format!("{}{target}", server.s3_url())));
+        let signed = root.get(&target);
+        let anonymous = get(&format!("{}{target}", server.s3_url()));
         state.insert(format!("anonymous {target}"), anonymous.status.to_string());
         state.insert(target, describe(&signed));
         signed.text()
@@ -147,7 +148,8 @@ pub fn observe(server: &Server, root: &Caller) -> S3State {
 
 /// Asserts that a cluster has the state that [`populate`] left, and that it enforces and can change it.
 pub fn assert_restored(server: &Server, root: &Caller, expected: &S3State) {
-    let (found, root) = (observe(server, root), at(server, root));
+    let found = observe(server, root);
+    let root = at(server, root);
     for (request, response) in expected {
         assert_eq!(found.get(request), Some(response), "{request}");
     }

@@ -45,7 +45,8 @@ impl SmallDisks {
         let mut fids = (1..1000).zip(ranges.iter().cycle());
         for bytes in [FILE_BYTES, FILE_BYTES / 16] {
             for (number, first) in &mut fids {
-                let (url, data) = (format!("{}_{number}", first.url), body(number, bytes));
+                let url = format!("{}_{number}", first.url);
+                let data = body(number, bytes);
                 match http::attempt(Method::PUT, &url, &[], data.clone()) {
                     Ok(response) if response.status == 201 => {
                         self.needles.note(&format!("{}_{number}", first.fid), &data);

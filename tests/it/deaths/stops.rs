@@ -23,7 +23,8 @@ fn scenario_an_s3_upload_outlasts_the_stop_of_its_gateways_server() {
     let (mut servers, callers) = three_gateways(&[]);
     grow(&servers[0], "s3", &servers[0]);
     callers[0].put("/bucket", Vec::new());
-    let (host, data) = (&callers[0].host, body(1, 10 << 20));
+    let host = &callers[0].host;
+    let data = body(1, 10 << 20);
     let mut stream = TcpStream::connect(host).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "PUT /bucket/large HTTP/1.1\r\ncontent-length: {}\r\n", data.len()).unwrap();

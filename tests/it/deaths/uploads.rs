@@ -33,7 +33,8 @@ pub(crate) fn submit_and_read(master_url: &str, count: u64) {
     thread::scope(|scope| {
         for (seed, size) in (0..count).flat_map(|seed| SIZES.map(|size| (seed, size))) {
             scope.spawn(move || {
-                let (data, headers) = (body(seed, size), [("content-type", "image/png")]);
+                let data = body(seed, size);
+                let headers = [("content-type", "image/png")];
                 let url = format!("{master_url}/submit");
                 // An election on a busy machine can outlast the master's wait for it.
                 let response = eventually("a leader", LIMIT, || {

@@ -16,7 +16,8 @@ fn with_the_settings_of_the_image_each_client_gets_urls_with_the_host_that_it_us
     let image = Server::builder().env("DULSE_BIND", "0.0.0.0").env("DULSE_ADVERTISE", "127.0.0.1");
     let server = image.port("volume-port", port).start();
     for host in ["sibling", "10.1.2.3", "[fd00::1]", "127.0.0.1"] {
-        let (sent, expected) = (format!("{host}:9333"), format!("{host}:{port}"));
+        let sent = format!("{host}:9333");
+        let expected = format!("{host}:{port}");
         let ask = |method, path: &str, body: &str| {
             let headers = [("host", &*sent), ("content-type", "application/octet-stream")];
             send(method, &format!("{}{path}", server.master_url()), &headers, body.into())

@@ -45,7 +45,8 @@ impl Site {
 #[ignore = "scenario"]
 fn scenario_a_declaration_is_applied_once_and_follows_its_file() {
     let site = Site::start();
-    let (root, app) = (Caller::of(&site.0), site.set_secret("first-secret"));
+    let root = Caller::of(&site.0);
+    let app = site.set_secret("first-secret");
     let preview = site.apply("s3.toml", example(), &["--dry-run"]).unwrap();
     assert_eq!(root.get("/photos").status, 404);
     assert!(preview.starts_with(&site.apply("s3.toml", example(), &[]).unwrap()));

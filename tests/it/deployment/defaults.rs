@@ -40,7 +40,8 @@ fn the_ip_variable_overrides_a_packages_addresses_but_not_the_files() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_in_the_image_a_server_finds_its_address_among_its_peers() {
-    let (port, cluster_port) = (free_port(), free_port());
+    let port = free_port();
+    let cluster_port = free_port();
     let builder =
         Server::builder().port("master-port", port).port("master-cluster-port", cluster_port);
     let builder = builder.flag(format!("--peers=localhost:{port}.{cluster_port}"));
@@ -79,7 +80,8 @@ fn the_files_directory_overrides_the_packages_unless_that_would_leave_its_data()
 #[test]
 fn neither_a_master_nor_a_volume_server_leaves_a_directory_that_they_share() {
     let scratch = tempfile::tempdir().unwrap();
-    let (package, file) = (scratch.path(), scratch.path().join("dulse.toml"));
+    let package = scratch.path();
+    let file = scratch.path().join("dulse.toml");
     fs::write(&file, format!("dir = '{}'", package.join("other").display())).unwrap();
     for marker in ["dulse.json", "raft.redb"] {
         fs::write(package.join(marker), "").unwrap();

@@ -66,7 +66,8 @@ fn minios_command_line_gives_its_ports_its_buckets_and_its_key() {
         fs::create_dir_all(dir.path().join(name)).unwrap();
     }
     fs::write(dir.path().join("seeded/folder/file"), "").unwrap();
-    let (s3, console) = (format!(":{}", free_port()), format!(":{}", free_port()));
+    let s3 = format!(":{}", free_port());
+    let console = format!(":{}", free_port());
     let words =
         ["minio", "server", "--address", &s3, text(dir.path()), "--console-address", &console];
     let keys = [
@@ -182,7 +183,8 @@ fn a_setting_without_effect_is_named_but_not_its_value() {
 
 #[test]
 fn a_setting_that_protects_data_is_never_ignored() {
-    let (dir, certs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let certs = tempfile::tempdir().unwrap();
     let server = ["server", text(dir.path())];
     for variable in [
         ("MINIO_KMS_AUTO_ENCRYPTION", "on"),

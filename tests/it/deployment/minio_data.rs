@@ -139,7 +139,8 @@ pub fn assert_serves_what_minio_did(caller: &Caller) {
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_command_imports_a_directory_once() {
-    let (drive, server) = (drive(), Server::builder().start());
+    let drive = drive();
+    let server = Server::builder().start();
     let admin = Caller::of(&server);
     let (is_success, output) = s3(&server, &["import", text(drive.path())]);
     assert!(is_success, "{output}");
@@ -168,7 +169,8 @@ fn scenario_the_command_imports_a_directory_once() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_flipped_bit_and_a_missing_part_are_named_and_not_imported() {
-    let (drive, server) = (drive(), Server::builder().start());
+    let drive = drive();
+    let server = Server::builder().start();
     flip_last_bit(&file_of(&drive, "plain/inline", "xl.meta"));
     flip_last_bit(&file_of(&drive, "plain/large", "part.1"));
     fs::remove_file(file_of(&drive, "plain/multipart", "part.7")).unwrap();
@@ -184,7 +186,8 @@ fn scenario_a_flipped_bit_and_a_missing_part_are_named_and_not_imported() {
 
 #[test]
 fn what_only_minio_can_read_is_named_before_anything_is_imported() {
-    let (drive, server) = (unpacked("minio-unreadable-1.tar.gz"), Server::builder().start());
+    let drive = unpacked("minio-unreadable-1.tar.gz");
+    let server = Server::builder().start();
     let admin = Caller::of(&server);
     let (is_success, output) = s3(&server, &["import", text(drive.path())]);
     assert!(!is_success && admin.get("/mixed").status == 404, "{output}");
@@ -212,7 +215,8 @@ fn what_only_minio_can_read_is_named_before_anything_is_imported() {
 #[test]
 fn one_variable_lets_a_server_take_over_minios_data_and_keys() {
     let drive = drive();
-    let (words, before) = (["server", text(drive.path())], files(drive.path()));
+    let words = ["server", text(drive.path())];
+    let before = files(drive.path());
     let offer = refusal(&words, &[]);
     for expected in ["6 buckets with 40 object versions", "needs about", "DULSE_IMPORT_MINIO=true"]
     {
@@ -337,7 +341,8 @@ fn minios_objects_without_its_system_directory_do_not_become_empty_buckets() {
 
 #[test]
 fn an_existing_bucket_does_not_become_public_even_if_it_is_empty() {
-    let (drive, server) = (drive(), Server::builder().start());
+    let drive = drive();
+    let server = Server::builder().start();
     let admin = Caller::of(&server);
     admin.put("/public", Vec::new());
     let (_, output) = s3(&server, &["import", text(drive.path()), "public"]);
@@ -359,7 +364,8 @@ fn scenario_a_bucket_whose_settings_are_damaged_keeps_its_versions_and_locks() {
     ] {
         assert!(log.contains(expected), "{expected}: {log}");
     }
-    let (hook, file) = (Hook::start(), drive.path().join("s3.toml"));
+    let hook = Hook::start();
+    let file = drive.path().join("s3.toml");
     fs::write(&file, format!("[[targets]]\nname = 'HOOK'\nwebhook = '{}'", hook.url)).unwrap();
     let variables = [(VARIABLE, acceptance(&log)), ("DULSE_S3_APPLY", text(&file))];
     let server = minio::started(&["server", text(drive.path())], &variables);

@@ -26,7 +26,9 @@ fn address_of(server: &Server) -> String {
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_first_of_three_servers_is_alive_but_not_ready_while_it_is_alone() {
-    let (addresses, s3, volume) = (Addresses::choose(), free_port(), free_port());
+    let addresses = Addresses::choose();
+    let s3 = free_port();
+    let volume = free_port();
     let first = addresses.both_builder(0).port("s3-port", s3).port("volume-port", volume).spawn();
     let url = |port, path| format!("http://127.0.0.1:{port}{path}");
     for port in [s3, volume, addresses.ports[0].0] {
@@ -43,10 +45,11 @@ fn scenario_the_first_of_three_servers_is_alive_but_not_ready_while_it_is_alone(
 #[test]
 fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
     let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
-    let (mut one, mut two) = (master.volume_server().start(), master.volume_server().start());
+    let mut one = master.volume_server().start();
+    let mut two = master.volume_server().start();
     let fid = eventually("an upload", LIMIT, || try_submit(&master.master_url(), "data").ok());
-    let (probe, masters) =
-        (format!("{}/cluster/safe-to-stop", master.master_url()), master.master_address());
+    let probe = format!("{}/cluster/safe-to-stop", master.master_url());
+    let masters = master.master_address();
     let prepare = |address: &str, timeout| {
         command(&["cluster", "prepare-stop", address, "--timeout", timeout, "--master", &masters])
     };
@@ -93,7 +96,8 @@ fn scenario_servers_in_neighbouring_steps_of_a_change_of_the_secret_work_togethe
     let flag = format!("--cluster-secret-file={}", file.display());
     fs::write(&file, &old).unwrap();
     let master = Server::builder().role(Role::Master).flag(&flag).start();
-    let (url, address) = (master.master_url(), master.master_address());
+    let url = master.master_url();
+    let address = master.master_address();
     let mut servers = [master.volume_server().flag(&flag).start(), master];
     let list = ["cluster", "masters", "list", &flag, "--master", &address];
     for step in [format!("{old}{new}"), format!("{new}\r\n{old}"), new.clone()] {

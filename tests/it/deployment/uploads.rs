@@ -85,7 +85,8 @@ fn scenario_a_large_upload_outlasts_the_stop_of_a_server_of_its_volume() {
 fn scenario_the_holder_of_the_restart_turn_gets_only_the_uploads_that_no_other_server_can_take() {
     let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
     let mut servers = [(); 3].map(|()| master.volume_server().start());
-    let (url, holder) = (master.master_url(), address_of(&servers[0]));
+    let url = master.master_url();
+    let holder = address_of(&servers[0]);
     assert_eq!(get(&format!("{url}/vol/grow?count=9")).status, 200);
     let is_holder_assigned = |query: &str| {
         let volumes: BTreeSet<String> = (0..100)

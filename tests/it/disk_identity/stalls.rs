@@ -326,7 +326,8 @@ fn scenario_a_master_without_space_for_a_spool_sends_a_large_upload_again() {
     grow(&master, "photos", &volumes[0]);
     grow(&master, "", &volumes[1]);
     volumes[0].signal(Signal::STOP);
-    let (url, data) = (master.master_url(), body(1, 2 << 20));
+    let url = master.master_url();
+    let data = body(1, 2 << 20);
     let stored = send(
         Method::POST,
         &format!("{url}/submit?collection=photos"),

@@ -57,7 +57,8 @@ fn a_stored_coded_volume_is_read_repaired_and_decoded() {
 #[ignore = "writes the fixture of a new format"]
 fn write_the_fixture_of_a_coded_volume() {
     assert!(!archive().exists(), "a fixture never changes: name a new one");
-    let (mut cluster, scratch) = (Cluster::start(SERVERS, &[]), tempfile::tempdir().unwrap());
+    let mut cluster = Cluster::start(SERVERS, &[]);
+    let scratch = tempfile::tempdir().unwrap();
     let fids = cluster.put(SIZES);
     cluster.delete(&fids[2]);
     cluster.encode();

@@ -57,7 +57,8 @@ fn scenario_a_full_volume_is_coded_by_itself_and_a_vacuum_retires_its_old_shards
     let mut cluster = Cluster::start(5, &["--volume-size-limit=2MB", "--erasure-after=1s"]);
     let fids = cluster.put([400_000, 400_000, 400_000, 1_000_000]);
     assert_eq!(cluster.await_intact()["code"], "3+2");
-    let (old_shards, before) = (cluster.all_files(".shard"), cluster.stored_bytes());
+    let old_shards = cluster.all_files(".shard");
+    let before = cluster.stored_bytes();
     cluster.delete(&fids[3]);
     cluster.run(&["volume", "vacuum", "--volume", "1"], 0);
     eventually("the old shards are gone", LIMIT, || {

@@ -19,8 +19,8 @@ fn exported(out: &Path) -> Vec<Vec<u8>> {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
-    let (mut cluster, scratch) =
-        (Cluster::start(6, &["--erasure-coding=2+2"]), tempfile::tempdir().unwrap());
+    let mut cluster = Cluster::start(6, &["--erasure-coding=2+2"]);
+    let scratch = tempfile::tempdir().unwrap();
     let fids = cluster.put([1_500_000, 10, 90_000, 20]);
     cluster.encode();
     cluster.delete(&fids[2]);
@@ -61,8 +61,8 @@ fn scenario_a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_stopped_servers_are_checked_and_exported_from_any_k_shards() {
-    let (mut cluster, scratch) =
-        (Cluster::start(4, &["--repair-delay=1h"]), tempfile::tempdir().unwrap());
+    let mut cluster = Cluster::start(4, &["--repair-delay=1h"]);
+    let scratch = tempfile::tempdir().unwrap();
     let fids = cluster.put([1_500_000, 10, 90_000, 20]);
     let mut all: Vec<Vec<u8>> = cluster.files.values().flatten().cloned().collect();
     cluster.encode();
@@ -70,8 +70,10 @@ fn scenario_stopped_servers_are_checked_and_exported_from_any_k_shards() {
     let mut live: Vec<Vec<u8>> = cluster.files.values().flatten().cloned().collect();
     all.sort();
     live.sort();
-    let (members, shard) = (cluster.members(), cluster.shard_file(0));
-    let (member, other) = (members[0], (0..4).find(|n| !members.contains(n)).unwrap());
+    let members = cluster.members();
+    let shard = cluster.shard_file(0);
+    let member = members[0];
+    let other = (0..4).find(|n| !members.contains(n)).unwrap();
     cluster.servers.iter_mut().for_each(|server| assert!(server.terminate().success()));
     let [member, other] = [member, other].map(|n| text(cluster.servers[n].dir()));
     assert!(cluster.run(&["check", member], 0).contains("3 live needles, 1 shards"));

@@ -40,7 +40,8 @@ fn scenario_a_coded_volume_keeps_its_shards_while_it_is_lost_and_returns_only_wi
 fn scenario_a_stub_that_a_reset_leaves_behind_is_set_aside_with_its_shards() {
     let mut cluster = Cluster::start(3, &["--erasure-coding=2+1"]);
     cluster.put([3_000]);
-    let (members, kept) = (cluster.members(), cluster.files.clone());
+    let members = cluster.members();
+    let kept = cluster.files.clone();
     let paths = ["1.dat", "1.idx", "1.vif", "1.dulse"]
         .map(|name| cluster.servers[members[0]].dir().join(name));
     let backup = paths.map(|path| (fs::read(&path).unwrap(), path));

@@ -18,7 +18,8 @@ fn scenario_objects_in_coded_volumes_are_read_checked_and_collected_without_one_
     let server =
         flags.into_iter().fold(Server::builder(), |server, flag| server.flag(flag)).start();
     let mut others: Vec<Server> = (0..3).map(|_| server.volume_server().start()).collect();
-    let (caller, large) = (Caller::of(&server), body(1, 2 << 20));
+    let caller = Caller::of(&server);
+    let large = body(1, 2 << 20);
     caller.put("/bucket", Vec::new());
     caller.put("/bucket/large", large.clone());
     caller.put("/bucket/small", b"small".to_vec());

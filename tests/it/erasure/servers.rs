@@ -40,7 +40,8 @@ fn lose_servers(pairs: fn(&Cluster) -> Vec<(usize, usize)>) {
         cluster.await_intact();
     }
 
-    let (survivor, holders) = (cluster.members()[0], cluster.holders());
+    let survivor = cluster.members()[0];
+    let holders = cluster.holders();
     for dead in holders.into_iter().filter(|holder| *holder != survivor).take(3) {
         cluster.servers[dead].kill9();
     }

@@ -32,7 +32,8 @@ fn the_limit_is_logged_and_a_tiny_one_is_refused() {
 
 /// A download of which only the first byte is read.
 fn stalled_download(store: &Store, path: &str) -> TcpStream {
-    let (request, host) = (store.presign(&format!("GET {path}"), &[]), &store.caller.host);
+    let request = store.presign(&format!("GET {path}"), &[]);
+    let host = &store.caller.host;
     let mut stream = TcpStream::connect(host).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     write!(stream, "{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
@@ -44,7 +45,8 @@ fn stalled_download(store: &Store, path: &str) -> TcpStream {
 #[ignore = "scenario"]
 fn scenario_copies_finish_while_slow_downloads_hold_the_memory_for_responses() {
     let store = store_with_little_memory();
-    let (popular, large) = (body(1, 950_000), body(2, 4 << 20));
+    let popular = body(1, 950_000);
+    let large = body(2, 4 << 20);
     store.caller.put("/bucket/popular", popular.clone());
     store.caller.put("/bucket/large", large.clone());
     let downloads: Vec<_> = (0..60).map(|_| stalled_download(&store, "/bucket/popular")).collect();

@@ -22,7 +22,8 @@ const CHUNKED: &[(&str, &str)] = &[("transfer-encoding", "chunked")];
 fn watching_disk<T: Send>(server: &Server, work: impl FnOnce() -> T + Send) -> (T, usize) {
     let disk = format!("/proc/{}/root{}", server.pid(), server.dir().display());
     thread::scope(|scope| {
-        let (working, mut lowest) = (scope.spawn(work), u64::MAX);
+        let working = scope.spawn(work);
+        let mut lowest = u64::MAX;
         while !working.is_finished() {
             let space = rustix::fs::statvfs(&disk).unwrap();
             lowest = lowest.min(space.f_bavail * space.f_frsize);
@@ -45,7 +46,8 @@ fn scenario_concurrent_uploads_that_fit_succeed_and_their_spools_leave_the_reser
     // Longer than any upload that is held in memory.
     let file = body(1, MIB).repeat(40);
     let assign = |_| eventually("an assign", LIMIT, || try_assign(&server, "").ok()).fid;
-    let (fids, url): (Vec<_>, _) = ((0..8).map(assign).collect(), server.volume_url());
+    let fids: Vec<_> = (0..8).map(assign).collect();
+    let url = server.volume_url();
     let (statuses, lowest_free) = watching_disk(&server, || {
         thread::scope(|scope| {
             let uploads: Vec<_> =
@@ -103,7 +105,9 @@ fn the_spool_of_a_gateway_leaves_the_reserve_of_its_data_directory() {
 
 #[test]
 fn a_standalone_gateway_without_a_temporary_directory_says_so() {
-    let (store, missing, port) = (Store::start(), missing_directory(), free_port());
+    let store = Store::start();
+    let missing = missing_directory();
+    let port = free_port();
     let master = format!("--master={}", store.server.master_address());
     let args = vec!["s3".to_owned(), master, format!("--s3-port={port}")];
     let envs = vec![("TMPDIR".to_owned(), missing.clone())];

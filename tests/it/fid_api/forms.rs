@@ -41,7 +41,8 @@ fn a_form_with_lf_line_ends_stores_its_file_unchanged() {
 #[test]
 fn a_form_that_cannot_be_stored_exactly_is_refused() {
     let server = Server::builder().start();
-    let (url, file) = (assign(&server).url, "Content-Disposition: form-data; name=f; filename=a");
+    let url = assign(&server).url;
+    let file = "Content-Disposition: form-data; name=f; filename=a";
     for form in [
         format!("--XX\n{file}\n\ndata\r\n--XX--\r\n"),
         format!("--XX\n{file}\n\n--XX\nA: b\n\nother\n--XX--\n"),

@@ -26,7 +26,8 @@ fn post(url: &str, form: Vec<u8>) -> Answer {
 fn a_file_named_in_gbk_or_latin_1_is_stored_after_another_field() {
     let server = Server::builder().start();
     for (name, encoded) in [(&b"\xd6\xd0.txt"[..], "%D6%D0.txt"), (b"caf\xe9.txt", "caf%E9.txt")] {
-        let (url, form) = (assign(&server).url, form(&[("owner", "42")], name));
+        let url = assign(&server).url;
+        let form = form(&[("owner", "42")], name);
         assert_eq!(post(&url, form.clone()).status, 201);
         let submitted = post(&format!("{}/submit", server.master_url()), form).json();
         for url in [url, format!("http://{}", submitted["fileUrl"].as_str().unwrap())] {
@@ -43,7 +44,8 @@ fn a_manifest_in_any_letter_case_is_served_and_deleted_with_its_chunks() {
     let other = server.volume_server().start();
     let client = dulse_client::Client::new(&[server.master_address()]).unwrap();
     for [chunks, fid, size] in [["Chunks", "Fid", "Size"], ["CHUNKS", "FID", "SIZE"]] {
-        let (chunk, file) = (assign(&server), assign(&server));
+        let chunk = assign(&server);
+        let file = assign(&server);
         let url = format!("{}/{}", other.volume_url(), file.fid);
         let manifest = json!({"Name": "a.txt", size: 5, chunks: [{fid: chunk.fid, size: 5}]});
         let put = || send(Method::PUT, &format!("{url}?cm=true"), &[], manifest.to_string().into());
@@ -63,11 +65,13 @@ fn a_manifest_in_any_letter_case_is_served_and_deleted_with_its_chunks() {
 #[test]
 fn a_parameter_in_a_form_field_is_refused_unless_the_query_has_it_too() {
     let server = Server::builder().start();
-    let (submit, url) = (format!("{}/submit", server.master_url()), assign(&server).url);
+    let submit = format!("{}/submit", server.master_url());
+    let url = assign(&server).url;
     for (url, name, value) in
         [(&submit, "collection", "foo"), (&submit, "ttl", "3d"), (&url, "ts", "1500000000")]
     {
-        let (form, query) = (form(&[(name, value)], b"a.txt"), format!("?{name}={value}"));
+        let form = form(&[(name, value)], b"a.txt");
+        let query = format!("?{name}={value}");
         assert!(post(url, form.clone()).error(400, "bad_request").contains(&query));
         assert_eq!(post(&format!("{url}{query}"), form).status, 201);
     }
@@ -90,7 +94,8 @@ fn a_volume_server_names_the_master_for_its_routes() {
 #[test]
 fn a_header_that_cannot_be_honoured_is_refused_by_name() {
     let server = Server::builder().start();
-    let (url, long) = (assign(&server).url, format!("filename={}", "x".repeat(256)));
+    let url = assign(&server).url;
+    let long = format!("filename={}", "x".repeat(256));
     for (name, value, named) in [
         ("content-encoding", "br", "Content-Encoding"),
         ("content-encoding", "gzip, gzip", "Content-Encoding"),
@@ -121,9 +126,12 @@ fn a_header_that_cannot_be_honoured_is_refused_by_name() {
 #[test]
 fn a_parameter_that_cannot_be_parsed_is_refused_by_name() {
     let server = Server::builder().start();
-    let (master, url) = (server.master_url(), assign(&server).url);
-    let (assign, submit) = (format!("{master}/dir/assign?"), format!("{master}/submit?"));
-    let (lookup, file) = (format!("{master}/dir/lookup?volumeId=1&"), format!("{url}?"));
+    let master = server.master_url();
+    let url = assign(&server).url;
+    let assign = format!("{master}/dir/assign?");
+    let submit = format!("{master}/submit?");
+    let lookup = format!("{master}/dir/lookup?volumeId=1&");
+    let file = format!("{url}?");
     for (method, url, parameters) in [
         (Method::GET, &assign, &["count=-1", "dataSize=1M", "writableVolumeCount=x", "cm=2"][..]),
         (Method::GET, &assign, &["collection=%D6%D0", "preallocate=x", "ttl=3x"]),

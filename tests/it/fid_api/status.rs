@@ -11,7 +11,8 @@ use crate::{
 #[test]
 fn the_status_lists_unserved_and_contradicted_volumes() {
     let mut server = Server::builder().start();
-    let (master, stale) = (server.dir().join("master"), server.dir().with_file_name("stale"));
+    let master = server.dir().join("master");
+    let stale = server.dir().with_file_name("stale");
     assert!(server.terminate().success());
     assert!(run(Command::new("cp").arg("-r").args([&master, &stale])).status.success());
     server.restart();

@@ -378,7 +378,8 @@ fn scenario_a_copy_with_writes_that_restored_masters_lack_is_named_and_can_take_
 #[test]
 #[ignore = "scenario"]
 fn scenario_the_server_of_a_rehearsed_restore_does_not_displace_the_one_in_service() {
-    let (production, rehearsal) = (Machines::new(), Machines::new());
+    let production = Machines::new();
+    let rehearsal = Machines::new();
     let mut master = production.only_master().start();
     let mut server = production.volume_server(1, 1).start();
     let mut files = production.upload(0, 2);

@@ -79,8 +79,8 @@ fn scenario_files_that_were_moved_by_hand_are_served_from_their_new_place_after_
     let _master = machines.only_master().start();
     let first = machines.volume_server(1, 1).start();
     let files = machines.upload(0, 1);
-    let (volume, mut servers) =
-        (volume_of(&files[0]), [first, machines.volume_server(2, 2).start()]);
+    let volume = volume_of(&files[0]);
+    let mut servers = [first, machines.volume_server(2, 2).start()];
     for (from, to, suffixes) in [(1, 2, &VOLUME_FILES[..]), (2, 1, &VOLUME_FILES[..3])] {
         servers.iter_mut().for_each(|server| assert!(server.terminate().success()));
         copy_volume(volume, suffixes, &machines.dir(from), &machines.dir(to));

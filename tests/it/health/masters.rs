@@ -132,8 +132,10 @@ fn scenario_a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_mi
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
-    let (machines, old) = (Machines::new(), tempfile::tempdir().unwrap());
-    let (mut servers, master) = (machines.cluster(), machines.dir(2).join("master"));
+    let machines = Machines::new();
+    let old = tempfile::tempdir().unwrap();
+    let mut servers = machines.cluster();
+    let master = machines.dir(2).join("master");
     machines.await_healthy(3);
     servers[2].kill9();
     copy_dir(&master, &old.path().join("master"));

@@ -28,7 +28,8 @@ fn await_code(master: &Server, list: &str, code: &str) -> Value {
 
 #[track_caller]
 fn assert_space_left(master: &Server, size: &str) {
-    let (page, status) = (page(master), administer(master, "status"));
+    let page = page(master);
+    let status = administer(master, "status");
     assert!(page.contains(&format!("<b>{size}</b> left")), "{page}");
     assert!(status.contains(&format!("Left for new data: {size}.")), "{status}");
 }
@@ -55,7 +56,8 @@ fn scenario_a_server_that_the_replication_cannot_use_is_named_and_adds_no_space(
 /// The second server moves from one rack to another, and a third takes its place.
 fn relabel_and_correct(replication: &str, [before, after]: [&str; 2], list: &str) {
     let master = master(replication);
-    let (_first, mut second) = (in_rack(&master, "a").start(), in_rack(&master, before).start());
+    let _first = in_rack(&master, "a").start();
+    let mut second = in_rack(&master, before).start();
     eventually("an upload", LIMIT, || try_submit(&master.master_url(), "a file").ok());
     assert!(!await_healthy(&master).to_string().contains("REPLICAS_MISPLACED"));
     assert!(second.terminate().success());

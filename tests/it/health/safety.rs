@@ -34,7 +34,8 @@ fn one_copy_without_a_backup_is_said_first_until_the_next_step_is_taken() {
     let mut server = Server::builder().start();
     submit(&server.master_url(), "the only copy");
     await_healthy(&server);
-    let (status, first_screen) = (administer(&server, "status"), page(&server));
+    let status = administer(&server, "status");
+    let first_screen = page(&server);
     assert!(status.starts_with("safety    one copy, no backup\nnext "), "{status}");
     assert!([&status, &first_screen].iter().all(|it| it.contains("cluster backup DIR --name")));
     assert_both_show(&health(&server)["safety"], &first_screen, &status);

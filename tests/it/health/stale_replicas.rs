@@ -199,7 +199,8 @@ fn scenario_older_files_of_a_single_replica_serve_only_once_their_loss_is_accept
     let _master = machines.only_master().start();
     let mut server = machines.volume_server(1, 1).start();
     let kept = machines.upload(0, 1);
-    let (volume, [dir, older, newer]) = (volume_of(&kept[0]), [1, 2, 3].map(|n| machines.dir(n)));
+    let volume = volume_of(&kept[0]);
+    let [dir, older, newer] = [1, 2, 3].map(|n| machines.dir(n));
     copy_volume(volume, &VOLUME_FILES, &dir, &older);
     let later = [(); 4].map(|()| upload_beside(&machines, &kept[0]));
     assert!(server.terminate().success());
@@ -281,7 +282,8 @@ fn scenario_a_backup_replaces_a_stale_replica_only_after_that_is_discarded() {
     let mut files = machines.upload(0, 1);
     copy_dir(&machines.dir(1), &machines.dir(2));
     files.push(upload_beside(&machines, &files[0]));
-    let (volume, backup) = (volume_of(&files[0]), machines.dir(4).display().to_string());
+    let volume = volume_of(&files[0]);
+    let backup = machines.dir(4).display().to_string();
     machines.succeed(&["cluster", "backup", &backup]);
     upload_beside(&machines, &files[0]);
     assert!(server.terminate().success());
@@ -316,7 +318,8 @@ fn scenario_a_restore_waits_while_a_slow_disk_sets_the_stale_replica_aside() {
     let mut files = machines.upload(0, 1);
     copy_dir(&machines.dir(1), &machines.dir(2));
     files.push(upload_beside(&machines, &files[0]));
-    let (volume, backup) = (volume_of(&files[0]), machines.dir(4).display().to_string());
+    let volume = volume_of(&files[0]);
+    let backup = machines.dir(4).display().to_string();
     machines.succeed(&["cluster", "backup", &backup]);
     assert!(server.terminate().success());
     roll_back(&machines.dir(1), &machines.dir(2));

@@ -41,10 +41,12 @@ fn a_server_that_a_restarted_master_never_saw_keeps_its_volume_count() {
 #[ignore = "scenario"]
 fn scenario_the_backlog_is_unknown_once_the_only_gateway_has_died() {
     let mut master = Server::builder().role(Role::Master).start();
-    let (_volume, port) = (master.volume_server().start(), free_port());
+    let _volume = master.volume_server().start();
+    let port = free_port();
     let flags =
         format!("s3 --master={} --s3-port={port} --s3-gc-grace=8s", master.master_address());
-    let (access_key, secret_key) = ("tester".to_owned(), "a-secret-of-the-test".to_owned());
+    let access_key = "tester".to_owned();
+    let secret_key = "a-secret-of-the-test".to_owned();
     let variables = vec![
         ("DULSE_S3_ACCESS_KEY".to_owned(), access_key.clone()),
         ("DULSE_S3_SECRET_KEY".to_owned(), secret_key.clone()),

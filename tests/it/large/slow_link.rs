@@ -93,7 +93,8 @@ fn start_proxy(target: String, carried_bytes: Arc<AtomicUsize>) -> String {
 fn throttle(mut from: TcpStream, mut to: TcpStream, carried_bytes: &AtomicUsize) -> io::Result<()> {
     let mut buffer = vec![0; 64 << 10];
     to.set_nodelay(true)?;
-    let (began, mut due) = (Clock::System.boot(), Duration::ZERO);
+    let began = Clock::System.boot();
+    let mut due = Duration::ZERO;
     loop {
         let read = from.read(&mut buffer)?;
         if read == 0 {
@@ -117,7 +118,8 @@ fn scenario_a_small_write_waits_for_at_most_two_large_ones() {
     let (done, completions) = mpsc::channel();
     thread::scope(|scope| {
         for n in 0..LARGE_WRITES {
-            let (pair, done) = (&pair, done.clone());
+            let pair = &pair;
+            let done = done.clone();
             scope.spawn(move || {
                 pair.put(n, LARGE_BYTES);
                 done.send(()).unwrap();

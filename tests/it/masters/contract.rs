@@ -57,7 +57,8 @@ async fn the_memory_catalog_conforms() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_the_embedded_catalog_conforms_for_clients_and_followers() {
-    let (mut quorum, tasks) = (Quorum::start(3, &[SHORT_LOG]), Tasks::new());
+    let mut quorum = Quorum::start(3, &[SHORT_LOG]);
+    let tasks = Tasks::new();
     let follower = embed_follower(&mut quorum, &tasks);
     for catalog in [&quorum.catalog as &dyn Catalog, follower.catalog()] {
         quorum.runtime.block_on(conformance::check(catalog)).unwrap();
@@ -70,7 +71,8 @@ fn exhaustive_the_embedded_catalog_conforms_for_clients_and_followers() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_commit_whose_response_is_lost_is_not_resent() {
-    let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
+    let mut quorum = Quorum::start(3, &[]);
+    let tasks = Tasks::new();
     let follower = embed_follower(&mut quorum, &tasks);
     for (key, catalog) in [("a", &quorum.catalog as &dyn Catalog), ("b", follower.catalog())] {
         quorum.links[0].lock().lose_response = Some("unanswered");
@@ -85,7 +87,8 @@ fn scenario_a_commit_whose_response_is_lost_is_not_resent() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_calls_that_a_follower_sends_together_each_get_their_own_result() {
-    let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
+    let mut quorum = Quorum::start(3, &[]);
+    let tasks = Tasks::new();
     let follower = embed_follower(&mut quorum, &tasks);
     let catalog: &dyn Catalog = follower.catalog();
     let create =

@@ -17,7 +17,8 @@ const NO_SCRUB: &str = "--catalog-scrub-interval=0";
 
 /// Changes every page that contains `text`, in place.
 fn damage(path: &Path, text: &str, change: impl Fn(&mut [u8], usize)) {
-    let (file, mut pages) = (fs::File::options().write(true).open(path).unwrap(), 0);
+    let file = fs::File::options().write(true).open(path).unwrap();
+    let mut pages = 0;
     for (page, number) in fs::read(path).unwrap().chunks_mut(4096).zip(0..) {
         if let Some(at) = page.windows(text.len()).position(|bytes| bytes == text.as_bytes()) {
             change(page, at);
@@ -143,7 +144,8 @@ fn exhaustive_a_salvage_waits_for_every_master_and_all_continue_from_its_result(
 fn exhaustive_a_catalog_file_that_is_ahead_of_the_log_is_replaced() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.store("before", "value");
-    let (rows, mut other) = (quorum.rows(), Quorum::start(1, &[SHORT_LOG]));
+    let rows = quorum.rows();
+    let mut other = Quorum::start(1, &[SHORT_LOG]);
     other.fill(10);
     other.masters[0].terminate();
     quorum.masters[2].terminate();

@@ -16,10 +16,12 @@ fn term(quorum: &Quorum, n: usize) -> u64 {
 /// Masters 0 and 1 serve. Master 2 is stopped and has the lost changes, whose term is returned. Master 0 has missed
 /// the elections of `missed_leaders`, so their terms can get a second leader.
 fn two_histories(missed_leaders: &[usize]) -> (Quorum, u64) {
-    let (mut quorum, scratch) = (Quorum::start(3, &[]), tempfile::tempdir().unwrap());
+    let mut quorum = Quorum::start(3, &[]);
+    let scratch = tempfile::tempdir().unwrap();
     quorum.elect(0);
     quorum.store("common", "");
-    let (dir, copy) = (quorum.masters[1].dir().to_owned(), scratch.path().join("copy"));
+    let dir = quorum.masters[1].dir().to_owned();
+    let copy = scratch.path().join("copy");
     quorum.masters[1].kill9();
     assert!(run(Command::new("cp").arg("-a").args([&dir, &copy])).status.success());
     quorum.masters[1].restart();

@@ -31,7 +31,8 @@ pub type Link = Arc<Mutex<Faults>>;
 
 pub fn start(runtime: &Runtime, port: u16) -> Link {
     let listener = runtime.block_on(TcpListener::bind((HOST, port))).unwrap();
-    let (link, handle) = (Link::default(), runtime.handle().clone());
+    let link = Link::default();
+    let handle = runtime.handle().clone();
     let faults = link.clone();
     runtime.spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
@@ -45,10 +46,12 @@ async fn relay(mut client: TcpStream, port: u16, link: Link) -> io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let (from_client, to_client) = client.split();
+    let (from_server, to_server) = server.split();
     let loses_response = Mutex::new(false);
     let passes = |request: &[u8]| {
-        let (request, mut faults) = (String::from_utf8_lossy(request), link.lock());
+        let request = String::from_utf8_lossy(request);
+        let mut faults = link.lock();
         *loses_response.lock() |=
             faults.lose_response.take_if(|text| request.contains(*text)).is_some();
         faults.lose_request.is_none_or(|text| !request.contains(text))
@@ -69,7 +72,8 @@ async fn pump(
     let reading = async move {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
-            let (data, due) = (buffer[..length].to_vec(), Instant::now() + link.lock().delay);
+            let data = buffer[..length].to_vec();
+            let due = Instant::now() + link.lock().delay;
             if !passes(&data) || sender.send((data, due)).await.is_err() {
                 break;
             }

@@ -35,7 +35,8 @@ impl Quorum {
     pub fn start(size: usize, flags: &[&str]) -> Self {
         let ports: Vec<_> = (0..size).map(|_| (free_port(), free_port())).collect();
         let addresses: Vec<_> = ports.iter().copied().map(address).collect();
-        let (catalog, runtime) = (Client::new(&addresses).unwrap().into(), Runtime::new().unwrap());
+        let catalog = Client::new(&addresses).unwrap().into();
+        let runtime = Runtime::new().unwrap();
         let mut quorum = Self { masters: vec![], links: vec![], addresses, catalog, runtime };
         ports.into_iter().for_each(|ports| quorum.spawn(ports, flags));
         quorum.masters.iter_mut().for_each(|master| master.await_ready());

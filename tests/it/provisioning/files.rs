@@ -38,7 +38,8 @@ fn apply(server: &Server, text: &str) -> Result<String, String> {
 
 #[test]
 fn rules_quotas_and_targets_follow_the_file() {
-    let (hook, server) = (Hook::start(), Server::builder().start());
+    let hook = Hook::start();
+    let server = Server::builder().start();
     let root = Caller::of(&server);
     let replica = format!(
         "[[targets]]\nname = 'copy'\ns3 = '{}'\nbucket = 'uploads'\naccess-key = 'k'\nsecret-key-file = 'thumbnails.token'",
@@ -67,7 +68,8 @@ fn rules_quotas_and_targets_follow_the_file() {
 
 #[test]
 fn an_invalid_rule_or_target_changes_nothing() {
-    let (hook, server) = (Hook::start(), Server::builder().start());
+    let hook = Hook::start();
+    let server = Server::builder().start();
     let root = Caller::of(&server);
     for (from, to, error) in [
         ("Prefix", "Prefx", "Filter/Prefx"),
@@ -127,7 +129,8 @@ fn a_later_public_access_block_does_not_invalidate_the_file() {
 
 #[test]
 fn a_target_follows_a_user_or_bucket_that_the_file_creates_again() {
-    let (hook, server) = (Hook::start(), Server::builder().start());
+    let hook = Hook::start();
+    let server = Server::builder().start();
     let text = format!(
         "[[users]]\nname = 'app'\n[[buckets]]\nname = 'uploads'\n\
          [[targets]]\nname = 'hook'\nwebhook = '{}'\nusers = ['app']\n\

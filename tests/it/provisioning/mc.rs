@@ -18,7 +18,8 @@ fn admin(caller: &Caller, method: Method, route: &str, body: impl Into<Vec<u8>>)
 
 /// The body is one fragment, with zeros as its salt and nonce.
 fn set_config(caller: &Caller, line: &str) -> Answer {
-    let (mut key, rounds) = ([0; 32], 8_192.try_into().unwrap());
+    let mut key = [0; 32];
+    let rounds = 8_192.try_into().unwrap();
     pbkdf2::derive(
         pbkdf2::PBKDF2_HMAC_SHA256,
         rounds,
@@ -38,7 +39,8 @@ fn set_config(caller: &Caller, line: &str) -> Answer {
 
 #[test]
 fn a_script_sets_a_webhook_restarts_and_subscribes() {
-    let (hook, site) = (Hook::start(), Site::start(&[("DULSE_S3_BUCKETS", "photos")]));
+    let hook = Hook::start();
+    let site = Site::start(&[("DULSE_S3_BUCKETS", "photos")]);
     let line = format!(
         "notify_webhook:1 endpoint=\"{}\" auth_token=Basic aGlkZGVuMQ== queue_limit=0",
         hook.url

@@ -37,7 +37,8 @@ impl Provider {
         let jwk = json!({"kty": "EC", "crv": "P-256", "kid": "k", "x": BASE64.encode(x), "y": BASE64.encode(y)});
         let listener = runtime().block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let (issuer, config_url) = (format!("{url}{issuer_end}"), format!("{url}{DISCOVERY_PATH}"));
+        let issuer = format!("{url}{issuer_end}");
+        let config_url = format!("{url}{DISCOVERY_PATH}");
         let both = json!({"issuer": issuer, "jwks_uri": config_url, "keys": [jwk]});
         let routes = Router::new().route(DISCOVERY_PATH, get(Json(both)));
         runtime().spawn(async { axum::serve(listener, routes).await.unwrap() });
@@ -75,7 +76,8 @@ impl Provider {
 fn access(site: &Site, session: &Answer) -> [u16; 2] {
     let [key, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"]
         .map(|name| element(&session.text(), name));
-    let (session, token) = (caller(&site.url, &key, &secret), [("x-amz-security-token", &*token)]);
+    let session = caller(&site.url, &key, &secret);
+    let token = [("x-amz-security-token", &*token)];
     site.root.put("/photos/a", Vec::new());
     [Method::GET, Method::PUT]
         .map(|method| session.send(method, "/photos/a", &token, Vec::new()).status)
@@ -199,7 +201,8 @@ fn scenario_an_operators_additions_do_not_end_what_the_variables_declare() {
     let provider = Provider::start("");
     let sign_in = |site: &Site| provider.exchange(site, json!({"policy": "readwrite"}), "");
     let mut site = Site::start(&provider.variables(&[]));
-    let (session, file) = (sign_in(&site), tempfile::NamedTempFile::new().unwrap());
+    let session = sign_in(&site);
+    let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     let console = format!(
         "[[providers]]\nurl = '{}'\naudiences = ['app', 'console']\n\

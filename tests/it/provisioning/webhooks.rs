@@ -11,7 +11,8 @@ const ENDPOINT: &str = "MINIO_NOTIFY_WEBHOOK_ENDPOINT_primary";
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_webhook_gets_events_only_while_its_variables_are_set() {
-    let (first, second) = (Hook::start(), Hook::start());
+    let first = Hook::start();
+    let second = Hook::start();
     let site = Site::start(&[
         ENABLE,
         (ENDPOINT, &first.url),
@@ -45,7 +46,8 @@ fn scenario_a_webhook_gets_events_only_while_its_variables_are_set() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_variables_neither_stop_the_server_nor_change_an_operators_target() {
-    let (own, other) = (Hook::start(), Hook::start());
+    let own = Hook::start();
+    let other = Hook::start();
     let site = Site::start(&[ENABLE, (ENDPOINT, &other.url.replace("//", "//user:hidden@"))]);
     let log = site.process.stderr();
     assert!(log.contains("must not contain credentials") && !log.contains("hidden"), "{log}");
@@ -77,7 +79,8 @@ fn only_a_repeated_rule_gets_the_message_that_mc_ignores() {
 
 #[test]
 fn a_webhook_that_moves_from_variables_to_a_file_sends_again() {
-    let (hook, file) = (Hook::start(), tempfile::NamedTempFile::new().unwrap());
+    let hook = Hook::start();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let site = Site::start(&[ENABLE, (ENDPOINT, &hook.url), ("DULSE_S3_BUCKETS", "photos")]);
     assert_eq!(site.subscribe("photos", "primary"), 200);
     let site = site.restart(&[]);

@@ -46,7 +46,8 @@ pub fn verify_upgrade(
     release_level: u64,
     verify_more: impl Fn(&Server),
 ) -> Expected {
-    let (mut expected, features): (Expected, Features) = (unpacked.expected(), unpacked.expected());
+    let mut expected: Expected = unpacked.expected();
+    let features: Features = unpacked.expected();
     let remote = unpacked.builder(&features.remote_command).env(URL, NO_URL).start();
     let servers = unpacked.start(&expected.commands);
     let master = servers[0].master_address();
@@ -111,7 +112,8 @@ impl Features {
     /// Without their stored origins, the imported versions would fail as written here.
     fn import_again(&self, unpacked: &Unpacked, master: &str, remote: &Server) {
         Caller::new(remote, &self.remote_key).put("/imported/history", b"third".to_vec());
-        let (source, key) = (remote.s3_url(), self.remote_key["access_key"].as_str().unwrap());
+        let source = remote.s3_url();
+        let key = self.remote_key["access_key"].as_str().unwrap();
         let key = ["--source-access-key", key, "--source-secret-key-file", "remote.secret"];
         let words = [&["s3", "import", "--json", &source, "imported"][..], &key].concat();
         let counts = unpacked.json_lines(master, &words).pop().unwrap();

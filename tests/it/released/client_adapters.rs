@@ -31,7 +31,8 @@ fn status_reports_disks_replicas_and_masters() {
     send(Method::DELETE, &needles.put(&server, b"deleted").url, &[], Vec::new());
 
     let writable = status();
-    let (disk, volume) = (&writable.servers[0].disks[0], &writable.servers[0].volumes[0]);
+    let disk = &writable.servers[0].disks[0];
+    let volume = &writable.servers[0].volumes[0];
     assert!(disk.dir.starts_with(server.dir().to_str().unwrap()), "{disk:?}");
     assert!((1..=disk.total_bytes).contains(&disk.free_bytes), "{disk:?}");
     assert_eq!((volume.needles, volume.state.as_word()), (1, "writable"));
@@ -44,7 +45,8 @@ fn status_reports_disks_replicas_and_masters() {
 
     let ClusterMasters { masters, health } =
         runtime().block_on(ClusterMasters::fetch(&client)).unwrap();
-    let (address, term) = (writable.leader, health.term);
+    let address = writable.leader;
+    let term = health.term;
     assert_eq!(masters, [MasterRole { address, is_leader: true, term, unreachable: None }]);
 }
 
@@ -68,7 +70,8 @@ fn downloads_report_the_metadata_of_plain_and_chunked_files() {
     let server = Server::builder().start();
     let client = client_of(&server);
     let info = |fid| runtime().block_on(client.read(fid)).unwrap().info().clone();
-    let (name, mime) = (Some("grüße.bin".to_owned()), Some("image/x-test".to_owned()));
+    let name = Some("grüße.bin".to_owned());
+    let mime = Some("image/x-test".to_owned());
     let options = UploadOptions { name: name.clone(), mime: mime.clone(), ..Default::default() };
     let fid = runtime().block_on(client.upload(&Source::from("hello"), &options)).unwrap().fid;
     let plain = NeedleInfo { name, mime, size: Some(5), crc: Some(crc32c::crc32c(b"hello")) };

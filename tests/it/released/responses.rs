@@ -129,14 +129,16 @@ impl Scenario {
                 builder = builder.flag(format!("--{port}-port={}", free_port()));
             }
         }
-        let (server, scratch) = (builder.start(), tempfile::tempdir().unwrap());
+        let server = builder.start();
+        let scratch = tempfile::tempdir().unwrap();
         fs::write(scratch.path().join("file"), "content").unwrap();
         let fid = Needles::default().put(&server, b"content").fid;
         Self { server, scratch, fid, names: Names::new() }
     }
 
     fn probe_healthy_cluster(&mut self) {
-        let (master, volume) = (self.server.master_url(), self.server.volume_url());
+        let master = self.server.master_url();
+        let volume = self.server.volume_url();
         self.requests("master", &master, &[COMMON_REQUESTS, MASTER_REQUESTS].concat());
         self.requests("volume", &volume, &[COMMON_REQUESTS, VOLUME_REQUESTS].concat());
         self.stdout_of("cluster backup {scratch}/backup");

@@ -32,7 +32,8 @@ impl Single {
     fn start() -> Self {
         let master = Server::builder().role(Role::Master).start();
         let server = master.volume_server().flag("--max-volumes=1").start();
-        let (dat, needles) = (volume_file(&server, "1"), Needles::default());
+        let dat = volume_file(&server, "1");
+        let needles = Needles::default();
         let mut single = Self { master, server, needles, dat, latest: Vec::new() };
         single.put();
         single
@@ -88,11 +89,13 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 #[ignore = "scenario"]
 fn scenario_either_of_two_replicas_returns_after_its_files_were_removed() {
     let (master, mut servers) = cluster(2);
-    let (mut needles, data) = (Needles::default(), body(1, 5_000));
+    let mut needles = Needles::default();
+    let data = body(1, 5_000);
     let assigned = needles.put(&master, &data);
     let volume = assigned.fid.split(',').next().unwrap();
     for (n, server) in servers.iter().enumerate() {
-        let (dat, data) = (volume_file(server, volume), body(2 + n as u64, 5_000));
+        let dat = volume_file(server, volume);
+        let data = body(2 + n as u64, 5_000);
         remove_volume(&dat);
         eventually("an overwrite", LIMIT, || {
             (send(Method::PUT, &assigned.url, &[], data.clone()).status < 300).then_some(())
@@ -111,7 +114,8 @@ fn scenario_either_of_two_replicas_returns_after_its_files_were_removed() {
 #[ignore = "scenario"]
 fn scenario_a_replica_that_cannot_be_restored_is_reported_and_replaced_on_another_server() {
     let (master, mut servers) = cluster(2);
-    let (mut needles, data) = (Needles::default(), body(1, 5_000));
+    let mut needles = Needles::default();
+    let data = body(1, 5_000);
     let fid = needles.put(&master, &data).fid;
     let volume = fid.split(',').next().unwrap();
     let dat = volume_file(&servers[0], volume);

@@ -22,7 +22,8 @@ fn await_status(store: &Store, fingerprint: &str, state: &str, missing_on: &[&st
 }
 
 fn start_gateway(store: &Store, keys: &KeyFile) -> (Process, Caller) {
-    let (master, port) = (format!("--master={}", store.server.master_address()), free_port());
+    let master = format!("--master={}", store.server.master_address());
+    let port = free_port();
     let args = vec!["s3".to_owned(), master, format!("--s3-port={port}"), keys.flag()];
     let envs = ROOT_KEY.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let mut gateway = process(tempfile::tempdir().unwrap(), args, envs.into());
@@ -34,7 +35,8 @@ fn start_gateway(store: &Store, keys: &KeyFile) -> (Process, Caller) {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
-    let ((keys, [first]), (copy, [])) = (KeyFile::with(["default"]), KeyFile::with([]));
+    let (keys, [first]) = KeyFile::with(["default"]);
+    let (copy, []) = KeyFile::with([]);
     fs::copy(keys.path(), copy.path()).unwrap();
     let store = start_with(&keys);
     let (mut gateway, other) = start_gateway(&store, &copy);
@@ -71,8 +73,8 @@ fn await_readiness(host: &str, status: u16) {
 
 #[test]
 fn a_start_with_another_key_file_activates_nothing() {
-    let ((keys, [right]), (other, wrong)) =
-        (KeyFile::with(["default"]), KeyFile::with(["default", "payroll"]));
+    let (keys, [right]) = KeyFile::with(["default"]);
+    let (other, wrong) = KeyFile::with(["default", "payroll"]);
     let mut store = start_with(&keys);
     await_status(&store, &right, "active", &[]);
     let right_file = fs::read(keys.path()).unwrap();
@@ -97,7 +99,8 @@ fn a_start_with_another_key_file_activates_nothing() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_gateway_is_ready_only_with_the_active_master_key() {
-    let ((keys, [active]), (copy, _)) = (KeyFile::with(["default"]), KeyFile::with(["default"]));
+    let (keys, [active]) = KeyFile::with(["default"]);
+    let (copy, _) = KeyFile::with(["default"]);
     let store = start_with(&keys);
     await_status(&store, &active, "active", &[]);
     let (_gateway, other) = start_gateway(&store, &copy);
@@ -123,7 +126,8 @@ fn scenario_a_gateway_is_ready_only_with_the_active_master_key() {
 
 #[test]
 fn a_server_does_not_start_with_an_unusable_key_file() {
-    let ((keys, _), (absent, [])) = (KeyFile::with(["default"]), KeyFile::with([]));
+    let (keys, _) = KeyFile::with(["default"]);
+    let (absent, []) = KeyFile::with([]);
     for (builder, expected) in [
         (Server::builder().dir(keys.0.path()).flag(keys.flag()), "inside the data directory"),
         (Server::builder().flag(absent.flag()), "cannot read the key file"),

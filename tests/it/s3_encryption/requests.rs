@@ -23,7 +23,8 @@ fn default_of(content: &str) -> String {
 #[ignore = "scenario"]
 fn scenario_every_mode_serves_ranges_parts_checksums_and_copies() {
     let (keys, _) = KeyFile::with(["default", "payroll"]);
-    let (store, first) = (start_with(&keys), "a".repeat(PART_BYTES + 1));
+    let store = start_with(&keys);
+    let first = "a".repeat(PART_BYTES + 1);
     for sse in [SSE_S3, SSE_KMS, SSE_C] {
         let get = |target: &str, more: Pairs| {
             store.ok(&format!("GET /bucket/{target}"), &[for_read(sse), more].concat(), "")

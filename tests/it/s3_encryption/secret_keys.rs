@@ -30,7 +30,8 @@ fn await_finding(server: &Server, is_expected: bool) {
 #[ignore = "scenario"]
 fn scenario_secrets_need_the_key_file_and_a_new_file_restores_access_after_its_loss() {
     let (keys, [lost]) = KeyFile::with(["default"]);
-    let (flag, builder) = (keys.flag(), Server::builder().flag("--s3-gc-grace=1s"));
+    let flag = keys.flag();
+    let builder = Server::builder().flag("--s3-gc-grace=1s");
     let server = builder.flag(&flag).start();
     let caller = Caller::new(&server, &first_key(&server, &["keys", &flag]));
     let mut store = Store { server, caller };

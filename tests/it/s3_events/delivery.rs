@@ -10,7 +10,8 @@ use crate::{backup::commands::administer, s3_protocol::store::Store};
 #[test]
 #[ignore = "scenario"]
 fn scenario_events_that_time_out_are_overtaken() {
-    let (store, hook) = (Store::start(), Hook::start());
+    let store = Store::start();
+    let hook = Hook::start();
     subscribe(&store, &format!("--webhook {}", hook.url));
     // A few at a time, they would take several times the test's limit.
     for number in 0..60 {
@@ -23,7 +24,8 @@ fn scenario_events_that_time_out_are_overtaken() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_webhook_that_asks_for_a_pause_gets_it() {
-    let (store, hook) = (Store::start(), Hook::start());
+    let store = Store::start();
+    let hook = Hook::start();
     subscribe(&store, &format!("--webhook {}", hook.url));
     store.ok("PUT /bucket/busy", &[], "");
     await_sink(&store.server, "state", "failing");
@@ -35,8 +37,9 @@ fn scenario_a_webhook_that_asks_for_a_pause_gets_it() {
 
 #[test]
 fn a_token_file_is_read_like_other_text_and_may_name_its_scheme() {
-    let (store, hook, file) =
-        (Store::start(), Hook::start(), tempfile::NamedTempFile::new().unwrap());
+    let store = Store::start();
+    let hook = Hook::start();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let utf16 = "\u{feff}abc\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (bytes, header) in [
         ("\u{feff}abc\n".into(), "Bearer abc"),
@@ -58,7 +61,9 @@ fn a_token_file_is_read_like_other_text_and_may_name_its_scheme() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_an_encoded_filter_matches_and_an_import_has_the_identity_of_a_lifecycle_rule() {
-    let (origin, store, hook) = (Store::start(), Store::start(), Hook::start());
+    let origin = Store::start();
+    let store = Store::start();
+    let hook = Hook::start();
     subscribe(&store, &format!("--webhook {}", hook.url));
     let rules = store.text("/bucket?notification").replace(
         "</Event>",

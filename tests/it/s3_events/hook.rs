@@ -63,7 +63,8 @@ impl Hook {
         let state = hook.state.clone();
         thread::spawn(move || {
             for socket in listener.incoming().flatten() {
-                let (state, tls) = (state.clone(), tls.clone());
+                let state = state.clone();
+                let tls = tls.clone();
                 thread::spawn(move || match tls {
                     Some(tls) => {
                         serve(StreamOwned::new(ServerConnection::new(tls).unwrap(), socket), &state)
@@ -122,8 +123,8 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
         let mut body = vec![0; length.unwrap().parse().unwrap()];
         stream.read_exact(&mut body)?;
         let message: Value = serde_json::from_slice(&body)?;
-        let (key, mut state) =
-            (object_of(&message)["key"].as_str().unwrap_or_default(), state.lock());
+        let key = object_of(&message)["key"].as_str().unwrap_or_default();
+        let mut state = state.lock();
         state.attempts.push(key.to_owned());
         let response = match state.redirected_prefix {
             _ if key.starts_with("silent") => "",

@@ -43,8 +43,8 @@ impl Broker {
 
     /// Calls JetStream's API.
     fn call(&self, operation: &str, body: &Value) -> Value {
-        let (mut socket, body) =
-            (TcpStream::connect(("127.0.0.1", self.1)).unwrap(), body.to_string());
+        let mut socket = TcpStream::connect(("127.0.0.1", self.1)).unwrap();
+        let body = body.to_string();
         socket.set_read_timeout(Some(LIMIT)).unwrap();
         let login = json!({"user": "dulse", "pass": "secret", "verbose": false});
         let request = format!(
@@ -81,8 +81,11 @@ impl Drop for Broker {
 #[test]
 #[ignore = "needs nats-server"]
 fn a_stream_gets_each_event_once_despite_outages_and_repetitions() {
-    let (dir, port, store) = (tempfile::tempdir().unwrap(), free_port(), Store::start());
-    let (server, broker) = (&store.server, Broker::start(dir.path(), port));
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let store = Store::start();
+    let server = &store.server;
+    let broker = Broker::start(dir.path(), port);
     let endpoint = format!("--nats nats://127.0.0.1:{port} --subject s3.events");
     subscribe(&store, &endpoint);
     refuses(server, "target test sink", "authorization");
@@ -131,7 +134,8 @@ fn subscribe_to(store: &Store, brokers: &[Broker], dir: &Path) {
 #[test]
 #[ignore = "needs nats-server"]
 fn a_frozen_server_is_left_for_another() {
-    let (store, dirs) = (Store::start(), [(); 3].map(|()| tempfile::tempdir().unwrap()));
+    let store = Store::start();
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let brokers = dirs.each_ref().map(|dir| Broker::start(dir.path(), free_port()));
     subscribe_to(&store, &brokers, dirs[0].path());
     let in_use = brokers.iter().find(|broker| !broker.keys().is_empty()).unwrap();
@@ -144,7 +148,9 @@ fn a_frozen_server_is_left_for_another() {
 #[test]
 #[ignore = "needs nats-server"]
 fn a_refused_login_is_reported_and_ends_with_its_target() {
-    let (store, dir, port) = (Store::start(), tempfile::tempdir().unwrap(), free_port());
+    let store = Store::start();
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
     subscribe_to(&store, &[Broker::start(dir.path(), port)], dir.path());
     let _broker = Broker::with_password(dir.path(), port, "changed");
     store.ok("PUT /bucket/second", &[], "");

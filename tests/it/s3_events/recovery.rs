@@ -12,7 +12,8 @@ use crate::{
 
 /// An active target with the event of the key `queued`, which it does not accept yet.
 fn with_a_backlog() -> (Store, Hook) {
-    let (store, hook) = (Store::start(), Hook::start());
+    let store = Store::start();
+    let hook = Hook::start();
     subscribe(&store, &format!("--webhook {}", hook.url));
     hook.redirect(Some(""));
     store.ok("PUT /bucket/queued", &[], "text");
@@ -21,7 +22,8 @@ fn with_a_backlog() -> (Store, Hook) {
 
 /// A new target shows that the cluster has had its chance to send.
 fn assert_silent_until_resumed(server: &Server, root: &Caller, hook: &Hook) {
-    let (witness, before) = (Hook::start(), hook.accepted());
+    let witness = Hook::start();
+    let before = hook.accepted();
     root.put("/bucket/later", Vec::new());
     administer(server, &format!("s3 target add witness --webhook {}", witness.url));
     let rules = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::witness</Queue>\

@@ -119,9 +119,12 @@ fn scenario_the_served_etag_counts_where_the_listed_one_differs() {
     let mut stores = Stores::start();
     stores.put("key", "123");
     let listed = "202cb962ac59075b964b07152d234b70";
-    stores.rewrite(move |request, response| match request.contains("versions=") {
-        true => response.replace(listed, &listed.replace("b70", "b-2")),
-        false => response,
+    stores.rewrite(move |request, response| {
+        if request.contains("versions=") {
+            response.replace(listed, &listed.replace("b70", "b-2"))
+        } else {
+            response
+        }
     });
     assert_eq!(stores.import(&[])["copied"], 1);
     stores.assert_equal();

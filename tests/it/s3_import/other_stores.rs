@@ -49,9 +49,12 @@ fn scenario_a_changed_creation_date_has_to_be_accepted_once() {
     let created = element(&stores.source.text("/"), "CreationDate");
     for year in ["2001", "2002"] {
         let created = created.clone();
-        stores.rewrite(move |request, response| match request.starts_with("GET / ") {
-            true => response.replace(&created, &[year, &created[4..]].concat()),
-            false => response,
+        stores.rewrite(move |request, response| {
+            if request.starts_with("GET / ") {
+                response.replace(&created, &[year, &created[4..]].concat())
+            } else {
+                response
+            }
         });
         stores.expect(&[], 1, &["another creation date"]);
         stores.import(&["bucket", "--same-source"]);
@@ -67,7 +70,8 @@ fn a_source_without_buckets_is_an_error_only_if_no_users_are_copied() {
         "/" => &b"<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>"[..],
         _ => EXPORT,
     };
-    let (mut stores, runtime) = (Stores::start(), tokio::runtime::Runtime::new().unwrap());
+    let mut stores = Stores::start();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     stores.url = format!("http://{}", listener.local_addr().unwrap());
     runtime.spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());

@@ -12,8 +12,8 @@ fn a_public_bucket_exposes_only_listings_uploads_and_plain_deletes() {
         .ok("PUT /bucket/a", &[("x-amz-acl", "public-read")], "kept")
         .header("x-amz-version-id")
         .unwrap();
-    let (version, upload) =
-        (format!("/bucket/a?versionId={id}"), store.begin_upload("/bucket/b", &[]));
+    let version = format!("/bucket/a?versionId={id}");
+    let upload = store.begin_upload("/bucket/b", &[]);
     for request in [
         &*format!("DELETE {version}"),
         &format!("DELETE {upload}"),

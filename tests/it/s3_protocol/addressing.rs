@@ -5,7 +5,8 @@ use crate::{harness::Server, s3_client::element};
 
 #[test]
 fn a_host_under_localhost_names_the_bucket() {
-    let (store, host) = (Store::start(), [("host", "bucket.localhost:8333")]);
+    let store = Store::start();
+    let host = [("host", "bucket.localhost:8333")];
     store.ok("PUT /photos", &[], "");
     store.ok("PUT /photos/a.md", &[], "other");
     store.ok("PUT /photos/a.md", &host, "mine");

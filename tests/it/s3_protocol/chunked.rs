@@ -21,7 +21,8 @@ fn framed(data: &str) -> String {
 #[test]
 #[ignore = "scenario"]
 fn scenario_one_chunk_can_hold_a_large_object() {
-    let (store, data) = (Store::start(), "x".repeat(17 << 20));
+    let store = Store::start();
+    let data = "x".repeat(17 << 20);
     store.ok("PUT /bucket/a", &headers(&data.len().to_string()), &framed(&data));
     assert!(store.text("/bucket/a") == data);
 }

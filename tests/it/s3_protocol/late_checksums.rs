@@ -51,7 +51,8 @@ fn other_kinds_of_late_checksums_are_verified_too() {
         store.ok(&format!("PUT {upload}&partNumber=1"), &[], "text");
         format!("POST {upload}")
     };
-    let (sha256, of_part) = (BASE64.encode(Sha256::digest("text")), BASE64.encode(crc32(b"text")));
+    let sha256 = BASE64.encode(Sha256::digest("text"));
+    let of_part = BASE64.encode(crc32(b"text"));
     let composite = BASE64.encode(crc32(&crc32(b"text"))) + "-1";
     for header @ (name, value) in [("x-amz-checksum-sha256", &*sha256), (CRC32, &composite)] {
         store.ok(&begin(&[]), &[header], FIRST_PART);

@@ -12,7 +12,8 @@ fn scenario_deleting_each_page_of_versions_leaves_none() {
         for key in "aaabbbccc".chars() {
             store.ok(&format!("PUT /bucket/{key}"), &[], "");
         }
-        let (mut markers, mut count) = (Some(String::new()), 0);
+        let mut markers = Some(String::new());
+        let mut count = 0;
         while let Some(query) = markers {
             let page = store.text(&format!("/bucket?versions&max-keys={page_size}{query}"));
             assert_eq!(element(&page, "IsLatest"), "true");
@@ -43,7 +44,8 @@ fn keys_with_control_characters_are_listed_exactly() {
     for query in ["", "list-type=2", "versions"] {
         assert!(store.text(&format!("/bucket?{query}")).contains("<Key>a&#13;</Key>"));
     }
-    let (mut listed, mut next) = (Vec::new(), Some(String::new()));
+    let mut listed = Vec::new();
+    let mut next = Some(String::new());
     while let Some(token) = next {
         assert!(token.chars().all(|char| char.is_ascii_graphic() && char != '&'), "{token:?}");
         let page = store.text(&format!(

@@ -67,7 +67,8 @@ fn every_field_acts() {
 
 #[test]
 fn an_invalid_form_stores_nothing() {
-    let (store, key) = (Store::start(), ("key", "a"));
+    let store = Store::start();
+    let key = ("key", "a");
     refused(post(&store, &[("key", &"k".repeat(1_500))], &[], &[]), 400, "KeyTooLongError");
     refused(post(&store, &[key], &[], &[("acl", "private")]), 400, "MalformedPOSTRequest");
     for (field, status, code) in [

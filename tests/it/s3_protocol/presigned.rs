@@ -36,7 +36,8 @@ fn headers_in_the_query_are_applied_and_authorized() {
 #[test]
 fn a_signed_checksum_is_verified_unless_it_is_that_of_an_empty_body() {
     let store = Store::start();
-    let (text, nothing) = (Sha256::digest("text"), Sha256::digest(""));
+    let text = Sha256::digest("text");
+    let nothing = Sha256::digest("");
     for (name, value, code) in [
         ("x-amz-checksum-sha256", BASE64.encode(text), "BadDigest"),
         (

@@ -27,7 +27,8 @@ fn upload_form(store: &Store, client: &str) -> u16 {
 #[test]
 fn policies_and_the_access_log_see_the_client_of_a_trusted_proxy() {
     let scratch = tempfile::tempdir().unwrap();
-    let (config, log) = (scratch.path().join("dulse.toml"), scratch.path().join("access.log"));
+    let config = scratch.path().join("dulse.toml");
+    let log = scratch.path().join("access.log");
     fs::write(&config, "trusted-proxies = [\"10.0.0.0/8\", \"127.0.0.1\"]").unwrap();
     let builder = Server::builder().flag(format!("--config={}", config.display()));
     let store = Store::with(builder.flag(format!("--s3-access-log={}", log.display())));

@@ -23,7 +23,8 @@ fn a_range_is_served_only_if_it_is_single_valid_and_current() {
 fn conditions_take_lists_and_every_spelling_of_a_date() {
     let store = Store::start();
     let etag = store.ok("PUT /bucket/a", &[], "text").header("etag").unwrap();
-    let (list, weak) = (format!("\"other\", {etag}"), format!("W/{etag}"));
+    let list = format!("\"other\", {etag}");
+    let weak = format!("W/{etag}");
     for (method, header, status) in [
         ("GET", ("if-match", &*list), 200),
         ("GET", ("if-match", etag.trim_matches('"')), 200),

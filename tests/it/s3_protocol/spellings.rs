@@ -134,7 +134,8 @@ fn a_repeated_parameter_may_be_signed_in_the_order_in_which_it_is_sent() {
     let store = Store::start();
     let query = "events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectCreated%3A%2A&ping=0&prefix=";
     let (credential, date) = store.credential(time::Duration::ZERO);
-    let (host, scope) = (&store.caller.host, credential.split_once('/').unwrap().1);
+    let host = &store.caller.host;
+    let scope = credential.split_once('/').unwrap().1;
     let sha256 = |text: &str| hex(digest(&SHA256, text.as_bytes()).as_ref());
     let names = "host;x-amz-date";
     let request =
@@ -153,7 +154,8 @@ fn a_repeated_parameter_may_be_signed_in_the_order_in_which_it_is_sent() {
 
 #[test]
 fn an_empty_content_md5_is_refused_only_with_a_body() {
-    let (store, empty) = (Store::start(), [("content-md5", "")]);
+    let store = Store::start();
+    let empty = [("content-md5", "")];
     refused(store.signed("PUT /bucket/a", &empty, "text"), 400, "InvalidDigest");
     store.ok("DELETE /bucket/a", &empty, "");
 }

@@ -67,8 +67,8 @@ impl Store {
     /// The credential and the date of a SigV4 signature of this age, in the region `US`.
     pub fn credential(&self, age: Duration) -> (String, String) {
         let time = OffsetDateTime::now_utc() - age;
-        let (date, (hour, minute, second)) =
-            (time.date().to_string().replace('-', ""), time.to_hms());
+        let date = time.date().to_string().replace('-', "");
+        let (hour, minute, second) = time.to_hms();
         (
             format!("{}/{date}/US/s3/aws4_request", self.caller.access_key),
             format!("{date}T{hour:02}{minute:02}{second:02}Z"),
@@ -90,8 +90,8 @@ impl Store {
 
     /// The request with these parameters and a SigV4 signature in its query.
     pub fn presign(&self, request: &str, parameters: Pairs) -> String {
-        let ((method, path), (credential, date)) =
-            (split(request), self.credential(Duration::ZERO));
+        let (method, path) = split(request);
+        let (credential, date) = self.credential(Duration::ZERO);
         let own = [
             ("X-Amz-Algorithm", "AWS4-HMAC-SHA256"),
             ("X-Amz-Credential", &credential),
@@ -105,7 +105,8 @@ impl Store {
             .map(|(name, value)| format!("{name}={}", encode(value)))
             .collect();
         pairs.sort();
-        let (query, scope) = (pairs.join("&"), credential.split_once('/').unwrap().1);
+        let query = pairs.join("&");
+        let scope = credential.split_once('/').unwrap().1;
         let canonical = format!(
             "{method}\n{path}\n{query}\nhost:{}\n\nhost\nUNSIGNED-PAYLOAD",
             self.caller.host

@@ -42,7 +42,8 @@ fn response(mut stream: TcpStream) -> String {
 fn scenario_objects_and_parts_are_stored_like_those_with_a_length() {
     let store = Store::start();
     for (sse, size) in [(&[][..], 1), (&[], 850_000), (SSE_C, 1), (SSE_C, 60_000)] {
-        let (data, headers) = ("0123456789".repeat(size), [sse, &[CHUNKED]].concat());
+        let data = "0123456789".repeat(size);
+        let headers = [sse, &[CHUNKED]].concat();
         let etag = store.ok("PUT /bucket/a", &headers, &data).header("etag").unwrap();
         assert!(sse == SSE_C || etag == format!("\"{}\"", hex(&Md5::digest(&data))));
         let upload = store.begin_upload("/bucket/b", sse);
@@ -77,7 +78,8 @@ fn framing_is_removed_and_never_stored() {
 
 #[test]
 fn a_truncated_or_corrupt_body_changes_nothing() {
-    let (store, data) = (public_store(), "x".repeat(600_000));
+    let store = public_store();
+    let data = "x".repeat(600_000);
     store.ok("PUT /bucket/a", &[], "kept");
     let stream = begin(&store, "PUT /bucket/a", "", &data);
     stream.shutdown(Shutdown::Write).unwrap();

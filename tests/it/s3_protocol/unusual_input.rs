@@ -32,7 +32,8 @@ fn a_tag_that_xml_cannot_return_is_refused() {
 
 #[test]
 fn metadata_in_another_character_set_is_stored_as_it_was_sent() {
-    let (store, subject) = (Store::start(), "=?ISO-8859-1?Q?caf=E9?=");
+    let store = Store::start();
+    let subject = "=?ISO-8859-1?Q?caf=E9?=";
     store.ok("PUT /bucket/key", &[("x-amz-meta-subject", subject)], "");
     assert_eq!(
         store.ok("HEAD /bucket/key", &[], "").header("x-amz-meta-subject").unwrap(),
@@ -42,7 +43,8 @@ fn metadata_in_another_character_set_is_stored_as_it_was_sent() {
 
 #[test]
 fn an_error_does_not_repeat_all_of_a_long_input() {
-    let (store, long) = (Store::start(), "é".repeat(200_000));
+    let store = Store::start();
+    let long = "é".repeat(200_000);
     for (subresource, body) in [
         ("tagging", format!("<Tagging><TagSet><Tag><Key>{long}</Key></Tag></TagSet></Tagging>")),
         ("lifecycle", lifecycle(&format!("<ID>{long}</ID><Filter/>{EXPIRATION}"))),

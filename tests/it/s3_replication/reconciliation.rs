@@ -25,7 +25,8 @@ fn count_versions(store: &Store) -> usize {
 #[test]
 #[ignore = "scenario"]
 fn scenario_a_purged_key_stays_deleted_and_a_hold_at_the_destination_stays() {
-    let (source, destination) = (locked(), locked());
+    let source = locked();
+    let destination = locked();
     replicate(&source, &destination);
     let ids = [("PUT", "1"), ("PUT", "2"), ("DELETE", "")].map(|(method, body)| {
         source
@@ -51,11 +52,13 @@ fn scenario_a_purged_key_stays_deleted_and_a_hold_at_the_destination_stays() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_after_a_failback_nothing_is_sent_twice_and_the_check_counts_every_key() {
-    let (source, destination) = (locked(), locked());
+    let source = locked();
+    let destination = locked();
     for request in ["PUT held", "PUT held", "PUT removed", "PUT gone", "DELETE gone"] {
         destination.ok(&request.replace(' ', " /bucket/"), &[], "");
     }
-    let (secret, url) = (secret_file(&destination), destination.server.s3_url());
+    let secret = secret_file(&destination);
+    let url = destination.server.s3_url();
     let keys = format!(
         "{} --source-secret-key-file {}",
         destination.caller.access_key,
@@ -86,7 +89,8 @@ fn scenario_after_a_failback_nothing_is_sent_twice_and_the_check_counts_every_ke
 #[test]
 #[ignore = "scenario"]
 fn scenario_versions_that_a_rebuild_restores_are_sent() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     source.ok("PUT /bucket/key", &[], "restored");
     let scan = json!({"from": "o", "to": "p", "limit": 9});
     let rows = call_master(&source.server, "/leader/catalog/scan", &scan).to_string();
@@ -104,7 +108,8 @@ fn scenario_versions_that_a_rebuild_restores_are_sent() {
 #[test]
 #[ignore = "scenario"]
 fn scenario_replicating_back_is_refused_and_so_is_a_declaration_that_suspends_versioning() {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     replicate(&source, &destination);
     assert!(add_target(&destination, &source, "--bucket bucket").0);
     let refusal = destination.signed("PUT /bucket?replication", &[], RULES);
@@ -123,7 +128,8 @@ fn scenario_replicating_back_is_refused_and_so_is_a_declaration_that_suspends_ve
 #[ignore = "scenario"]
 fn scenario_the_bytes_arrive_without_metadata_that_is_refused_and_a_key_that_is_not_listed_is_named()
  {
-    let (source, destination) = (versioned(), versioned());
+    let source = versioned();
+    let destination = versioned();
     let refuses = |head: &str| {
         let refusal = "<Error><Code>MetadataTooLarge</Code></Error>";
         let head_of = |bytes| {
@@ -132,9 +138,12 @@ fn scenario_the_bytes_arrive_without_metadata_that_is_refused_and_a_key_that_is_
         head.contains("x-amz-meta-large")
             .then(|| format!("{}\r\n\r\n{refusal}", head_of(refusal.len())))
     };
-    let hides = |request: &str, response: String| match request.contains("list-type") {
-        true => response.replace("<Contents><Key>logs/1<", "<Contents><Key>logs  <"),
-        false => response,
+    let hides = |request: &str, response: String| {
+        if request.contains("list-type") {
+            response.replace("<Contents><Key>logs/1<", "<Contents><Key>logs  <")
+        } else {
+            response
+        }
     };
     let url = rewriting_proxy::start_refusing(&destination.caller.host, refuses, hides);
     assert!(add_target_at(&url, &source, &destination, "--bucket bucket").0);

@@ -15,7 +15,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 #[ignore = "exhaustive"]
 fn exhaustive_a_gateway_waits_for_a_master_with_its_own_cluster_port() {
     let mut server = Server::builder().start();
-    let (mut caller, port) = (Caller::of(&server), free_port());
+    let mut caller = Caller::of(&server);
+    let port = free_port();
     caller.put("/photos", Vec::new());
     caller.host = format!("127.0.0.1:{port}");
     let master = format!("--master={}", server.master_address());

@@ -10,7 +10,8 @@ use crate::{
 #[test]
 fn a_tilde_is_the_home_directory_unless_the_literal_path_exists() {
     let scratch = tempfile::tempdir().unwrap();
-    let (home, text) = (scratch.path(), scratch.path().to_str().unwrap());
+    let home = scratch.path();
+    let text = scratch.path().to_str().unwrap();
     fs::write(home.join("dulse.toml"), "dir = \"~/data\"").unwrap();
     fs::create_dir_all(home.join("~/old")).unwrap();
     let builder = || Server::builder().run_by(&["env", "-C", text]).env("HOME", text).no_dir();

@@ -36,8 +36,8 @@ fn byte_order_marks_and_line_ends_change_no_setting_or_key() {
             .start();
         assert!(server.stderr().contains(&secret.fingerprint()));
         assert_eq!(caller(&server, "root", "secret").get("/").status, 200);
-        let (file, key) =
-            (assign(&server), TokenKeys::new(Some("signing key"), None).write.unwrap());
+        let file = assign(&server);
+        let key = TokenKeys::new(Some("signing key"), None).write.unwrap();
         let token = key.sign(file.fid.parse::<Fid>().unwrap(), Clock::System.wall_secs());
         let put = |token: &str| {
             send(Method::PUT, &format!("{}?jwt={token}", file.url), &[], vec![1]).status

@@ -48,7 +48,8 @@ impl Search {
                 let Some(shard) = shard.filter(|shard| shard.health != Health::Corrupt) else {
                     continue;
                 };
-                let (at, mut next) = (ShardAt { server, generation, number }, spent);
+                let at = ShardAt { server, generation, number };
+                let mut next = spent;
                 next.set_shard(at, Some(Shard { health: Health::Corrupt, ..shard }));
                 offer(steps, Step::Corrupt(at), Some(self.count_loss(next)));
             }

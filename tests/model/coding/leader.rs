@@ -66,7 +66,8 @@ pub(super) fn new_generation(index: u8, holders: Holders, encoder: Member) -> Ge
 }
 
 pub(super) fn recoding(config: &VolumeConfig, coding: Option<Coding>) -> Recoding {
-    let (id, epoch) = (config.id, config.epoch);
+    let id = config.id;
+    let epoch = config.epoch;
     Recoding { id, epoch, coding, dismissed: Vec::new(), stays_replicated: None }
 }
 
@@ -299,7 +300,8 @@ impl Search {
             facts.replicas.values_mut().for_each(|replica| replica.epoch = decided_on.epoch);
         }
         let discard = |(server, shard): &(ServerId, ShardReport)| {
-            let (server, generation) = (index_of(*server), generation_index(shard.id.generation));
+            let server = index_of(*server);
+            let generation = generation_index(shard.id.generation);
             Message::Discard {
                 shard: ShardAt { server, generation, number: shard.id.number },
                 config,
@@ -341,14 +343,16 @@ fn rebuild_targets(config: &VolumeConfig, poll: &Poll) -> Vec<ShardAt> {
 }
 
 fn facts_of(config: &VolumeConfig, poll: &Poll) -> (BTreeMap<ServerId, Incarnation>, VolumeFacts) {
-    let (mut runs, mut facts) = (BTreeMap::new(), VolumeFacts::default());
+    let mut runs = BTreeMap::new();
+    let mut facts = VolumeFacts::default();
     let volume = config.id;
     for (report, server) in poll.iter().zip(0..SERVERS) {
         let Some(report) = report else { continue };
         let id = server_id(server.into());
         runs.insert(id, Incarnation(report.run.into()));
         if let Some((epoch, base)) = report.replica {
-            let (epoch, base) = (Epoch(epoch.into()), base.map(generation_id));
+            let epoch = Epoch(epoch.into());
+            let base = base.map(generation_id);
             let replica =
                 ReplicaReport { volume, epoch, base, is_sound: true, wants_vacuum: false };
             facts.replicas.insert(id, replica);

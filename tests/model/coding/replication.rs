@@ -46,8 +46,8 @@ impl Search {
     /// The world in which a replica reports the masters' epoch, unless it is ahead of them.
     fn accept(&self, world: &World, server: u8) -> Option<World> {
         let replica = world.replica(server)?;
-        let (accepted, current) =
-            (self.tables.epoch(replica.config), self.tables.epoch(world.config));
+        let accepted = self.tables.epoch(replica.config);
+        let current = self.tables.epoch(world.config);
         let mut next = *world;
         if accepted < current {
             next.set_replica(server, Replica { config: world.config, ..replica });
@@ -182,7 +182,8 @@ impl Search {
     /// A former member takes the records that it lacks. A stub neither gives nor takes uploads.
     fn catch_up(&self, world: &World, from: u8, to: u8) -> Option<World> {
         let mut next = self.accept(world, to).filter(|next| self.has_tip(next, to))?;
-        let (source, replica) = (next.replica(from)?, next.replica(to)?);
+        let source = next.replica(from)?;
+        let replica = next.replica(to)?;
         let missing = self.scenario.writes.get(replica.log.into()..source.log.into())?;
         if missing.contains(&Write::Overwrite) && source.base.or(replica.base).is_some() {
             return None;

@@ -90,7 +90,8 @@ impl Model for Search {
         let mut world = World { config, faults: self.scenario.faults, ..World::default() };
         let coded = self.scenario.coded;
         let members = coded.map_or(2, |holders| self.start_coded(&mut world, holders));
-        let (config, base) = (world.config, coded.map(|_| 0));
+        let config = world.config;
+        let base = coded.map(|_| 0);
         let replica = Replica { config, log: 0, version: Some(0), base, output: None };
         (0..members).for_each(|server| world.set_replica(server, replica));
         world

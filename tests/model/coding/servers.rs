@@ -100,7 +100,8 @@ impl Search {
 
     fn encode(&self, world: &World, server: u8, ordered_in: ConfigId) -> Option<World> {
         let replica = world.replica(server)?;
-        let (order, config) = (self.tables.config(ordered_in), self.tables.config(replica.config));
+        let order = self.tables.config(ordered_in);
+        let config = self.tables.config(replica.config);
         let generation = order.coding.as_deref()?.pending()?;
         let index = usize::from(generation_index(generation.id));
         let me = member(world, server);
@@ -137,7 +138,8 @@ impl Search {
         } else {
             Job::Running { config, version, has_stored_first: true }
         };
-        let (assigned_in, config) = (self.tables.epoch(config), self.tables.config(config));
+        let assigned_in = self.tables.epoch(config);
+        let config = self.tables.config(config);
         let shards = shards_of(listed(&config, index as u8)?);
         for at in shards.filter(|at| (at.number > 0) == has_stored_first) {
             let is_other = world.shard(at).is_some_and(|shard| shard.version != version);

@@ -147,7 +147,8 @@ impl Search {
         if let Some(index) = set_aside {
             next = self.act(&next, at, Input::PutBack(index))?;
         }
-        let (epoch, status) = (self.reset_epoch(&next), self.machine(&next, at).status);
+        let epoch = self.reset_epoch(&next);
+        let status = self.machine(&next, at).status;
         next = self.propose(&next, Proposal::Reset { epoch, at, status })?;
         next.is_lost = false;
         self.note_reset(&mut next, at);

@@ -94,11 +94,13 @@ impl Machine {
 
     /// Replaces the replica by that of `source`. `None` if the transfer fails.
     pub(super) fn transfer(&mut self, source: &Self, scenario: &Scenario) -> Option<Vec<Output>> {
-        let (old, source) = (self.replica.as_ref()?, source.replica.as_ref()?);
+        let old = self.replica.as_ref()?;
+        let source = source.replica.as_ref()?;
         if source.accepted.epoch != old.accepted.epoch {
             return None;
         }
-        let (mut new, mark) = (old.copied(source), old.core.mark());
+        let mut new = old.copied(source);
+        let mark = old.core.mark();
         let disposal = old.core.disposal(source.core.log())?;
         self.dispose(if scenario.keeps(Rule::TransferCompares) {
             disposal
@@ -120,7 +122,8 @@ impl Machine {
         scenario: &Scenario,
     ) -> Option<()> {
         self.learn(mark);
-        let (own, member) = (&self.replica.as_ref()?.core, member.replica.as_ref()?.core.log());
+        let own = &self.replica.as_ref()?.core;
+        let member = member.replica.as_ref()?.core.log();
         let has_tail = !member.contains(own.log().position_at(own.log().end));
         let disposal = match scenario.broken {
             Some(Rule::SurplusCompares) => Disposal::Trash,

@@ -119,7 +119,8 @@ impl Masters {
     }
 
     fn view(&self, topology: Topology, polls: &Polls, scenario: &Scenario) -> VolumeView<'_> {
-        let (config, servers) = (&self.config, 0..scenario.servers);
+        let config = &self.config;
+        let servers = 0..scenario.servers;
         let is_leaving = |at| topology.is_draining && at == 0;
         let is_target = |at| config.names(server_id(at)) && !config.has_member(server_id(at));
         let replica = |at: usize| CopyView {

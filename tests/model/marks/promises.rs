@@ -65,7 +65,8 @@ impl Search {
     /// A repaired replica is rightly stale until it hears of the open. So is one that lacks a revived write, once the
     /// mark covers that.
     fn is_falsely_stale(&self, world: &World, at: usize) -> bool {
-        let (machine, volume) = (self.machine(world, at), self.volume(world));
+        let machine = self.machine(world, at);
+        let volume = self.volume(world);
         machine.is_stale
             && machine.epoch >= volume.open_epoch
             && volume.marked & world.ledger.revived & !machine.writes == 0
@@ -105,7 +106,8 @@ impl Search {
     }
 
     pub(super) fn note_rollback(&self, before: &World, at: usize, world: &mut World) {
-        let (had, left) = (self.machine(before, at).writes, self.machine(world, at).writes);
+        let had = self.machine(before, at).writes;
+        let left = self.machine(world, at).writes;
         world.ledger.rolled_back |= bit(at);
         if self.volume(world).marked & !left == 0 && self.scenario.excuses(Window::AfterMark) {
             world.ledger.exposed |= had & !left;

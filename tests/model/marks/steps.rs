@@ -164,9 +164,12 @@ impl Search {
     }
 
     fn topology(&self, world: &World, unreachable: u8, waits: bool) -> Topology {
-        let with_replica = servers_where(|at| match self.is_registered(world, at) {
-            true => self.machine(world, at).status != NO_STATUS,
-            false => world.polls[at] != NO_STATUS,
+        let with_replica = servers_where(|at| {
+            if self.is_registered(world, at) {
+                self.machine(world, at).status != NO_STATUS
+            } else {
+                world.polls[at] != NO_STATUS
+            }
         });
         let stuck = servers_where(|at| {
             let machine = self.machine(world, at);

@@ -143,7 +143,8 @@ mod tests {
     fn a_master_that_is_cut_off_must_stop_and_nobody_else() {
         let cut = |server: &str, start: u64, end: u64| {
             let mut bad = history([assigned(server, start, end, "3,01000000aa")]);
-            let (from, until) = (millis(1000), millis(4000));
+            let from = millis(1000);
+            let until = millis(4000);
             bad.isolations.push(Isolation { server: "m1".to_owned(), from, until });
             fids_of_isolated(&bad, LIMIT).len()
         };

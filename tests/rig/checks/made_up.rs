@@ -33,7 +33,8 @@ pub fn millis(millis: u64) -> Moment {
 }
 
 fn operation(server: &str, start: u64, end: u64, event: Event) -> Operation {
-    let (client, server) = ("client".to_owned(), server.to_owned());
+    let client = "client".to_owned();
+    let server = server.to_owned();
     Operation { client, server, start: millis(start), end: millis(end), event }
 }
 

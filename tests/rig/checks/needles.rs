@@ -72,7 +72,8 @@ fn needles(history: &History) -> BTreeMap<String, Needle<'_>> {
 
 impl<'a> Needle<'a> {
     fn new(fid: Fid) -> Self {
-        let (start, end) = (Moment::default(), Some(Moment::default()));
+        let start = Moment::default();
+        let end = Some(Moment::default());
         let absent = Write { content: Content::Absent, start, end, is_acknowledged: false };
         Self { writes: vec![absent], fid: fid.to_string(), ..Self::default() }
     }

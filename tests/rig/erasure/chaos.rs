@@ -70,7 +70,8 @@ fn exhaustive_erasure_coding_survives_aimed_faults() {
     println!(
         "repeat: DULSE_RIG_SEED={seed}{count} cargo test --test rig -- --ignored erasure_coding"
     );
-    let (has_ext4, mut rng) = (can_cut_power(), StdRng::seed_from_u64(seed));
+    let has_ext4 = can_cut_power();
+    let mut rng = StdRng::seed_from_u64(seed);
     println!("kinds: {:?}", kinds(has_ext4));
     assert!(
         asked.is_none() || (has_ext4 && can_fail()),
@@ -78,7 +79,8 @@ fn exhaustive_erasure_coding_survives_aimed_faults() {
     );
     let aims = plan::aims(&mut rng, kinds(has_ext4), faults);
 
-    let (mut cluster, stopwatch) = (start(has_ext4), Stopwatch::start());
+    let mut cluster = start(has_ext4);
+    let stopwatch = Stopwatch::start();
     let mut operator = Operator::new(&cluster, &stopwatch, StdRng::from_rng(&mut rng));
     let users = Clients::users(&cluster, &stopwatch, seed, USERS, LOAD);
     let mut nemesis = Nemesis::new(&mut cluster, &mut operator, stopwatch.clone(), rng);
@@ -99,7 +101,8 @@ fn exhaustive_erasure_coding_survives_aimed_faults() {
         fs::write(&path, history.lines()).unwrap();
         panic!("found:\n{}\n\nthe history: {}\n", found.join("\n"), path.display());
     }
-    let (seconds, summary) = (stopwatch.now().0.as_secs(), history.summary());
+    let seconds = stopwatch.now().0.as_secs();
+    let summary = history.summary();
     println!("result: {faults} faults in {seconds} s, {summary}, {coded} volumes coded in the end");
 }
 

@@ -93,7 +93,8 @@ impl<'a> Nemesis<'a> {
         self.signal(&victims, Signal::STOP);
         let is_in_stage = |cluster: &Cluster| Sight::of(cluster, volume).stage() == Some(aim.stage);
         let ways = *[Ways::Both, Ways::Inbound, Ways::Outbound].choose(&mut self.rng).unwrap();
-        let (moment, is_writing) = (self.stopwatch.now(), self.has_file(volume, &UNFINISHED));
+        let moment = self.stopwatch.now();
+        let is_writing = self.has_file(volume, &UNFINISHED);
         if !is_in_stage(self.cluster) || !self.inject(aim.kind, &victims, volume, ways) {
             self.signal(&victims, Signal::CONT);
             return self.miss(aim, "no fault");
@@ -131,7 +132,8 @@ impl<'a> Nemesis<'a> {
             true => &UNFINISHED,
             false => &[""],
         };
-        let (stopwatch, mut has_begun) = (Stopwatch::start(), false);
+        let stopwatch = Stopwatch::start();
+        let mut has_begun = false;
         while has_begun || stopwatch.now().0 < BEGIN_LIMIT {
             let sight = Sight::of(self.cluster, volume);
             match sight.stage() == Some(aim.stage) {
@@ -157,7 +159,8 @@ impl<'a> Nemesis<'a> {
     }
 
     fn victims(&mut self, aim: Aim, sight: &Sight, leader: String) -> Option<Vec<String>> {
-        let (generation, name) = (sight.generation()?, |id| observe::name_of(self.cluster, id));
+        let generation = sight.generation()?;
+        let name = |id| observe::name_of(self.cluster, id);
         let members = sight.config.members.iter().filter_map(|member| name(member.server));
         let members: Vec<String> = members.collect();
         let worker = match aim.stage {

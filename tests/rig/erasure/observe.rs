@@ -77,7 +77,8 @@ pub fn name_of(cluster: &Cluster, server: ServerId) -> Option<String> {
 
 /// The files of a volume on a server that end so.
 pub fn files(cluster: &Cluster, name: &str, volume: VolumeId, suffix: &str) -> Vec<PathBuf> {
-    let (dir, prefix) = (cluster.disk(name).path(), format!("{volume}."));
+    let dir = cluster.disk(name).path();
+    let prefix = format!("{volume}.");
     let names = file_names(dir).filter(|file| file.starts_with(&prefix) && file.ends_with(suffix));
     names.map(|file| dir.join(file)).collect()
 }
@@ -126,7 +127,8 @@ pub fn check_convergence(cluster: &Cluster) -> Result<(), String> {
     if present == expected {
         return Ok(());
     }
-    let (stray, missing) = (&present - &expected, &expected - &present);
+    let stray = &present - &expected;
+    let missing = &expected - &present;
     Err(format!("stray shard files {stray:?}, missing ones {missing:?}"))
 }
 

@@ -158,7 +158,8 @@ impl Operator {
         let master = cluster.masters().choose(&mut self.rng).unwrap().clone();
         let shares = fids.chunks(fids.len().div_ceil(READERS));
         let unread: Vec<Fid> = thread::scope(|scope| {
-            let (master, work) = (&master, self.readers.iter_mut().zip(shares));
+            let master = &master;
+            let work = self.readers.iter_mut().zip(shares);
             let threads: Vec<_> = work
                 .map(|(reader, share)| scope.spawn(move || read_all(reader, master, share, limit)))
                 .collect();
@@ -180,7 +181,8 @@ fn read_all(
     fids: &[Fid],
     limit: Duration,
 ) -> Vec<Fid> {
-    let (mut unread, mut retrying) = (fids.to_vec(), None);
+    let mut unread = fids.to_vec();
+    let mut retrying = None;
     loop {
         unread.retain(|fid| !reader.get_each_copy(master, *fid, REPLICAS));
         if unread.is_empty() || retrying.get_or_insert_with(Stopwatch::start).now().0 >= limit {
@@ -204,7 +206,8 @@ pub fn corrupt_pages(shard: &Path, rng: &mut StdRng) -> bool {
         return false;
     }
     for _ in 0..FLIPS_PER_SHARD {
-        let (mut byte, offset) = ([0], rng.random_range(0..paged_bytes));
+        let mut byte = [0];
+        let offset = rng.random_range(0..paged_bytes);
         file.read_exact_at(&mut byte, offset).unwrap();
         file.write_all_at(&[!byte[0]], offset).unwrap();
     }

@@ -85,8 +85,10 @@ impl Kind {
 pub fn aims(rng: &mut StdRng, mut kinds: Vec<Kind>, count: usize) -> Vec<Aim> {
     kinds.shuffle(rng);
     let aim = |n: usize| {
-        let (round, step) = (n / STAGES.len(), n % STAGES.len());
-        let (stage, kind) = (STAGES[step], kinds[(round + step) % kinds.len()]);
+        let round = n / STAGES.len();
+        let step = n % STAGES.len();
+        let stage = STAGES[step];
+        let kind = kinds[(round + step) % kinds.len()];
         Aim { stage, kind, victim: *kind.victims(stage).choose(rng).unwrap() }
     };
     (0..count).map(aim).collect()

@@ -120,7 +120,8 @@ fn connect(cluster: &Cluster, stopwatch: &Stopwatch) -> Vec<Client> {
     let connect = |(gateway, host)| {
         let caller =
             Caller { host, access_key: text("access_key"), secret_key: text("secret_key") };
-        let (http, stopwatch) = (cluster.http().clone(), stopwatch.clone());
+        let http = cluster.http().clone();
+        let stopwatch = stopwatch.clone();
         let client = Client { gateway, caller, http, stopwatch, history: Vec::new() };
         poll("a gateway accepts the key", || {
             client.send(Method::GET, "", &[], &[]).ok().filter(|answer| answer.status == 200)
@@ -177,7 +178,8 @@ fn await_empty_backlog(cluster: &Cluster) {
 /// Lists both buckets from each master's catalog, and downloads every object and version.
 fn read_back(cluster: &Cluster, mut clients: Vec<Client>, history: &[Operation]) -> Vec<Operation> {
     let paths: BTreeSet<&String> = history.iter().map(|operation| &operation.path).collect();
-    let (mut turn, mut retries) = (0, READ_BACK_RETRIES);
+    let mut turn = 0;
+    let mut retries = READ_BACK_RETRIES;
     let mut read = |path: &str, request: &dyn Fn(&mut Client) -> Result<(), Failure>| {
         turn = (turn + 1) % clients.len();
         while let Err(failure) = request(&mut clients[turn]) {

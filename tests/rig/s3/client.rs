@@ -60,9 +60,10 @@ impl Client {
             Reply::Answer(answer) => {
                 // CompleteMultipartUpload and DeleteObjects report errors under status 200.
                 let has_error = is_post && answer.status == 200 && answer.text().contains("<Error");
-                match has_error || answer.status >= 500 {
-                    true => Err(Failure::Unknown(describe(&answer))),
-                    false => Ok(answer),
+                if has_error || answer.status >= 500 {
+                    Err(Failure::Unknown(describe(&answer)))
+                } else {
+                    Ok(answer)
                 }
             }
         }
@@ -92,7 +93,8 @@ impl Client {
     ) -> Result<(), Failure> {
         let created = self.send(Method::POST, &format!("{path}?uploads"), &[], &[])?;
         let id = element(&self.require_ok(path, created)?.text(), "UploadId").unwrap();
-        let (target, mut list) = (format!("{path}?uploadId={id}"), String::new());
+        let target = format!("{path}?uploadId={id}");
+        let mut list = String::new();
         for (number, part) in (1..).zip(body.chunks(PART_BYTES)) {
             let stored =
                 self.send(Method::PUT, &format!("{target}&partNumber={number}"), &[], part)?;
@@ -180,7 +182,8 @@ impl Client {
         let xml = self.require_ok(path, answer)?.text();
         let mut versions = Vec::new();
         for entry in [elements(&xml, "Version"), elements(&xml, "DeleteMarker")].concat() {
-            let (etag, id) = (element(entry, "ETag"), element(entry, "VersionId").unwrap());
+            let etag = element(entry, "ETag");
+            let id = element(entry, "VersionId").unwrap();
             if etag.is_some() && self.download(path, &format!("?versionId={id}"))? != etag {
                 self.report(path, format!("version {id} is not what the listing says"));
             }
@@ -203,9 +206,10 @@ impl Client {
         }
         let answer = self.require_ok(path, answer)?;
         let claimed = answer.header("etag").unwrap_or_default();
-        let computed = match claimed.contains('-') {
-            true => multipart_etag(&answer.body),
-            false => hex(&Md5::digest(&answer.body)),
+        let computed = if claimed.contains('-') {
+            multipart_etag(&answer.body)
+        } else {
+            hex(&Md5::digest(&answer.body))
         };
         if claimed.trim_matches('"') != computed {
             self.report(path, format!("ETag {claimed}, but the body has {computed}"));
@@ -272,7 +276,8 @@ impl Client {
             Some(Failure::Unknown(_)) => None,
             Some(Failure::NotSent) => return,
         };
-        let (path, gateway) = (request.path.to_owned(), self.gateway.clone());
+        let path = request.path.to_owned();
+        let gateway = self.gateway.clone();
         self.history.push(Operation {
             path,
             name: request.name,
@@ -299,7 +304,8 @@ fn error_code(answer: &Answer) -> String {
 
 /// The content of each element with this name.
 fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+    let open = format!("<{name}>");
+    let close = format!("</{name}>");
     xml.split(&open).skip(1).filter_map(|rest| Some(rest.split_once(&close)?.0)).collect()
 }
 

@@ -60,7 +60,8 @@ impl Workload {
         let shared = Arc::new(Shared::default());
         let start = |number: u64| {
             let own = gateways.get(number as usize).map_or(gateways, std::slice::from_ref);
-            let (shared, gateways) = (Arc::clone(&shared), own.to_vec());
+            let shared = Arc::clone(&shared);
+            let gateways = own.to_vec();
             spawn(move || shared.run(gateways, StdRng::seed_from_u64(seed * CLIENTS + number)))
         };
         Self { threads: (0..CLIENTS).map(start).collect(), shared }
@@ -113,9 +114,10 @@ impl Shared {
         let path = paths.choose(rng).unwrap();
         let written = self.generation.lock().written.get(path).cloned().unwrap_or_default();
         let latest = written.last().and_then(|version| version.etag.clone());
-        let condition = match rng.random_bool(0.4) {
-            true => latest.map_or(Condition::IfAbsent, Condition::IfMatch),
-            false => Condition::Always,
+        let condition = if rng.random_bool(0.4) {
+            latest.map_or(Condition::IfAbsent, Condition::IfMatch)
+        } else {
+            Condition::Always
         };
         let ids: Vec<String> =
             written.into_iter().rev().filter_map(|found| found.id).take(3).collect();

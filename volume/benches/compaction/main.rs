@@ -37,7 +37,9 @@ const BATCH: u64 = 1024;
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let options = Options::read()?;
     let temp = tempfile::tempdir_in(&options.dir)?;
-    let (dir, opener, name) = (rig::open_dir(temp.path())?, rig::opener(), rig::name()?);
+    let dir = rig::open_dir(temp.path())?;
+    let opener = rig::opener();
+    let name = rig::name()?;
     let volume = rig::create(&opener, &dir, &name)?;
     let needles = (options.gigabytes << 30) / options.needle_bytes;
     fill(&volume, needles, options.needle_bytes)?;
@@ -145,7 +147,8 @@ fn beside_writer<T>(
 ) -> Result<(Duration, T), Box<dyn Error>> {
     let is_over = AtomicBool::new(false);
     let write_on = || -> Result<Duration, String> {
-        let (clock, data) = (Clock::System, Bytes::from_static(&[9; 1024]));
+        let clock = Clock::System;
+        let data = Bytes::from_static(&[9; 1024]);
         let mut longest = Duration::ZERO;
         let mut key = needles;
         while !is_over.load(Ordering::Relaxed) {

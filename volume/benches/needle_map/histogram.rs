@@ -62,6 +62,7 @@ fn bucket(ns: u64) -> usize {
 }
 
 fn lowest(bucket: usize) -> u64 {
-    let (doubling, step) = (bucket as u64 / STEPS, bucket as u64 % STEPS);
+    let doubling = bucket as u64 / STEPS;
+    let step = bucket as u64 % STEPS;
     if doubling == 0 { step } else { (STEPS + step) << (doubling - 1) }
 }

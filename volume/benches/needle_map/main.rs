@@ -69,7 +69,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn arguments() -> Result<(u64, Vec<&'static Workload>), Box<dyn Error>> {
-    let (mut needles, mut workloads) = (NEEDLES, Vec::new());
+    let mut needles = NEEDLES;
+    let mut workloads = Vec::new();
     // Cargo adds `--bench`.
     let mut words = std::env::args().skip(1).filter(|word| word != "--bench");
     while let Some(word) = words.next() {
@@ -144,7 +145,8 @@ fn build(workload: &Workload, needles: u64) -> Result<Figures, Box<dyn Error>> {
     });
     let resident = resident_bytes()?.saturating_sub(before);
     let clock = Clock::System;
-    let (mut lookups, mut numbers) = (Histogram::default(), Numbers::new(7));
+    let mut lookups = Histogram::default();
+    let mut numbers = Numbers::new(7);
     for _ in 0..LOOKUPS {
         let key = workload.key(numbers.below(needles)).ok_or("there is no key 0")?;
         let start = clock.boot();
@@ -163,7 +165,8 @@ fn build(workload: &Workload, needles: u64) -> Result<Figures, Box<dyn Error>> {
 fn insert(workload: &Workload, needles: u64) -> Result<Figures, Box<dyn Error>> {
     let clock = Clock::System;
     let mut map = NeedleMap::default();
-    let (mut in_order, mut late) = (Histogram::default(), Histogram::default());
+    let mut in_order = Histogram::default();
+    let mut late = Histogram::default();
     let mut highest: Option<NeedleKey> = None;
     workload.rows(needles, &mut |key, entry| {
         let start = clock.boot();

@@ -27,7 +27,9 @@ use crate::{Figures, memory::resident_bytes, rig, workload::Workload};
 /// Seconds from the files to the open volume, and its memory.
 pub fn measure(workload: &Workload, needles: u64) -> Result<Figures, Box<dyn Error>> {
     let temp = tempfile::tempdir()?;
-    let (dir, opener, name) = (rig::open_dir(temp.path())?, rig::opener(), rig::name()?);
+    let dir = rig::open_dir(temp.path())?;
+    let opener = rig::opener();
+    let name = rig::name()?;
     write_volume(&opener, &dir, &name, workload, needles)?;
     let before = resident_bytes()?;
     let clock = Clock::System;
@@ -68,7 +70,10 @@ fn write_index(
     needles: u64,
 ) -> Result<(u64, u64, u32), Box<dyn Error>> {
     let mut file = BufWriter::with_capacity(1 << 20, fs::File::create(path)?);
-    let (mut dat_len, mut idx_len, mut crc, mut failed) = (8, 0, 0, None);
+    let mut dat_len = 8;
+    let mut idx_len = 0;
+    let mut crc = 0;
+    let mut failed = None;
     let mut bytes = Vec::new();
     workload.rows(needles, &mut |key, entry| {
         bytes.clear();

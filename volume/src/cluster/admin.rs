@@ -113,7 +113,8 @@ async fn held_volumes(
     let masters = masters.reachable().iter().map(ToString::to_string).collect();
     let held = on_blocking_pool(move || {
         // The timeline first: the volumes are then as the old masters left them.
-        let (timeline, coding) = (store.level().timeline(), store.level().codes_by_default());
+        let timeline = store.level().timeline();
+        let coding = store.level().codes_by_default();
         let mut held = WithSettings::new(store.held_volumes(masters), coding).on(timeline);
         held.process = Some(store.shared().run);
         Ok(held)

@@ -31,7 +31,8 @@ impl DiskWork {
         if Arc::strong_count(&self.running) - 1 > stalled {
             return false;
         }
-        let (store, running) = (store.clone(), self.running.clone());
+        let store = store.clone();
+        let running = self.running.clone();
         let done = spawn_blocking(move || {
             work(&store);
             drop(running);

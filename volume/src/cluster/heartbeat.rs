@@ -163,7 +163,8 @@ impl Reporter {
         master: ServerAddress,
         dropped: CancellationToken,
     ) -> Self {
-        let (news, ended) = (Arc::default(), CancellationToken::new());
+        let news = Arc::default();
+        let ended = CancellationToken::new();
         let (measuring, storing, marks) = Default::default();
         Self {
             context,
@@ -182,8 +183,8 @@ impl Reporter {
 
     /// The long poll at the same master, which wakes this reporter when there are changes.
     pub(crate) fn watcher(&self) -> Watcher {
-        let (server, incarnation) =
-            (self.context.store.server(), self.context.introduction.incarnation);
+        let server = self.context.store.server();
+        let incarnation = self.context.introduction.incarnation;
         Watcher {
             watch: Watch { server, incarnation, since: None },
             master: self.master.cluster(),
@@ -285,8 +286,8 @@ impl Reporter {
         let report = self.compose(seq, &reports, stopping);
         let facts = heartbeat_request::facts(&self.context, &report, &reports);
         let request = HeartbeatRequest { report, facts };
-        let (cluster_port, sent) =
-            (self.master.cluster(), self.context.store.shared().clock.boot());
+        let cluster_port = self.master.cluster();
+        let sent = self.context.store.shared().clock.boot();
         let reply = heartbeat_request::send(&self.context, &cluster_port, &request).await;
         let HeartbeatResponse { answer: response, mut orders } =
             reply.map_err(BeatError::Master)?.map_err(|refusal| self.refused(refusal))?;
@@ -343,7 +344,8 @@ impl Reporter {
 
     /// The server becomes ready only afterwards, however long they take.
     async fn apply_volume_orders(&self, response: HeartbeatAnswer, is_ready: bool) {
-        let (marks, acknowledged) = (self.marks.clone(), self.context.acknowledged.clone());
+        let marks = self.marks.clone();
+        let acknowledged = self.context.acknowledged.clone();
         let becomes_ready = is_ready && !*acknowledged.borrow();
         if !becomes_ready && !orders::has_work(&response, &marks) {
             return;

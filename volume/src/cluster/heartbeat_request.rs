@@ -34,7 +34,8 @@ pub(super) fn facts(
     reports: &HashMap<VolumeId, VolumeReport>,
 ) -> ServerFacts {
     let ReportContext { store, tls, introduction, .. } = context;
-    let (tokens, dirs) = (context.tokens.current(), || store.data_dirs().iter());
+    let tokens = context.tokens.current();
+    let dirs = || store.data_dirs().iter();
     let changed = heartbeat.volumes.iter().filter_map(|report| store.volume(report.id));
     let stopped = reports.values().filter(|report| !report.condition.takes_deletes());
     let stopped = stopped.filter_map(|report| store.volume(report.id));

@@ -37,10 +37,12 @@ impl Redundancy {
     /// Starts a comparison in the background, unless one is running. `master` is a cluster port.
     pub(super) fn compare(self: Arc<Self>, replicator: &Replicator, master: String) {
         let Ok(turn) = self.comparing.clone().try_lock_owned() else { return };
-        let (tasks, replicator) = (&replicator.tasks, replicator.clone());
+        let tasks = &replicator.tasks;
+        let replicator = replicator.clone();
         tasks.spawn_in_background(async move {
             let Replicator { store, tasks, .. } = &replicator;
-            let (began, mut redundant) = (store.shared().clock.boot(), Vec::new());
+            let began = store.shared().clock.boot();
+            let mut redundant = Vec::new();
             for volume in store.volumes().into_iter().take_while(|_| !tasks.is_stopping()) {
                 let id = volume.id();
                 match is_redundant(&replicator, &master, volume).await {

@@ -38,7 +38,8 @@ impl ReportNumbers {
 
     /// Waits until the leader has a report of all that has happened so far.
     pub(crate) async fn flush(&self) {
-        let (last, mut received) = (self.last(), self.received.subscribe());
+        let last = self.last();
+        let mut received = self.received.subscribe();
         self.requests.send_replace(());
         drop(timeout(FLUSH_LIMIT, received.wait_for(|number| *number > last)).await);
     }

@@ -130,7 +130,8 @@ impl TokenKeeper {
         if !self.outdated.lock().is_empty() {
             return Ok(());
         }
-        let (mut last_draw, now) = (self.last_draw.lock(), self.store.shared().clock.boot());
+        let mut last_draw = self.last_draw.lock();
+        let now = self.store.shared().clock.boot();
         self.restore_files();
         let failed: Vec<_> =
             self.store.data_dirs().iter().filter(|dir| dir.failure().is_some()).collect();
@@ -149,11 +150,13 @@ impl TokenKeeper {
             return Ok(());
         }
         *last_draw = Some((now, digest));
-        match self.has_marks() {
-            true => self.dirs().try_for_each(|dir| LogEnds::delete(dir))?,
-            false => self.store_log_ends(&reports)?,
+        if self.has_marks() {
+            self.dirs().try_for_each(|dir| LogEnds::delete(dir))?;
+        } else {
+            self.store_log_ends(&reports)?;
         }
-        let (mut next, value) = (self.current(), rand::random());
+        let mut next = self.current();
+        let value = rand::random();
         add(&mut next, value);
         self.dirs().try_for_each(|dir| next.write(dir))?;
         self.tokens.lock().iter_mut().for_each(|tokens| add(tokens, value));
@@ -181,7 +184,8 @@ impl TokenKeeper {
     }
 
     fn store_log_ends(&self, reports: &[VolumeReport]) -> io::Result<()> {
-        let (mut absent, mut drawn) = (self.absent.lock(), self.drawn.lock());
+        let mut absent = self.absent.lock();
+        let mut drawn = self.drawn.lock();
         let (damaged, intact): (Vec<_>, Vec<_>) =
             reports.iter().cloned().partition(|report| report.condition == Condition::Damaged);
         absent.keep(&drawn, &damaged);

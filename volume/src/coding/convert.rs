@@ -41,7 +41,9 @@ pub(super) fn start_conversions(service: &CodingService, volumes: &[Arc<Volume>]
             return;
         }
         let id = JobId { volume: volume.id(), generation: active.id, task };
-        let (inner, volume, active) = (service.clone(), volume.clone(), active.clone());
+        let inner = service.clone();
+        let volume = volume.clone();
+        let active = active.clone();
         service.jobs.start(id, move |progress| match conversion_of(&volume) {
             Conversion::Switch(_) => switch(&inner, &volume, &active),
             Conversion::Decode if task == CodingTask::Decode => decode(&volume, progress),
@@ -53,9 +55,10 @@ pub(super) fn start_conversions(service: &CodingService, volumes: &[Arc<Volume>]
 fn switch(service: &CodingService, volume: &Arc<Volume>, active: &Generation) -> io::Result<()> {
     let access = service.access();
     let descriptor = access.runtime().block_on(async {
-        match is_no_worse(&*access, volume, active).await {
-            true => find_descriptor(&*access, volume.id(), active).await,
-            false => confirm_shards(&*access, volume.id(), active).await,
+        if is_no_worse(&*access, volume, active).await {
+            find_descriptor(&*access, volume.id(), active).await
+        } else {
+            confirm_shards(&*access, volume.id(), active).await
         }
     })?;
     let base = BaseReader { descriptor, holders: active.holders.as_slice().into(), access };
@@ -65,7 +68,8 @@ fn switch(service: &CodingService, volume: &Arc<Volume>, active: &Generation) ->
 /// Whether a stub loses no tolerance by switching to an incomplete generation: its own was retired, or lacks as
 /// many shards. One dead server usually had a shard of both.
 async fn is_no_worse(access: &dyn ShardAccess, volume: &Volume, active: &Generation) -> bool {
-    let (config, id) = (volume.config(), volume.id());
+    let config = volume.config();
+    let id = volume.id();
     let Some(base) = base_of(volume) else { return false };
     let Some(own) = config.coding.as_deref().and_then(|coding| coding.generation(base)) else {
         return true;
@@ -76,8 +80,8 @@ async fn is_no_worse(access: &dyn ShardAccess, volume: &Volume, active: &Generat
 
 fn decode(volume: &Arc<Volume>, progress: &Progress) -> io::Result<()> {
     // What is copied is read again from the disk.
-    let (mut done_bytes, total_bytes) =
-        (0, volume.report().logical_bytes() + volume.report().live_bytes);
+    let mut done_bytes = 0;
+    let total_bytes = volume.report().logical_bytes() + volume.report().live_bytes;
     let mut pace = |bytes| {
         done_bytes += bytes;
         progress.note(done_bytes, total_bytes).is_ok()

@@ -47,7 +47,8 @@ pub(super) fn encode(
     progress: &Progress,
 ) -> io::Result<()> {
     let Generation { id: generation, code, .. } = order.generation;
-    let (assigned_in, report) = (volume.config().epoch, volume.report());
+    let assigned_in = volume.config().epoch;
+    let report = volume.report();
     let total_bytes = report.live_bytes + report.live_needles * ROW_BYTES as u64;
     let first_shard = ShardId { volume: order.volume, generation, number: 0 };
     let mut uploads = Uploads::begin(service, order, total_bytes / code.data_shards() as u64)?;
@@ -101,13 +102,15 @@ impl<'a> Uploads<'a> {
         order: &'a CodingOrder,
         shard_bytes: u64,
     ) -> io::Result<Self> {
-        let (mut senders, mut requests) = (Vec::new(), Vec::new());
+        let mut senders = Vec::new();
+        let mut requests = Vec::new();
         let disk = utf8_percent_encode(&order.disk.0, NON_ALPHANUMERIC);
         for (number, holder) in (0..).zip(&order.generation.holders) {
             let shard = ShardId { volume: order.volume, generation: order.generation.id, number };
             let path = ShardQuery::new(*holder, shard, &(0..0)).path(routes::STORE);
             let path = format!("{path}&disk={disk}&bytes={shard_bytes}");
-            let (address, peers) = (service.remote.address(*holder)?, service.remote.peers.clone());
+            let address = service.remote.address(*holder)?;
+            let peers = service.remote.peers.clone();
             let (sender, mut blocks) = mpsc::channel(1);
             let blocks = stream::poll_fn(move |task| {
                 blocks.poll_recv(task).map(|block| block.map(Ok::<Bytes, io::Error>))
@@ -182,7 +185,8 @@ struct RowSpool {
 
 impl RowSpool {
     fn new(dir: &DataDir) -> io::Result<Self> {
-        let (file, space) = (dir.files().spool(dir.path())?, dir.space().clone());
+        let file = dir.files().spool(dir.path())?;
+        let space = dir.space().clone();
         Ok(Self { file, space, spooled_bytes: 0, recent: Vec::new(), count: 0, crc: 0 })
     }
 

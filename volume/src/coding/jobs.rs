@@ -85,7 +85,8 @@ impl Jobs {
         let before = entries
             .insert(id, Entry { state, started_at: self.clock.boot(), ended_at: None })
             .map(|entry| entry.state);
-        let (jobs, progress) = (self.clone(), Progress { jobs: self.clone(), id });
+        let jobs = self.clone();
+        let progress = Progress { jobs: self.clone(), id };
         self.tasks.spawn_in_background(async move {
             let result = on_blocking_pool(move || work(&progress)).await;
             jobs.end(id, &result, before.as_ref());

@@ -73,7 +73,8 @@ impl RemoteShards {
     }
 
     async fn download(&self, holder: ServerId, query: &ShardQuery) -> io::Result<Bytes> {
-        let (address, path) = (self.address(holder)?, query.path(routes::PAGES));
+        let address = self.address(holder)?;
+        let path = query.path(routes::PAGES);
         let limit = query.count as usize * PAGE_BYTES;
         let pages = async {
             let body: Body = self.peers.download(&address, &path).await.map_err(|error| {
@@ -100,7 +101,8 @@ impl RemoteShards {
 
 /// Pages of a local shard. They are verified here too, so that the holder learns of its own corruption.
 pub(super) async fn read_local(file: Arc<ShardFile>, pages: Range<u64>) -> io::Result<Bytes> {
-    let (first, reader) = (pages.start, file.clone());
+    let first = pages.start;
+    let reader = file.clone();
     let bytes = match file.read_cached(pages.clone())? {
         Some(bytes) => bytes,
         None => on_blocking_pool(move || reader.read(pages)).await?,

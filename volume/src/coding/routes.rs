@@ -158,7 +158,8 @@ async fn scrub(
     State(service): Service,
     Query(query): Query<ShardQuery>,
 ) -> Result<Json<Vec<u64>>, Problem> {
-    let (shard, pages) = (query.shard(&service)?, query.pages()?);
+    let shard = query.shard(&service)?;
+    let pages = query.pages()?;
     let shards = service.shards.clone();
     spawn_blocking(move || shards.probe(shard)).await.map_err(failed)?;
     let file = query.found(service.shards.held(shard))?;
@@ -180,7 +181,8 @@ async fn store(
     Query(Placement { disk, bytes }): Query<Placement>,
     body: Body,
 ) -> Result<(), Problem> {
-    let (shard, shards) = (query.shard(&service)?, service.shards.clone());
+    let shard = query.shard(&service)?;
+    let shards = service.shards.clone();
     let replica = service.store.volume(shard.volume).filter(|volume| base_of(volume).is_none());
     let replaces = replica.map(|volume| volume.dir().path().to_owned());
     let mut chunks = body.into_data_stream();

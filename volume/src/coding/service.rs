@@ -48,7 +48,8 @@ impl CodingService {
     /// Opens the shards of the store's directories, and connects its stubs to their holders.
     pub(crate) async fn start(replicator: &Replicator, tasks: &Tasks) -> io::Result<Self> {
         let store = replicator.store.clone();
-        let (dirs, clock) = (store.data_dirs().to_vec(), store.shared().clock.clone());
+        let dirs = store.data_dirs().to_vec();
+        let clock = store.shared().clock.clone();
         let jobs = Jobs::new(clock.clone(), tasks.clone());
         let shards = Arc::new(on_blocking_pool(move || Ok(ShardStore::open(&dirs, clock))).await?);
         let remote = Arc::new(RemoteShards::new(&store, shards.clone(), replicator.peers.clone()));
@@ -108,7 +109,8 @@ impl CodingService {
 
     /// The replica, if this process is the encoder, and no upload can be committed any more.
     fn volume_to_encode(&self, order: &CodingOrder) -> Result<Arc<Volume>, Problem> {
-        let (encoder, id) = (order.generation.encoder, order.volume);
+        let encoder = order.generation.encoder;
+        let id = order.volume;
         let is_encoder =
             (encoder.server, encoder.run) == (self.store.server(), self.store.shared().run);
         let is_due = is_encoder && self.is_pending(id, order.generation.id);

@@ -183,7 +183,8 @@ impl ShardStore {
         else {
             return Ok(());
         };
-        let (name, now_ns) = (shard_name(id), self.clock.wall_ns());
+        let name = shard_name(id);
+        let now_ns = self.clock.wall_ns();
         dir.space().trash().keep_open(Trash::name_of_shard(&name, now_ns), self.clock.boot(), file);
         // First, because a move that fails may still have happened.
         self.shards.write().remove(&id);

@@ -293,8 +293,9 @@ impl DataDir {
         if self.failure().is_some() || self.progress.is_blocked() {
             return;
         }
-        let (found, mut since, path) =
-            (self.probe(), self.troubled_since.lock(), self.path.display());
+        let found = self.probe();
+        let mut since = self.troubled_since.lock();
+        let path = self.path.display();
         let Err(reason) = found else {
             *since = None;
             return;

@@ -62,7 +62,8 @@ impl LogEnds {
     ) -> Self {
         let mut ends = self.clone();
         for report in reports.iter().filter(|report| report.placement.copies() == 1) {
-            let (id, entry) = (report.id, (report.epoch, report.log_end));
+            let id = report.id;
+            let entry = (report.epoch, report.log_end);
             let known =
                 earlier.stored_epochs.get(&id).filter(|_| earlier.volumes.get(&id) == Some(&entry));
             ends.volumes.insert(id, entry);

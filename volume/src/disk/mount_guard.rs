@@ -75,7 +75,8 @@ impl Disk for MountGuard {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        let (lock, pinned) = (RealDisk.lock(path)?, PinnedPath::new(path)?);
+        let lock = RealDisk.lock(path)?;
+        let pinned = PinnedPath::new(path)?;
         let mut locked = self.locked.write();
         locked.retain(|dir| dir.path() != path);
         locked.push(pinned);

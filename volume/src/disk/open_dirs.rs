@@ -97,9 +97,10 @@ pub(crate) fn open_data_dirs_on(
             opened => opened?,
         });
     }
-    match dirs.iter().any(|dir| dir.failure().is_none()) {
-        true => Ok(dirs),
-        false => Err(DataDirError::NoneLeft(dirs.iter().map(|dir| dir.path().into()).collect())),
+    if dirs.iter().any(|dir| dir.failure().is_none()) {
+        Ok(dirs)
+    } else {
+        Err(DataDirError::NoneLeft(dirs.iter().map(|dir| dir.path().into()).collect()))
     }
 }
 

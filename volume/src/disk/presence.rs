@@ -74,7 +74,9 @@ pub(crate) fn copy_file(
     check: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<()> {
     to.truncate(0)?;
-    let (mut buffer, mut copied, mut synced) = (vec![0; COPY_BYTES], 0, 0);
+    let mut buffer = vec![0; COPY_BYTES];
+    let mut copied = 0;
+    let mut synced = 0;
     loop {
         check()?;
         let read = from.read_at(&mut buffer, copied)?;

@@ -43,7 +43,8 @@ impl<'a> SetAside<'a> {
         contents: Contents,
         now_ns: u64,
     ) -> io::Result<PathBuf> {
-        let (disk, home) = (self.disk(), self.dir.path());
+        let disk = self.disk();
+        let home = self.dir.path();
         let path = home.join(DIRECTORY).join(format!("{}.{}", volume.id, now_ns / 1_000_000));
         if disk.is_there(&volume.dat(&path))? {
             return Err(io::ErrorKind::AlreadyExists.into());

@@ -26,7 +26,8 @@ pub(crate) fn shard_name(id: ShardId) -> String {
 /// `None` if it is not the name of a shard file.
 pub(crate) fn parse_shard_name(name: &str) -> Option<ShardId> {
     let mut parts = name.split('.');
-    let (volume, generation) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let volume = parts.next()?.parse().ok()?;
+    let generation = parts.next()?.parse().ok()?;
     let id = ShardId { volume, generation, number: parts.next()?.parse().ok()? };
     (shard_name(id) == name).then_some(id)
 }
@@ -38,9 +39,11 @@ fn read_trailer(file: &dyn VolumeFile) -> io::Result<(Trailer, u64)> {
     let mut footer = [0; FOOTER_BYTES];
     read_exact_at(file, &mut footer, end)?;
     let footer = u64::from_be_bytes(footer);
-    let (crc, len) = ((footer >> 32) as u32, footer as u32);
+    let crc = (footer >> 32) as u32;
+    let len = footer as u32;
     let start = end.checked_sub(len.into()).filter(|_| len <= MAX_TRAILER_BYTES);
-    let (start, mut json) = (start.ok_or_else(corrupt)?, vec![0; len as usize]);
+    let start = start.ok_or_else(corrupt)?;
+    let mut json = vec![0; len as usize];
     read_exact_at(file, &mut json, start)?;
     if json.is_empty() || crc32c::crc32c(&json) != crc {
         return Err(corrupt());
@@ -148,7 +151,8 @@ impl ShardFile {
     /// Reads the whole shard and returns its corrupt pages. An error if all pages verify, but are not those that
     /// the descriptor names. `progress` is called with the number of additional bytes read.
     pub(crate) fn verify_all(&self, progress: &mut dyn FnMut(u64)) -> io::Result<Vec<u64>> {
-        let (mut corrupt, mut checksum) = (Vec::new(), ShardChecksum::default());
+        let mut corrupt = Vec::new();
+        let mut checksum = ShardChecksum::default();
         self.file.forget_cached(0..self.size_bytes.next_multiple_of(CACHED_AS_ONE_BYTES))?;
         for pages in self.trailer.descriptor.stripes() {
             let bytes = self.read(pages.clone())?;

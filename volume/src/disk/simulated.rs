@@ -122,7 +122,8 @@ impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
         let mut state = self.0.lock();
         let inode = state.open(path, mode)?;
-        let (boot, disk) = (state.boot, self.clone());
+        let boot = state.boot;
+        let disk = self.clone();
         let access = if mode == OpenMode::Read { Access::Read } else { Access::Write };
         Ok(Arc::new(SimulatedFile { disk, inode, boot, access }))
     }
@@ -130,7 +131,8 @@ impl Disk for SimulatedDisk {
     fn spool(&self, dir: &Path) -> io::Result<Arc<dyn VolumeFile>> {
         let mut state = self.0.lock();
         let inode = state.spool(dir)?;
-        let (boot, disk) = (state.boot, self.clone());
+        let boot = state.boot;
+        let disk = self.clone();
         Ok(Arc::new(SimulatedFile { disk, inode, boot, access: Access::Spool }))
     }
 
@@ -164,7 +166,8 @@ impl Disk for SimulatedDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let mut state = self.0.lock();
         state.take_lock(path)?;
-        let (disk, boot) = (self.clone(), state.boot);
+        let disk = self.clone();
+        let boot = state.boot;
         Ok(Box::new(SimulatedLock { disk, path: path.to_owned(), boot }))
     }
 
@@ -180,7 +183,8 @@ impl Disk for SimulatedDisk {
         let state = self.0.lock();
         let free_bytes = state.capacity.saturating_sub(state.used_bytes());
         let (device, is_read_only) = state.mounted;
-        let (total_bytes, free_files) = (state.capacity, u64::MAX);
+        let total_bytes = state.capacity;
+        let free_files = u64::MAX;
         Ok(Capacity { total_bytes, free_bytes, free_files, device, is_read_only })
     }
 

@@ -74,7 +74,8 @@ impl DirSpace {
     /// That of a directory which cannot be opened.
     pub(super) fn unusable(files: &Arc<dyn Disk>, path: &Path, reserve: MinFreeSpace) -> Self {
         let trash = Arc::new(TrashLedger::new(Trash::of(files.clone(), path)));
-        let (files, path) = (files.clone(), path.to_owned());
+        let files = files.clone();
+        let path = path.to_owned();
         Self { files, path, device: 0, reserve, file_system: Arc::default(), trash }
     }
 

@@ -178,7 +178,8 @@ impl Stub {
     pub(crate) fn base(&self) -> io::Result<BaseReader> {
         let unconnected = || io::Error::new(UNAVAILABLE, "the shards are not accessible yet");
         let access = self.access.get().ok_or_else(unconnected)?.clone();
-        let (descriptor, holders) = (self.descriptor.clone(), self.holders.read().clone());
+        let descriptor = self.descriptor.clone();
+        let holders = self.holders.read().clone();
         Ok(BaseReader { descriptor, holders, access })
     }
 
@@ -204,7 +205,8 @@ impl Stub {
 
     /// The row of the record at `offset`.
     pub(crate) fn row_at(&self, offset: u64) -> io::Result<BaseRow> {
-        let (mut candidates, mut bytes) = (0..self.descriptor.rows, [0; ROW_BYTES]);
+        let mut candidates = 0..self.descriptor.rows;
+        let mut bytes = [0; ROW_BYTES];
         while !candidates.is_empty() {
             let middle = candidates.start.midpoint(candidates.end);
             self.read_rows(&mut bytes, middle * ROW_BYTES as u64)?;
@@ -270,9 +272,10 @@ impl Stub {
 
     /// Refuses to change the base.
     fn writable_offset(&self, offset: u64) -> io::Result<u64> {
-        match self.is_in_base(offset) {
-            true => Err(io::Error::other("the erasure-coded part of a volume cannot be modified")),
-            false => Ok(self.stored_offset(offset)),
+        if self.is_in_base(offset) {
+            Err(io::Error::other("the erasure-coded part of a volume cannot be modified"))
+        } else {
+            Ok(self.stored_offset(offset))
         }
     }
 
@@ -304,9 +307,10 @@ impl VolumeFile for Stub {
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
-        match self.is_in_base(offset) {
-            true => Ok(None),
-            false => self.file.read_cached_at(buffer, self.stored_offset(offset)),
+        if self.is_in_base(offset) {
+            Ok(None)
+        } else {
+            self.file.read_cached_at(buffer, self.stored_offset(offset))
         }
     }
 

@@ -196,9 +196,10 @@ impl LiveReader<'_, '_> {
             (self.sink)(&self.buffer, &rows)?;
             rows.clear();
         }
-        match self.expected.is_empty() {
-            true => Ok(()),
-            false => Err(self.unreadable(&"the record is longer than the index says")),
+        if self.expected.is_empty() {
+            Ok(())
+        } else {
+            Err(self.unreadable(&"the record is longer than the index says"))
         }
     }
 

@@ -105,7 +105,8 @@ pub(crate) fn stale_in(volume: &Volume) -> Option<Epoch> {
 pub(crate) fn commit_report(volume: &Volume) -> Option<CommitReport> {
     // The epoch is read first: if a later one has written since, the masters ignore the report.
     let Served { config, marks, .. } = volume.served.read().clone();
-    let (epoch, mut position) = (config.epoch, marks.committed.filter(|_| !is_damaged(volume))?);
+    let epoch = config.epoch;
+    let mut position = marks.committed.filter(|_| !is_damaged(volume))?;
     let end = volume.published().log_end;
     if config.state == VolumeState::Writable && end > position.tip.end {
         position = Position { tip: LogTip { epoch, end }, writer: Some(volume.me.run) };

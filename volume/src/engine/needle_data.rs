@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn data_in_a_file_is_compared_byte_by_byte_like_data_in_memory() {
-        let (disk, dir) = (SimulatedDisk::new(1), Path::new("/data"));
+        let disk = SimulatedDisk::new(1);
+        let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
         let file = disk.spool(dir).unwrap();
         write_all_at(&*file, &mut [IoSlice::new(b"received")], 0).unwrap();

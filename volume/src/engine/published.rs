@@ -95,7 +95,8 @@ impl Published {
         map: NeedleMap,
         counters: Counters,
     ) -> Self {
-        let (repair_end, newer) = (0, HashMap::new());
+        let repair_end = 0;
+        let newer = HashMap::new();
         Self { dat, revision, end, repair_end, log_end, own_from, map, counters, newer }
     }
 
@@ -136,7 +137,9 @@ impl Published {
 
     pub(super) fn record_at(&self, offset: Offset, size: RowSize) -> Located {
         let offset = offset.as_bytes();
-        let (dat, revision, is_own) = (self.dat.clone(), self.revision, offset >= self.own_from);
+        let dat = self.dat.clone();
+        let revision = self.revision;
+        let is_own = offset >= self.own_from;
         Located { dat, revision, offset, size, is_own }
     }
 

@@ -190,7 +190,8 @@ impl Volume {
             return true;
         }
         let first = self.superblock.first_needle_offset().as_bytes();
-        let (dat, end) = (&*published.dat, published.end);
+        let dat = &*published.dat;
+        let end = published.end;
         let mut scanner = Scanner::new(dat, self.version(), first, first, end).in_small_steps();
         matches!(scanner.advance(), Ok(Some(Ok(_))))
     }

@@ -97,9 +97,11 @@ impl Descriptor {
         let stripe_bytes = self.data_shards() * BLOCK_PAGES * PAYLOAD;
         let mut extents = Vec::new();
         while !range.is_empty() {
-            let (stripe, in_stripe) = (range.start / stripe_bytes, range.start % stripe_bytes);
+            let stripe = range.start / stripe_bytes;
+            let in_stripe = range.start % stripe_bytes;
             let block_bytes = self.block_pages(stripe) * PAYLOAD;
-            let (shard, start) = (in_stripe / block_bytes, in_stripe % block_bytes);
+            let shard = in_stripe / block_bytes;
+            let start = in_stripe % block_bytes;
             let len = (range.end - range.start).min(block_bytes - start);
             let first = stripe * BLOCK_PAGES;
             extents.push(Extent {

@@ -178,14 +178,16 @@ impl BaseReader {
         }
         let extents = self.descriptor.extents(offset..end);
         let fetched = extents.iter().map(|extent| self.pages(extent.shard, extent.pages.clone()));
-        let (mut unfilled, mut lost) = (buffer, None);
+        let mut unfilled = buffer;
+        let mut lost = None;
         for (extent, pages) in extents.iter().zip(try_join_all(fetched).await?) {
             lost = lost.or(pages.corrupt.first().copied());
             if let Some(page) = pages.corrupt.first().filter(|_| !pages.is_final) {
                 let message = format!("page {page} is corrupt or unreachable in too many shards");
                 return Err(io::Error::new(UNAVAILABLE, message));
             }
-            let (mut skip, mut left) = (extent.skip, extent.len);
+            let mut skip = extent.skip;
+            let mut left = extent.len;
             for page in pages.bytes.chunks_exact(PAGE_BYTES) {
                 let len = left.min(PAYLOAD_BYTES - skip);
                 let (part, rest) = unfilled.split_at_mut(len);
@@ -236,8 +238,10 @@ impl BaseReader {
     pub(crate) async fn pages(&self, target: usize, pages: Range<u64>) -> io::Result<Pages> {
         let patience = PATIENCE + PATIENCE_PER_PAGE * (pages.end - pages.start) as u32;
         let mut candidates = self.candidates(target).into_iter();
-        let (mut found, mut awaited) = (Vec::new(), Vec::new());
-        let (mut requests, mut last_error) = (FuturesUnordered::new(), None);
+        let mut found = Vec::new();
+        let mut awaited = Vec::new();
+        let mut requests = FuturesUnordered::new();
+        let mut last_error = None;
         let request = async |number| (number, self.fetch(number, pages.clone()).await);
         while let missing @ 1.. = self.shortfall(target, &pages, &found) {
             while awaited.len() < missing
@@ -288,18 +292,21 @@ impl BaseReader {
     fn shortfall(&self, target: usize, pages: &Range<u64>, found: &[Pages]) -> usize {
         let of_page = |page| {
             let having = || found.iter().filter(move |shard| shard.has(page));
-            match having().any(|shard| shard.number == target) {
-                true => 0,
-                false => self.descriptor.code.data_shards().saturating_sub(having().count()),
+            if having().any(|shard| shard.number == target) {
+                0
+            } else {
+                self.descriptor.code.data_shards().saturating_sub(having().count())
             }
         };
         pages.clone().map(of_page).max().unwrap_or(0)
     }
 
     fn reconstruct(&self, target: usize, pages: Range<u64>, found: &[Pages]) -> io::Result<Pages> {
-        let (code, shard) = (codec_of(self.descriptor.code)?, self.descriptor.shard_id(target));
+        let code = codec_of(self.descriptor.code)?;
+        let shard = self.descriptor.shard_id(target);
         let mut bytes = vec![0; (pages.end - pages.start) as usize * PAGE_BYTES];
-        let (mut corrupt, mut coder) = (Vec::new(), None);
+        let mut corrupt = Vec::new();
+        let mut coder = None;
         for (index, (page, output)) in pages.zip(bytes.chunks_exact_mut(PAGE_BYTES)).enumerate() {
             let having = found.iter().filter(|shard| shard.has(page));
             let (mut sources, mut inputs): (Vec<usize>, Vec<&[u8]>) = having

@@ -67,7 +67,8 @@ impl<S: FnMut(Vec<Bytes>) -> io::Result<()>> StripeEncoder<S> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let (mut stripe, data_shards) = (std::mem::take(&mut self.pages), self.code.data_shards());
+        let mut stripe = std::mem::take(&mut self.pages);
+        let data_shards = self.code.data_shards();
         let pages = stripe.len().div_ceil(data_shards * PAGE_BYTES);
         stripe.resize(self.code.total_shards() * pages * PAGE_BYTES, 0);
         let mut blocks: Vec<&mut [u8]> = stripe.chunks_exact_mut(pages * PAGE_BYTES).collect();

@@ -24,7 +24,8 @@ pub(crate) struct Trailer {
 impl Trailer {
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
         let mut bytes = serde_json::to_vec(self)?;
-        let (crc, len) = (crc32c::crc32c(&bytes), bytes.len() as u32);
+        let crc = crc32c::crc32c(&bytes);
+        let len = bytes.len() as u32;
         bytes.extend(crc.to_be_bytes().into_iter().chain(len.to_be_bytes()));
         Ok(bytes)
     }

@@ -160,7 +160,8 @@ mod tests {
             ((128 << 20) + 1, 64 << 10),
             ((128 << 20) + 40_000, 64 << 10),
         ] {
-            let (data, mut pairs) = (&all[..len], Bytes::new());
+            let data = &all[..len];
+            let mut pairs = Bytes::new();
             hash(data).add_to(&mut pairs);
             let text = BlockChecksums::remove_from(&mut pairs).unwrap();
             let blocks = BlockChecksums::decode(&text, len as u64, crc32c::crc32c(data)).unwrap();

@@ -22,7 +22,8 @@ pub fn offset_width(text: &[u8]) -> Option<OffsetWidth> {
 /// The text for a new volume, which expires as a whole at `expire_at_secs` since 1970; 0 is never. Order
 /// and spaces are fixed, so that files can be compared byte by byte.
 pub fn encode(width: OffsetWidth, expire_at_secs: u64) -> String {
-    let (version, width) = (CURRENT_VERSION.as_byte(), width.as_number());
+    let version = CURRENT_VERSION.as_byte();
+    let width = width.as_number();
     format!(
         r#"{{
   "files":  [],

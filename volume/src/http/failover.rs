@@ -23,7 +23,8 @@ pub(super) async fn stream_needle(
     if range.is_none() && !needle.has_block_checksums() {
         return Ok(needle.stream().boxed());
     }
-    let (range, checksum) = (range.unwrap_or(0..needle.data_len()), needle.checksum());
+    let range = range.unwrap_or(0..needle.data_len());
+    let checksum = needle.checksum();
     let verified = needle.stream_range(range.clone()).await;
     let verified = verified.map_err(|error| read_problem(fid, &error))?.boxed();
     Ok(Remainder { port: port.clone(), fid, checksum, range }.after(verified).boxed())

@@ -367,7 +367,8 @@ pub(super) async fn read_around_corruption(
     state: &PublicPort,
     request: &Parts,
 ) -> Option<Response> {
-    let (fid, store) = (fid_of(request)?, &state.settings.store);
+    let fid = fid_of(request)?;
+    let store = &state.settings.store;
     let volume = store.volume(fid.volume)?;
     if forward_count(request) > 0 {
         return None;

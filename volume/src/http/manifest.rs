@@ -106,7 +106,8 @@ impl Manifest {
             Some(own) if own.len() > MAX_NAME_LEN => None,
             Some(own) => Some(Bytes::copy_from_slice(own.as_bytes())),
         };
-        let (name, mime) = (or(&self.name, &meta.name), or(&self.mime, &meta.mime));
+        let name = or(&self.name, &meta.name);
+        let mime = or(&self.mime, &meta.mime);
         NeedleMeta { name, mime, is_gzipped: false, ..meta.clone() }
     }
 

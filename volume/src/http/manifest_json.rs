@@ -121,7 +121,8 @@ fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
     if has_offsets {
         chunks.sort_by_key(|chunk| (chunk.offset, chunk.size != 0));
     }
-    let (mut size, mut gap) = (0_u64, None);
+    let mut size = 0_u64;
+    let mut gap = None;
     for Chunk { fid, offset, size: chunk_size } in &mut chunks {
         if has_offsets && *offset != size && gap.is_none() {
             gap = Some(format!(

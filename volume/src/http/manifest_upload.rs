@@ -34,7 +34,8 @@ pub(super) async fn check(port: &PublicPort, own: Fid, upload: &Upload) -> Resul
 }
 
 async fn parse(upload: &Upload) -> Result<Vec<Chunk>, Problem> {
-    let (data, is_gzipped) = (upload.data.clone(), upload.info.is_gzipped);
+    let data = upload.data.clone();
+    let is_gzipped = upload.info.is_gzipped;
     let parsed = on_blocking_pool(move || {
         let mut bytes = Vec::new();
         data.reader().take(MAX_MANIFEST_BYTES as u64 + 1).read_to_end(&mut bytes)?;

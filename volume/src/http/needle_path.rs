@@ -55,7 +55,8 @@ impl<'a> NeedlePath<'a> {
         // Some clients join addresses and fids with a slash too many.
         let mut segments = path.split('/').filter(|segment| !matches!(*segment, "" | "."));
         let first = segments.next().unwrap_or_default();
-        let (second, third) = (segments.next(), segments.next());
+        let second = segments.next();
+        let third = segments.next();
         if segments.next().is_some() {
             return Err(shape());
         }

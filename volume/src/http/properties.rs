@@ -41,7 +41,8 @@ fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
     let pieces: Vec<_> =
         form.chunks(piece_len).map(|piece| Ok::<_, std::io::Error>(piece.to_vec())).collect();
     let mut body = Incoming::new(&request.headers, Body::from_stream(stream::iter(pieces)));
-    let (budget, (_, dir)) = (UploadBudget::new(1 << 20), test_dir());
+    let budget = UploadBudget::new(1 << 20);
+    let (_, dir) = test_dir();
     let received =
         RUNTIME.block_on(receive(&budget, &request, &mut body, "", &dir, &mut Default::default()));
     let mut data = Vec::new();
@@ -52,7 +53,8 @@ fn receive_form(form: &[u8], piece_len: usize) -> Result<Vec<u8>, u16> {
 
 /// Each chunk's fid and size, after checking that they follow each other.
 fn layout(list: ChunkList) -> Vec<(String, u64)> {
-    let (chunks, mut end) = (list.chunks.unwrap(), 0);
+    let chunks = list.chunks.unwrap();
+    let mut end = 0;
     for chunk in &chunks {
         assert_eq!(chunk.offset, end);
         end += chunk.size;

@@ -56,11 +56,13 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let path = NeedlePath::parse(&path)?;
     let query = Query::new(request.uri.query());
     content_headers::check_query(query)?;
-    let (means_list, wants_deleted) = (query.means_list()?, query.flag("readDeleted")?);
+    let means_list = query.means_list()?;
+    let wants_deleted = query.flag("readDeleted")?;
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
-    let (key, cookie) = (path.fid.key, path.fid.cookie);
+    let key = path.fid.key;
+    let cookie = path.fid.cookie;
     let mut found = read_needle(&volume, key, cookie).await;
     // Rare branches are boxed: the future of every other read would be as large.
     let mut reaches_others = true;
@@ -204,7 +206,8 @@ impl<'a> Responder<'a> {
         if let Some(response) = self.unmet_condition() {
             return Ok(response);
         }
-        let (mut headers, len) = (self.described.headers(), manifest.len());
+        let mut headers = self.described.headers();
+        let len = manifest.len();
         headers.insert(FILE_STORE, HeaderValue::from_static("chunked"));
         if self.is_head() {
             return Ok(head_only(headers, len));
@@ -228,7 +231,8 @@ impl<'a> Responder<'a> {
         if let Some(response) = self.unmet_condition() {
             return Ok(response);
         }
-        let (mut headers, fid) = (self.described.headers(), self.described.path.fid);
+        let mut headers = self.described.headers();
+        let fid = self.described.path.fid;
         if self.is_really_gzipped(&needle).await? && !self.takes_gzip(&mut headers) {
             return self.decompressed(headers, source.stream(fid, needle, None).await?).await;
         }

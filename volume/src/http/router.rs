@@ -234,7 +234,8 @@ fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
     let query = Query::new(request.uri.query());
     let may_list = !request.method.is_safe() && query.is_true("cm");
     let check = |fid, more| {
-        let (jwt, wanted) = (query.value("jwt"), Claim { fid, may_list, more });
+        let jwt = query.value("jwt");
+        let wanted = Claim { fid, may_list, more };
         key.check(jwt.as_deref(), &request.headers, wanted, clock.wall_secs())
     };
     // Of several fids that were assigned at once the token names the first.

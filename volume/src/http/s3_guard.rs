@@ -47,9 +47,10 @@ impl<'a> S3Guard<'a> {
 
     /// Refuses a stored needle that is S3's.
     pub(super) fn check_stored(&self, meta: &NeedleMeta) -> Result<(), Problem> {
-        match has_record(&meta.pairs) {
-            true => Err(self.refusal("it belongs to an S3 object: use the S3 endpoint")),
-            false => Ok(()),
+        if has_record(&meta.pairs) {
+            Err(self.refusal("it belongs to an S3 object: use the S3 endpoint"))
+        } else {
+            Ok(())
         }
     }
 
@@ -76,11 +77,10 @@ impl<'a> S3Guard<'a> {
     }
 
     fn refusal(&self, reason: &str) -> Problem {
-        let (code, reason) = match self.is_certain {
-            true => (Code::Forbidden, reason),
-            false => {
-                (Code::NotReady, "this server has not reached the leading master yet: try again")
-            }
+        let (code, reason) = if self.is_certain {
+            (Code::Forbidden, reason)
+        } else {
+            (Code::NotReady, "this server has not reached the leading master yet: try again")
         };
         Problem::new(code, format!("access to needle {} is denied: {reason}", self.fid))
     }

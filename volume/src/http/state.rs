@@ -93,7 +93,9 @@ impl PublicPort {
         let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
         let small_reads =
             Arc::new(CallClient::new(settings.links.peers.clone(), small_reads::ROUTE));
-        let (holders, directory, caller) = (Arc::default(), Arc::default(), Caller::Public);
+        let holders = Arc::default();
+        let directory = Arc::default();
+        let caller = Caller::Public;
         Self {
             settings,
             uploads,

@@ -210,7 +210,8 @@ impl Options {
             Some(_) => format!("assign with ttl={asked}"),
             None => "assign without ttl".to_owned(),
         };
-        let (id, ttl) = (volume.id(), volume.ttl());
+        let id = volume.id();
+        let ttl = volume.ttl();
         let text = format!(
             "the upload's TTL is too long: the needle would outlive volume {id}, which has a \
                  ttl of {ttl}: {remedy}"

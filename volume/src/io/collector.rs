@@ -51,7 +51,8 @@ pub(crate) struct Collector<'a> {
 impl<'a> Collector<'a> {
     /// For the records of another replica.
     pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
-        let (first, joined) = (Bytes::new(), BytesMut::new());
+        let first = Bytes::new();
+        let joined = BytesMut::new();
         let budget = &*large_buffer::BUDGET;
         let hasher = BlockHasher::default();
         let sender = Sender::Replica;

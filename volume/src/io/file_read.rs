@@ -43,9 +43,10 @@ impl FileRead {
 
     pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
         let read = self.file.read_cached_at(self.buffer.as_mut_slice(), self.offset)?;
-        Ok(match read == Some(self.buffer.as_ref().len()) {
-            true => Cached::Hit(self.held.with(self.buffer)),
-            false => Cached::Miss(self),
+        Ok(if read == Some(self.buffer.as_ref().len()) {
+            Cached::Hit(self.held.with(self.buffer))
+        } else {
+            Cached::Miss(self)
         })
     }
 
@@ -53,7 +54,8 @@ impl FileRead {
     /// for other servers on the blocking pool could exhaust the pool that they need to read this
     /// server's shards.
     fn base(&self) -> Option<io::Result<BaseReader>> {
-        let (stub, end) = (self.file.stub()?, self.offset + self.buffer.as_ref().len() as u64);
+        let stub = self.file.stub()?;
+        let end = self.offset + self.buffer.as_ref().len() as u64;
         let Descriptor { records_start, records_end, .. } = *stub.descriptor();
         (self.offset >= records_start && end <= records_end).then(|| stub.base())
     }

@@ -148,7 +148,8 @@ impl<S: Stream<Item = io::Result<Bytes>>> Walk<S> {
         // one wait.
         tokio::task::yield_now().await;
         let len = response_memory::share(PIECE_BYTES);
-        let (held, mut piece) = (Held::piece(len), BytesMut::zeroed(len));
+        let held = Held::piece(len);
+        let mut piece = BytesMut::zeroed(len);
         loop {
             match self.decoder.read(&mut piece) {
                 Ok(0) => return Ok(None),

@@ -109,7 +109,8 @@ impl LargeNeedle {
 
     /// All of the data.
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        let (blocks, range) = (self.known_blocks(), 0..self.data_len);
+        let blocks = self.known_blocks();
+        let range = 0..self.data_len;
         Walk::new(self, blocks, range).into_stream()
     }
 
@@ -130,7 +131,8 @@ impl LargeNeedle {
     }
 
     pub(crate) fn version(&self) -> VersionId {
-        let (volume, checksum) = (self.volume.id(), self.checksum());
+        let volume = self.volume.id();
+        let checksum = self.checksum();
         VersionId { volume, key: self.key, ts: self.tail.ts, len: self.data_len, checksum }
     }
 
@@ -159,7 +161,8 @@ impl LargeNeedle {
         if let Some(blocks) = known.filter(|blocks| Some(&**blocks) != mismatched) {
             return Ok(blocks);
         }
-        let (mut position, mut hasher) = (0, BlockHasher::default());
+        let mut position = 0;
+        let mut hasher = BlockHasher::default();
         while position < self.data_len {
             let chunk = self.chunk(position, self.data_len).await;
             let chunk = chunk.map_err(|error| self.context().io(error))?;
@@ -183,7 +186,8 @@ impl LargeNeedle {
             let Ok(chunk) = self.chunk(position, self.data_len).await else {
                 return false;
             };
-            let (data, from) = (data.clone(), position);
+            let data = data.clone();
+            let from = position;
             position += chunk.len() as u64;
             if !matches!(on_blocking_pool(move || data.has_at(from, &chunk)).await, Ok(true)) {
                 return false;
@@ -199,7 +203,8 @@ impl LargeNeedle {
 
     /// Prepares the read of a range of the data.
     fn read(&self, range: Range<u64>) -> FileRead {
-        let (offset, len) = (self.data_start + range.start, (range.end - range.start) as usize);
+        let offset = self.data_start + range.start;
+        let len = (range.end - range.start) as usize;
         FileRead::new(self.located.dat.clone(), offset, Held::piece(len), len)
     }
 
@@ -274,12 +279,13 @@ impl Walk {
         }
         // The fault may lie in the block checksums, so the needle's own checksum decides.
         *blocks = Box::pin(self.needle.compute_blocks(Some(blocks))).await?;
-        match blocks.verify(start, chunk) {
-            true => Ok(()),
-            false => Err(self
+        if blocks.verify(start, chunk) {
+            Ok(())
+        } else {
+            Err(self
                 .needle
                 .context()
-                .corrupt(&format!("checksum mismatch in bytes {start} to {end}"))),
+                .corrupt(&format!("checksum mismatch in bytes {start} to {end}")))
         }
     }
 

@@ -71,7 +71,8 @@ mod tests {
     fn a_buffer_is_reused_only_for_about_its_length_and_never_shows_more() {
         let len = 4 * REUSED_FROM_BYTES;
         let first = Bytes::from(ReadBuffer::new(len));
-        let (address, shared) = (first.as_ptr(), first.slice(1..));
+        let address = first.as_ptr();
+        let shared = first.slice(1..);
         drop(first);
         let other = ReadBuffer::new(len);
         assert_ne!(other.as_ref().as_ptr(), address, "a slice still uses it");

@@ -40,7 +40,8 @@ impl<K: Ord + Copy, V> Recent<K, V> {
 
     /// Keeps `value`, unless it is larger than the cache. All values of a key have the same size.
     pub(crate) fn insert(&self, key: K, value: Arc<V>, heap_bytes: usize) {
-        let (mut entries, bytes) = (self.entries.lock(), heap_bytes + ENTRY_BYTES);
+        let mut entries = self.entries.lock();
+        let bytes = heap_bytes + ENTRY_BYTES;
         if bytes > self.max_bytes || entries.values.insert(key, value).is_some() {
             return;
         }

@@ -120,15 +120,18 @@ impl Spooler {
     /// Starts the write of the pending chunks, after the previous write has finished.
     async fn hand_over(&mut self) -> Result<(), Problem> {
         self.written().await?;
-        let (piece, len) =
-            (std::mem::take(&mut self.pending), std::mem::take(&mut self.pending_bytes));
-        let (file, offset, is_refusable) = (self.file.clone(), self.handed_over, self.is_refusable);
+        let piece = std::mem::take(&mut self.pending);
+        let len = std::mem::take(&mut self.pending_bytes);
+        let file = self.file.clone();
+        let offset = self.handed_over;
+        let is_refusable = self.is_refusable;
         self.handed_over += len;
         self.writing = Some(spawn_blocking(move || {
             let mut claim = file.claim.lock();
-            match is_refusable {
-                true => claim.take(len)?,
-                false => claim.consume(len),
+            if is_refusable {
+                claim.take(len)?;
+            } else {
+                claim.consume(len);
             }
             let mut slices: Vec<_> = piece.iter().map(|chunk| IoSlice::new(chunk)).collect();
             write_all_at(&*file.file, &mut slices, offset).map_err(|error| claim.failure(&error))

@@ -62,8 +62,8 @@ pub(super) struct VacuumMetrics {
 impl VacuumMetrics {
     pub(super) fn register(metrics: &Metrics) -> Self {
         let add = |name, help| metrics.add(name, help, Counter::default());
-        let (stopped, histogram) =
-            ("Time for which a vacuum blocked writes", Histogram::new(LATENCY_BUCKETS));
+        let stopped = "Time for which a vacuum blocked writes";
+        let histogram = Histogram::new(LATENCY_BUCKETS);
         Self {
             failures: add("vacuum_failures", "Failed vacuums"),
             reclaimed_bytes: add("vacuum_reclaimed_bytes", "Bytes reclaimed by vacuums"),

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn it_is_read_back_and_one_that_is_broken_counts_as_empty() {
-        let (disk, dir) = (SimulatedDisk::new(1), Path::new("/data"));
+        let disk = SimulatedDisk::new(1);
+        let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
         assert_eq!(ScrubFile::read(&disk, dir), ScrubFile::default());
         let mut file = ScrubFile::default();

@@ -50,7 +50,8 @@ impl Worker {
 
     /// Saves the corruption that reads have found, so that a restart does not hide it.
     pub(super) fn save_bad_needles(&self) {
-        let (mut is_news, now_secs) = (false, self.clock.wall_secs());
+        let mut is_news = false;
+        let now_secs = self.clock.wall_secs();
         for volume in self.volumes().iter().filter(|volume| volume.scrubbed().has_bad_needles()) {
             is_news |= self.file.lock().add_bad_needles(volume.id(), volume.scrubbed(), now_secs);
         }

@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn the_oldest_is_due_once_its_interval_is_over_and_one_that_never_was_at_once() {
-        let (young, old) = ((1, NOW - DAY, 8), (2, NOW - 14 * DAY, 8));
+        let young = (1, NOW - DAY, 8);
+        let old = (2, NOW - 14 * DAY, 8);
         assert_eq!(due_of(&[young, old], Some(14)), Some(2));
         assert_eq!(due_of(&[young, old], Some(15)), None);
         assert_eq!(due_of(&[young, old, (3, 0, 8)], Some(15)), Some(3));

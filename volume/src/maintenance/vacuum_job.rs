@@ -53,10 +53,13 @@ impl Worker {
     /// The automatic vacuum that is due, if any. Those of coded volumes are requested from the
     /// masters instead.
     pub(super) fn due_vacuum(&self) -> Option<Job> {
-        let (threshold, now) = (self.routine.garbage_threshold?, self.clock.boot());
+        let threshold = self.routine.garbage_threshold?;
+        let now = self.clock.boot();
         self.dir.measure(&self.clock);
-        let (mut replicated, mut coded) = (Vec::new(), Vec::new());
-        let (headroom, disk_headroom) = (self.headroom(), self.disk_headroom());
+        let mut replicated = Vec::new();
+        let mut coded = Vec::new();
+        let headroom = self.headroom();
+        let disk_headroom = self.disk_headroom();
         for volume in self.volumes() {
             if let Some(stub) = stub_file(&volume).as_deref().and_then(VolumeFile::stub) {
                 // The masters find the space for its shards, and it takes no slot.
@@ -76,7 +79,8 @@ impl Worker {
 
     /// A replicated volume with little garbage, if one has its turn.
     fn trickle(&self, candidates: &[Candidate]) -> Option<VolumeId> {
-        let (mut next_at, now) = (self.next_trickle_at.lock(), self.clock.boot());
+        let mut next_at = self.next_trickle_at.lock();
+        let now = self.clock.boot();
         let chosen = trickle(candidates, now).filter(|_| now >= *next_at)?;
         *next_at = now.plus(chosen.trickle_pause());
         let file = stub_file(&*self.store.volume(chosen.volume)?);
@@ -98,7 +102,8 @@ impl Worker {
     }
 
     fn disk_headroom(&self) -> Headroom {
-        let (available, reserve) = (self.dir.space().available_bytes(), self.dir.min_free_bytes());
+        let available = self.dir.space().available_bytes();
+        let reserve = self.dir.min_free_bytes();
         Headroom::of(Work::Placement.usable_bytes(available, reserve), reserve)
     }
 
@@ -107,7 +112,8 @@ impl Worker {
     }
 
     fn candidate(&self, volume: &Volume, headroom: Headroom) -> Candidate {
-        let (report, vacuums) = (volume.report(), self.vacuums.lock());
+        let report = volume.report();
+        let vacuums = self.vacuums.lock();
         let last = vacuums.get(&report.id);
         Candidate {
             volume: report.id,
@@ -156,7 +162,8 @@ impl Worker {
         volume: &Arc<Volume>,
         stub: &Stub,
     ) -> Result<Compacted, CompactionError> {
-        let (before, mut idle_since) = (volume.report(), self.clock.boot());
+        let before = volume.report();
+        let mut idle_since = self.clock.boot();
         // Another member's vacuum may have come first.
         if before.garbage_bytes > 0 {
             stub.request_vacuum();
@@ -175,7 +182,8 @@ impl Worker {
                 return Err(CompactionError::Stopped);
             }
         }
-        let (before_bytes, after_bytes) = (before.logical_bytes(), volume.report().logical_bytes());
+        let before_bytes = before.logical_bytes();
+        let after_bytes = volume.report().logical_bytes();
         Ok(Compacted { before_bytes, after_bytes, expired: 0, writes_stopped: Duration::ZERO })
     }
 

@@ -108,13 +108,15 @@ pub(super) fn due(
 ) -> Option<VolumeId> {
     let is_due = |candidate: &&Candidate| {
         let Candidate { garbage_bytes, size_bytes, .. } = **candidate;
-        let min_bytes = match candidate.headroom.is_short() {
-            true => BLOCK_BYTES,
-            false => (volume_size_limit_bytes / 8).clamp(BLOCK_BYTES, MIN_GARBAGE_BYTES),
+        let min_bytes = if candidate.headroom.is_short() {
+            BLOCK_BYTES
+        } else {
+            (volume_size_limit_bytes / 8).clamp(BLOCK_BYTES, MIN_GARBAGE_BYTES)
         };
-        let has_garbage = match candidate.fits {
-            true => candidate.has_garbage(threshold),
-            false => is_above(garbage_bytes, size_bytes, threshold),
+        let has_garbage = if candidate.fits {
+            candidate.has_garbage(threshold)
+        } else {
+            is_above(garbage_bytes, size_bytes, threshold)
         };
         has_garbage && garbage_bytes >= min_bytes && candidate.has_rested(now)
     };

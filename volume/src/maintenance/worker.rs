@@ -139,9 +139,10 @@ impl Worker {
     /// The automatic job that is due. Vacuums go first because they free space, and with a full
     /// disk they ignore the delay after the start.
     fn due(&self, is_quiet: bool) -> Option<Job> {
-        match is_quiet {
-            true => self.due_vacuum().filter(|_| self.headroom().is_short()),
-            false => self.due_vacuum().or_else(|| self.due_scrub()),
+        if is_quiet {
+            self.due_vacuum().filter(|_| self.headroom().is_short())
+        } else {
+            self.due_vacuum().or_else(|| self.due_scrub())
         }
     }
 

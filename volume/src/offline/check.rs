@@ -73,7 +73,8 @@ pub fn check_dir(
     let directory = Directory::read(&**disk, dir)?;
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
     let volumes = directory.volumes.iter().map(|name| check_volume(disk, dir, name, progress));
-    let (volumes, mut findings) = (volumes.collect(), directory.findings);
+    let volumes = volumes.collect();
+    let mut findings = directory.findings;
     findings.extend(check_shards(&**disk, dir, progress)?);
     Ok(DirReport { dir: dir.to_owned(), volumes, findings })
 }

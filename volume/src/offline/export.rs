@@ -262,8 +262,10 @@ impl Export<'_> {
         path: &Path,
         progress: &mut dyn FnMut(u64),
     ) -> io::Result<NeedleMap> {
-        let (mut map, empties) = (NeedleMap::default(), empty_needles(subject)?);
-        let (mut position, version) = (subject.first(), subject.superblock.version);
+        let mut map = NeedleMap::default();
+        let empties = empty_needles(subject)?;
+        let mut position = subject.first();
+        let version = subject.superblock.version;
         if let Some(stub) = subject.dat.stub() {
             connect(stub, &self.shards)?;
             (map, position) = (base_needles(stub)?, stub.descriptor().records_end);
@@ -301,7 +303,8 @@ impl Export<'_> {
     }
 
     fn skipped(&mut self, path: &Path, range: Range<u64>, reason: DecodeError) {
-        let (path, Range { start, end }) = (path.display(), range);
+        let path = path.display();
+        let Range { start, end } = range;
         self.report
             .problems
             .push(format!("{path}: skipped invalid data from offset {start} to {end}: {reason}"));
@@ -397,7 +400,8 @@ fn write_data(file: &dyn VolumeFile, data: &Bytes, unpacked: bool) -> io::Result
         write_all_at(file, &mut [IoSlice::new(data)], 0)?;
         return Ok(data.len() as u64);
     }
-    let (mut position, mut outcome) = (0, Ok(()));
+    let mut position = 0;
+    let mut outcome = Ok(());
     let len = gunzip::measure(&data[..], |piece| {
         if outcome.is_ok() {
             outcome = write_all_at(file, &mut [IoSlice::new(piece)], position);

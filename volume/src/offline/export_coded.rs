@@ -35,7 +35,8 @@ pub(super) fn connect(stub: &Stub, shards: &Arc<LocalShards>) -> io::Result<()> 
 }
 
 fn check_count(descriptor: &Descriptor, shards: &LocalShards) -> io::Result<()> {
-    let (found, needed) = (shards.count(descriptor), descriptor.code.data_shards());
+    let found = shards.count(descriptor);
+    let needed = descriptor.code.data_shards();
     if found >= needed {
         return Ok(());
     }
@@ -53,7 +54,8 @@ pub(super) fn temporary_stub(
     shards: &LocalShards,
 ) -> io::Result<Arc<dyn VolumeFile>> {
     check_count(&base.descriptor, shards)?;
-    let (placement, ttl) = (ReplicaPlacement::default(), Ttl::NONE);
+    let placement = ReplicaPlacement::default();
+    let ttl = Ttl::NONE;
     let superblock = Superblock {
         version: CURRENT_VERSION,
         placement,

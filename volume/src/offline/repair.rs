@@ -65,10 +65,12 @@ fn repair_volume(
     if !is_repairable(report) {
         return Ok(());
     }
-    let (name, trash) = (report.name.clone(), Trash::of(disk.clone(), dir));
+    let name = report.name.clone();
+    let trash = Trash::of(disk.clone(), dir);
     let check = || check_volume(disk, dir, &name, &mut |_| {});
     let open = || Files::open(disk, dir, &name, OffsetWidth::default(), OpenMode::Write);
-    let (files, sidecar) = (open()?, read_sidecar(&**disk, dir, &name)?);
+    let files = open()?;
+    let sidecar = read_sidecar(&**disk, dir, &name)?;
     let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
     let mut recovered = files.recover(facts, &trash, clock.wall_ns())?;
     *report = check();

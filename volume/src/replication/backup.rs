@@ -41,7 +41,8 @@ pub(super) async fn send_tail(
 
 /// Unless it is the primary, a member must assume that all the records that it has were acknowledged.
 async fn await_current(replicator: &Replicator, volume: &Arc<Volume>) -> io::Result<Committed> {
-    let (begun, mut needed) = (volume.clock().boot(), None);
+    let begun = volume.clock().boot();
+    let mut needed = None;
     loop {
         let reads = match volume.reads(false) {
             Reads::Refused => volume.reads(replicator.confirm(volume).await == Some(true)),

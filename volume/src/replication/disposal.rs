@@ -38,7 +38,8 @@ pub(crate) fn remove_surplus(replicator: &Replicator, orders: &Orders) {
         return;
     }
     let Ok(turn) = replicator.removing.clone().try_lock_owned() else { return };
-    let (tasks, replicator) = (&replicator.tasks, replicator.clone());
+    let tasks = &replicator.tasks;
+    let replicator = replicator.clone();
     tasks.spawn_in_background(async move {
         for (order, expendable) in
             orders.into_iter().take_while(|_| !replicator.tasks.is_stopping())

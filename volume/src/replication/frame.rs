@@ -60,7 +60,8 @@ pub(super) async fn next_piece(
     dat: Arc<dyn VolumeFile>,
     range: &mut Range<u64>,
 ) -> io::Result<Bytes> {
-    let (offset, len) = (range.start, (range.end - range.start).min(PIECE_BYTES));
+    let offset = range.start;
+    let len = (range.end - range.start).min(PIECE_BYTES);
     let piece = match dat.shared_bytes(offset..offset + len) {
         Some(bytes) => bytes,
         None => FileRead::new(dat, offset, Held::new(0), len as usize).finish().await?,

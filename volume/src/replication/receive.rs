@@ -158,7 +158,8 @@ async fn receive_ahead(
     Query(AheadQuery { volume, len }): Query<AheadQuery>,
     body: Body,
 ) -> Result<Response, Problem> {
-    let (dir, owned) = (find(&replicator.store, volume)?.dir.clone(), replicator.clone());
+    let dir = find(&replicator.store, volume)?.dir.clone();
+    let owned = replicator.clone();
     let stopped = async move { owned.stopped().await };
     tokio::select! {
         response = replicator.buffers.receive(&dir, len, body, stopped) => response,

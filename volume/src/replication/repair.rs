@@ -42,7 +42,8 @@ pub(super) async fn send_record(
     State(replicator): State<Replicator>,
     Query(Wanted { volume, key, len, ts, epoch }): Query<Wanted>,
 ) -> Result<Body, Problem> {
-    let (store, bad) = (replicator.store.clone(), BadRecord { key, len, ts, epoch });
+    let store = replicator.store.clone();
+    let bad = BadRecord { key, len, ts, epoch };
     let search = move || match store.volume(volume).map_or(Ok(None), |v| intact_record(&v, &bad)) {
         Ok(Some(record)) => Ok(Some(record)),
         missed => trashed_record(store.data_dirs(), volume, &bad).map_or(missed, |r| Ok(Some(r))),

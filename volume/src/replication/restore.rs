@@ -24,7 +24,9 @@ pub(super) async fn restore(
     let upload = upload.map_err(|error| {
         Problem::new(Code::BadRequest, format!("invalid volume upload: {error}"))
     })?;
-    let (id, digests, store) = (upload.config.id, upload.files, replicator.store);
+    let id = upload.config.id;
+    let digests = upload.files;
+    let store = replicator.store;
     let failed =
         |error| Problem::new(Code::Internal, format!("cannot restore volume {id}: {error}"));
     let reserved = on_blocking_pool(move || Ok(IncomingVolume::reserve(&store, &upload))).await;
@@ -53,9 +55,11 @@ async fn receive(
     expected: FileDigest,
     claim: &Arc<Claim>,
 ) -> io::Result<()> {
-    let (mut missing, mut checksum) = (expected.bytes, 0);
+    let mut missing = expected.bytes;
+    let mut checksum = 0;
     while missing > 0 {
-        let (file, at) = (file.clone(), expected.bytes - missing);
+        let file = file.clone();
+        let at = expected.bytes - missing;
         let chunk = frames.some(&mut missing).await?;
         checksum = crc32c::crc32c_append(checksum, &chunk);
         write_claimed(file, claim.clone(), chunk, at).await?;

@@ -261,7 +261,8 @@ fn split(message: Message, records: Records) -> io::Result<(Part, Option<Part>)>
     let Records { dat, range } = records;
     let mut scanner =
         Scanner::new(&*dat, CURRENT_VERSION, range.start, range.start, range.end).in_small_steps();
-    let (mut count, mut middle) = (0, range.start);
+    let mut count = 0;
+    let mut middle = range.start;
     while middle < range.end && middle - range.start < MESSAGE_BYTES {
         let head = scanner.head_at(middle)?.map_err(io::Error::other)?;
         count += 1;

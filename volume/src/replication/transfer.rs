@@ -83,12 +83,14 @@ pub(super) async fn claim_for_log(
     volume: &Arc<Volume>,
     from: ServerId,
 ) -> io::Result<()> {
-    let (config, me) = (volume.config(), replicator.store.server());
+    let config = volume.config();
+    let me = replicator.store.server();
     if config.state != (VolumeState::Repairing { target: me }) || was_member(&config, me) {
         return Ok(());
     }
     let (snapshot, _) = request(replicator, volume.id(), from, "&snapshot_only=true").await?;
-    let (volume, work) = (volume.clone(), work_of(&config, me));
+    let volume = volume.clone();
+    let work = work_of(&config, me);
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
     on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
@@ -131,21 +133,26 @@ pub(super) async fn download(
 async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Result<()> {
     let volume = replicator.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
     let config = volume.config();
-    let (epoch, work) = (config.epoch, work_of(&config, replicator.store.server()));
+    let epoch = config.epoch;
+    let work = work_of(&config, replicator.store.server());
     let (snapshot, mut frames) = request(replicator, id, from, "").await?;
-    let (claimant, bytes) = (volume.clone(), snapshot.dat_len.saturating_add(snapshot.idx_len));
+    let claimant = volume.clone();
+    let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
     let claim = on_blocking_pool(move || {
         release_repair_claim(&claimant);
         Ok(Arc::new(claimant.dir().space().claim(work, bytes)?))
     });
     let claim = claim.await?;
-    let (dir, name) = (volume.dir().path(), volume.name());
-    let (dat, idx) = (name.dat(dir), name.idx(dir));
+    let dir = volume.dir().path();
+    let name = volume.name();
+    let dat = name.dat(dir);
+    let idx = name.idx(dir);
     let copied = async {
         receive(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
         receive(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
-        let (store, volume) = (replicator.store.clone(), volume.clone());
+        let store = replicator.store.clone();
+        let volume = volume.clone();
         let replace =
             move || store.replace_copy(&volume, epoch, snapshot).map_err(io::Error::other);
         on_blocking_pool(replace).await
@@ -174,7 +181,8 @@ where
     file.truncate(0)?;
     let mut missing = len;
     while missing > 0 {
-        let (file, at) = (file.clone(), len - missing);
+        let file = file.clone();
+        let at = len - missing;
         let chunk = frames.some(&mut missing).await?;
         volume.note_arrived(len - missing);
         write_claimed(file, claim.clone(), chunk, at).await?;

@@ -164,8 +164,9 @@ pub(crate) fn trash(store: &Store, named: &NamedReplica) -> io::Result<()> {
 pub(crate) fn take_out(store: &Store, id: VolumeId, disposal: Disposal) -> io::Result<()> {
     let _changing = store.0.changing.lock(id);
     let volume = store.open_volume(id).ok_or_else(not_here)?;
-    match give_up(&volume, Epoch(u64::MAX)) {
-        true => dispose(store, &volume, disposal),
-        false => Err(io::ErrorKind::TimedOut.into()),
+    if give_up(&volume, Epoch(u64::MAX)) {
+        dispose(store, &volume, disposal)
+    } else {
+        Err(io::ErrorKind::TimedOut.into())
     }
 }

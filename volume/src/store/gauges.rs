@@ -18,7 +18,8 @@ pub(crate) fn register(metrics: &Metrics, store: Store) {
 }
 
 fn encode(encoder: &mut DescriptorEncoder, store: &Store) -> std::fmt::Result {
-    let (reports, dirs) = (store.reports(), store.dirs());
+    let reports = store.reports();
+    let dirs = store.dirs();
     let sum = |of: fn(&VolumeReport) -> u64| signed(reports.iter().map(of).sum());
     let help = "Bytes in live needles across all volumes";
     encode_gauge(encoder, "live_bytes", help, sum(|report| report.live_bytes))?;

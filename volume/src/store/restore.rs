@@ -56,7 +56,8 @@ impl IncomingVolume {
 
     /// Creates the empty files, in the order of [`VolumeUpload::files`].
     pub(crate) fn create_files(&self) -> io::Result<Vec<Arc<dyn VolumeFile>>> {
-        let (disk, dir) = (self.dir.files(), self.dir.path());
+        let disk = self.dir.files();
+        let dir = self.dir.path();
         let paths = [staged_path(&self.name.dat(dir)), self.name.idx(dir), self.name.vif(dir)];
         let files = paths.iter().map(|path| {
             let file = disk.open(path, OpenMode::WriteOrCreate)?;

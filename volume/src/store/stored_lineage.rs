@@ -60,7 +60,8 @@ impl StoredLineage {
 
     /// Returns whether any directory has it.
     fn write_everywhere(&self, lineage: &Lineage) -> bool {
-        let (bytes, mut is_stored) = (encode(lineage), false);
+        let bytes = encode(lineage);
+        let mut is_stored = false;
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
             match write(dir, &bytes) {
                 Ok(()) => is_stored = true,

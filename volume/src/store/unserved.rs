@@ -26,7 +26,8 @@ impl Unserved {
             "volume {} failed to load, so requests for it are not served: {reason}",
             name.id
         );
-        let (id, collection) = (name.id, name.collection.clone());
+        let id = name.id;
+        let collection = name.collection.clone();
         self.0.push(UnservedVolume { id, collection, reason: bounded_sentence(reason) });
     }
 

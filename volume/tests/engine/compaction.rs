@@ -369,7 +369,8 @@ fn readers_and_writers_go_on_while_a_volume_is_compacted_again_and_again() {
     for k in 1..=KEYS {
         rig.put(k, &data_of(k)).unwrap();
     }
-    let (is_over, reads) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_over = AtomicBool::new(false);
+    let reads = AtomicU64::new(0);
     let volume = &rig.volume;
     let kept = |round| 1_000_000 + round;
     let rounds = std::thread::scope(|scope| {

@@ -44,7 +44,8 @@ fn open(disk: &SimulatedDisk, clock: &Clock) -> Store {
 
 /// Volume 7 with a ttl of an hour and volume 8 without, a needle in each.
 fn two_volumes(seed: u64) -> (SimulatedDisk, Clock, Store) {
-    let (disk, clock) = (SimulatedDisk::new(seed), Clock::manual(NOW_NS));
+    let disk = SimulatedDisk::new(seed);
+    let clock = Clock::manual(NOW_NS);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let config = volume_config(&open_dir(&shared, Path::new(SIMULATED_DIR)));
     let store = open(&disk, &clock);

@@ -148,7 +148,9 @@ pub fn check(volume: &Volume) -> Findings<Finding> {
 }
 
 fn look_at(volume: &Volume) -> Result<Findings<Finding>, OpenError> {
-    let (disk, dir, name) = (volume.dir().files(), volume.dir().path(), volume.name());
+    let disk = volume.dir().files();
+    let dir = volume.dir().path();
+    let name = volume.name();
     let files = Files::open(disk, dir, name, OffsetWidth::default(), OpenMode::Read)?;
     let sidecar = read_sidecar(&**disk, dir, name)?;
     let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
@@ -167,7 +169,8 @@ fn look_at(volume: &Volume) -> Result<Findings<Finding>, OpenError> {
             findings.push(Finding::Unreadable(format!("{key} is at {found:?}, not at {seen:?}")));
         }
     }
-    let (report, found) = (volume.report(), checked.counters);
+    let report = volume.report();
+    let found = checked.counters;
     let next = facts.map_or(report.log_end, |facts| facts.log.index.after(checked.log_records));
     let seen = [report.size_bytes, report.log_end.0, report.live_needles, report.live_bytes];
     let expected = [checked.end, next.0, found.live_needles, found.live_bytes];

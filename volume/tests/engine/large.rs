@@ -61,7 +61,8 @@ fn fixture_data() -> Vec<u8> {
 const PAIRS: &str = include_str!("../../../tests/fixtures/block-checksums-1.json");
 
 fn with_pairs(disk: &SimulatedDisk, key: u64, pairs: &str) -> Rig {
-    let (rig, mut needle) = (Rig::on(disk), needle(key, &fixture_data()));
+    let rig = Rig::on(disk);
+    let mut needle = needle(key, &fixture_data());
     needle.meta.pairs = Bytes::from(pairs.trim_end().to_owned());
     rig.commit(vec![Write::Put(needle)]).remove(0).unwrap();
     rig
@@ -69,7 +70,8 @@ fn with_pairs(disk: &SimulatedDisk, key: u64, pairs: &str) -> Rig {
 
 #[test]
 fn a_bit_flipped_in_the_data_or_its_checksums_gives_the_right_bytes_or_an_error() {
-    let (data, data_start) = (fixture_data(), 8 + 20);
+    let data = fixture_data();
+    let data_start = 8 + 20;
     for (key, pairs) in [(1, PAIRS), (2, "")] {
         let disk = SimulatedDisk::new(1);
         let rig = with_pairs(&disk, key, pairs);
@@ -96,7 +98,8 @@ fn a_bit_flipped_in_the_data_or_its_checksums_gives_the_right_bytes_or_an_error(
 
 #[test]
 fn wrong_block_checksums_fall_back_to_that_of_the_whole_needle() {
-    let (data, text) = (fixture_data(), PAIRS.split('"').nth(3).unwrap());
+    let data = fixture_data();
+    let text = PAIRS.split('"').nth(3).unwrap();
     let wrong = ["A".repeat(text.len()), text[16..].to_owned(), "not base64".to_owned()];
     for (key, wrong) in (10..).zip(wrong) {
         let rig = with_pairs(&SimulatedDisk::new(1), key, &PAIRS.replace(text, &wrong));

@@ -54,7 +54,8 @@ impl Server {
         let dirs = open_data_dirs(&files, &dirs).unwrap();
         let store = Store::open(dirs, opener_at(Clock::System)).unwrap();
         store.join(ClusterId::from(1)).unwrap();
-        let (metrics, tasks) = (Metrics::default(), Tasks::new());
+        let metrics = Metrics::default();
+        let tasks = Tasks::new();
         let maintenance = Maintenance::new(store.clone(), routine, &Clock::System, &metrics);
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_time().build();

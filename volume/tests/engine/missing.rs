@@ -198,8 +198,10 @@ fn a_removed_index_is_rebuilt_past_a_corrupt_record_header() {
         volume.commit(vec![Write::Put(needle(key, b"x"))]).remove(0).unwrap();
     }
     volume.rest().unwrap();
-    let (dat, idx) = (temp.path().join("1.dat"), temp.path().join("1.idx"));
-    let (rows, mut bytes) = (fs::read(&idx).unwrap(), fs::read(&dat).unwrap());
+    let dat = temp.path().join("1.dat");
+    let idx = temp.path().join("1.idx");
+    let rows = fs::read(&idx).unwrap();
+    let mut bytes = fs::read(&dat).unwrap();
     // The size of the first record.
     bytes[20] ^= 1;
     fs::write(&dat, &bytes).unwrap();

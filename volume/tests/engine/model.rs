@@ -125,7 +125,8 @@ fn an_index_from_before_a_compaction_tells_nothing_of_an_emptied_file() {
 
 #[test]
 fn a_crash_before_or_after_any_sync_loses_nothing_that_was_answered() {
-    let (first, count) = (setting("DULSE_SEED", 0), setting("DULSE_SEQUENCES", CRASHED_SEQUENCES));
+    let first = setting("DULSE_SEED", 0);
+    let count = setting("DULSE_SEQUENCES", CRASHED_SEQUENCES);
     crash_at_every_sync(first, count.min(EXHAUSTIVE_CRASHED_SEQUENCES));
 }
 

@@ -153,7 +153,8 @@ fn old_formats_are_exported() {
         (Version::V1, ["01c00c1e00", "010203040506c00c1e00"]),
         (Version::V2, ["a.txt", "a-010203040506c00c1e00.txt"]),
     ] {
-        let (temp, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let temp = tempfile::tempdir().unwrap();
+        let out = tempfile::tempdir().unwrap();
         write_files(temp.path(), version);
         let options = ExportOptions::default();
         let report = export_dir(

@@ -98,7 +98,8 @@ impl Reference {
             Err(()) => self.injury >= Injury::Once,
         };
         if !is_right {
-            let (injury, found) = (self.injury, found.map(|data| shorten(&data)));
+            let injury = self.injury;
+            let found = found.map(|data| shorten(&data));
             return Err(format!("needle {key} reads {found:?} with injury {injury:?}: {known:?}"));
         }
         if is_restarted && let Ok(data) = found {

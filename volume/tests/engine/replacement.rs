@@ -127,7 +127,8 @@ impl Server {
                 Job::Mend { .. } => {}
             }
         }
-        let (from, mut sent) = (self.store.server(), Vec::new());
+        let from = self.store.server();
+        let mut sent = Vec::new();
         for queue in &mut self.queues {
             while let Ok(outgoing) = queue.parcels.try_recv() {
                 let records = outgoing.records.map(|r| copied(read_range(&*r.dat, r.range)));
@@ -368,7 +369,8 @@ fn more_corrupt_needles_than_are_tracked_are_reported_until_a_scrub_finds_none()
     let mut pair = Pair::new();
     let keys = 3..10_010;
     pair.write_and_vacuum_alone(keys.clone().map(|n| Write::Put(needle(n, b"abc"))).collect());
-    let (server, volume) = (&pair.primary, pair.primary.volume());
+    let server = &pair.primary;
+    let volume = pair.primary.volume();
     let flip = |number| server.damage(server.record(number), IN_DATA);
     keys.for_each(flip);
     for are_some_left in [true, false] {
@@ -385,7 +387,8 @@ fn more_corrupt_needles_than_are_tracked_are_reported_until_a_scrub_finds_none()
 fn the_reported_size_includes_the_uncommitted_records_of_an_interrupted_repair() {
     let mut pair = Pair::new();
     let record = pair.put_unreplicated(3, b"new");
-    let (target, members) = (pair.follower.store.server(), vec![pair.primary.member()]);
+    let target = pair.follower.store.server();
+    let members = vec![pair.primary.member()];
     pair.next_epoch(VolumeState::Repairing { target }, members.clone());
     pair.exchange();
     pair.next_epoch(VolumeState::Writable, members);

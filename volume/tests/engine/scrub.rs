@@ -103,7 +103,8 @@ fn a_whole_record_of_another_needle_in_the_place_of_one_is_a_bad_needle() {
     let (disk, rig) = three_needles();
     let record = (end(&rig) - 8) / 3;
     let dat = disk.contents(&rig.dat()).unwrap();
-    let (first, second) = (8..8 + record, 8 + record..8 + 2 * record);
+    let first = 8..8 + record;
+    let second = 8 + record..8 + 2 * record;
     for bit in second.start * 8..second.end * 8 {
         let is_set = |byte: usize| dat[byte] >> (bit % 8) & 1;
         if is_set(bit / 8) != is_set(bit / 8 - second.start + first.start) {
@@ -352,7 +353,8 @@ fn threads_that_write_all_the_time_make_no_finding_on_a_real_disk() {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         for writer in 0..3_u64 {
-            let (volume, is_over) = (&rig.volume, &is_over);
+            let volume = &rig.volume;
+            let is_over = &is_over;
             scope.spawn(move || {
                 let mut n = writer;
                 while !is_over.load(Ordering::Relaxed) {

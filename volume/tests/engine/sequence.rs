@@ -171,7 +171,8 @@ impl Machine {
 
     fn batch(&mut self, changes: &[Change], is_calm: bool) -> Outcome {
         let may_refuse = !is_calm || !self.is_ready();
-        let (mut writes, mut batch) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut batch = Vec::new();
         for change in changes {
             let (k, data) = self.write_of(change);
             batch.push(match (&data, change) {
@@ -197,7 +198,8 @@ impl Machine {
         let must_succeed =
             is_calm && self.is_ready() && self.reference.injury == Injury::None && !self.is_foreign;
         let volume = self.rig.volume.clone();
-        let (mut changes, mut outcome) = (Some(meanwhile), Ok(()));
+        let mut changes = Some(meanwhile);
+        let mut outcome = Ok(());
         // At the first pause.
         let compacted = volume.compact(&mut |_| {
             if let Some(changes) = changes.take().filter(|changes| !changes.is_empty()) {

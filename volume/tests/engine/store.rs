@@ -162,7 +162,8 @@ async fn an_admitted_volume_stays_ours_and_its_files_stay_the_same() {
     drop(store);
     for entry in fs::read_dir(fresh.path()).unwrap() {
         let name = entry.unwrap().file_name();
-        let (before, after) = (fresh.path().join(&name), temp.path().join(&name));
+        let before = fresh.path().join(&name);
+        let after = temp.path().join(&name);
         assert_eq!(fs::read(before).unwrap(), fs::read(after).unwrap(), "{name:?}");
     }
     let store = open(temp.path(), opener_at(Clock::manual(NEXT_DAY_NS)));
@@ -269,7 +270,8 @@ fn creating_is_repeatable_and_bounded_by_the_slots() {
 
 #[test]
 fn a_stub_needs_no_slot_and_may_use_the_reserve_down_to_the_floor() {
-    let (disk, cluster) = (SimulatedDisk::new(1), ClusterId::from(CLUSTER));
+    let disk = SimulatedDisk::new(1);
+    let cluster = ClusterId::from(CLUSTER);
     let limits = DirLimits { max_volumes: Some(1), min_free_space: MinFreeSpace::Bytes(5 << 20) };
     let files: Arc<dyn Disk> = Arc::new(disk.clone());
     let dirs = open_data_dirs(&files, &[DirConfig::at("/data").with_limits(limits)]).unwrap();
@@ -278,7 +280,8 @@ fn a_stub_needs_no_slot_and_may_use_the_reserve_down_to_the_floor() {
     let replica = volume_config(&store.data_dirs()[0]);
     store.create(cluster, replica.clone()).unwrap();
     let other = Member { server: 9.into(), run: RUN };
-    let (code, holders) = ("2+1".parse().unwrap(), vec![other.server; 3]);
+    let code = "2+1".parse().unwrap();
+    let holders = vec![other.server; 3];
     let generations = vec![Generation { id: 1.into(), code, encoder: other, holders }];
     let stub = VolumeConfig {
         id: VolumeId::new(8).unwrap(),

@@ -24,7 +24,8 @@ fn for_any<S: Strategy>(cases: &S, test: impl AsyncFn(S::Value)) {
 
 /// Whether the upload was acknowledged. Leaves nothing under the fid.
 async fn check(server: &Server, upload: Answer, file: &[u8], is_valid: bool) -> bool {
-    let (read, deleted) = (server.get(FID).await, server.delete(FID).await);
+    let read = server.get(FID).await;
+    let deleted = server.delete(FID).await;
     if upload.status != 201 {
         assert!(upload.status == 400 && !is_valid, "{}", upload.text());
         assert!(read.is_absent());

@@ -126,11 +126,15 @@ impl Manifest {
         let flaw = weighted(0.4, select(MANIFEST_FLAWS));
         (vec(vec(any::<u8>(), 0..20), 0..4), style, flaw).prop_map(
             |(chunks, (numbers, case, prefix, [has_offsets, has_size]), flaw)| {
-                let field = |name: &str, is_given: bool, number: usize| match is_given {
-                    true => format!(",\"{name}\":{}", numbers.replace('#', &number.to_string())),
-                    false => String::new(),
+                let field = |name: &str, is_given: bool, number: usize| {
+                    if is_given {
+                        format!(",\"{name}\":{}", numbers.replace('#', &number.to_string()))
+                    } else {
+                        String::new()
+                    }
                 };
-                let (mut listed, mut size) = (Vec::new(), 0);
+                let mut listed = Vec::new();
+                let mut size = 0;
                 for (index, data) in chunks.iter().enumerate() {
                     let rest =
                         field("offset", has_offsets, size) + &field("size", true, data.len());

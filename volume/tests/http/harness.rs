@@ -181,7 +181,8 @@ impl Server {
 
     pub async fn send(&self, request: RequestBuilder) -> Answer {
         let response = request.send().await.unwrap();
-        let (status, headers) = (response.status(), response.headers().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
         Answer { status, headers, body: response.bytes().await.unwrap().to_vec() }
     }
 

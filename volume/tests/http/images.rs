@@ -33,7 +33,8 @@ async fn read(server: &Server, query: &str, format: ImageFormat) -> RgbaImage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parameters_choose_the_size_and_the_region() {
-    let (server, stored) = (Server::start().await, encode(&sample(), ImageFormat::Png));
+    let server = Server::start().await;
+    let stored = encode(&sample(), ImageFormat::Png);
     server.put(FID, &stored).await;
     for (query, size, corner) in [
         ("width=40", (40, 20), RED),
@@ -50,7 +51,8 @@ async fn parameters_choose_the_size_and_the_region() {
     }
     assert_eq!(server.get(&format!("{FID}?width=500")).await.body, stored);
     let path = format!("{FID}?width=8");
-    let (small, head) = (server.get(&path).await, server.head(&path).await);
+    let small = server.get(&path).await;
+    let head = server.head(&path).await;
     assert_eq!(head.header("content-length"), small.body.len().to_string());
     assert_eq!(server.read_with(&path, "range", "bytes=16-").await.body, small.body[16..]);
     assert_eq!(server.read_with(&path, "if-none-match", head.header("etag")).await.status, 304);
@@ -79,7 +81,8 @@ async fn every_format_is_resized_however_it_is_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotated_photo_comes_out_upright() {
-    let (server, mut photo) = (Server::start().await, Vec::new());
+    let server = Server::start().await;
+    let mut photo = Vec::new();
     let mut encoder = JpegEncoder::new(&mut photo);
     let rotate_90 = b"MM\0*\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x06\0\0\0\0\0\0";
     encoder.set_exif_metadata(rotate_90.to_vec()).unwrap();
@@ -101,7 +104,8 @@ async fn transparent_pixels_do_not_tint_their_neighbours() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_done_is_refused() {
-    let (server, png) = (Server::start().await, encode(&sample(), ImageFormat::Png));
+    let server = Server::start().await;
+    let png = encode(&sample(), ImageFormat::Png);
     let mut huge = encode(&sample(), ImageFormat::Gif);
     huge[6..10].copy_from_slice(&8000_u16.to_le_bytes().repeat(2));
     for (data, query, status, reason) in [

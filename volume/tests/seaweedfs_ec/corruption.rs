@@ -54,7 +54,8 @@ fn parity_locates_two_corrupt_shards() {
 #[test]
 fn unlabelled_shards_of_another_encoding_are_not_used() {
     for needles in [40, 59, 80] {
-        let (fixture, other) = (Fixture::new(PLAIN), Fixture::new(Spec { needles, ..PLAIN }));
+        let fixture = Fixture::new(PLAIN);
+        let other = Fixture::new(Spec { needles, ..PLAIN });
         fixture.remove_everywhere("vif");
         for number in [9, 10] {
             fixture.disk.put(&shard(number), other.disk.contents(&shard(number)).unwrap());
@@ -123,7 +124,8 @@ fn salvage_omits_only_the_unrecoverable_needles() {
 fn no_flipped_bit_reaches_the_output_while_a_shard_is_spare() {
     let spec = Spec { shards: (3, 2), needles: 6, ..PLAIN };
     let len = Fixture::new(spec).disk.contents(&shard(0)).unwrap().len();
-    let (mut repaired, mut refused) = (0, 0);
+    let mut repaired = 0;
+    let mut refused = 0;
     for (number, offset) in (0..len).map(|offset| (1 + offset % 3, offset)) {
         let flipped = || {
             let fixture = Fixture::new(spec);

@@ -59,7 +59,8 @@ fn record(number: u64, stamp: u64) -> Vec<u8> {
     let len = (number * 97 + stamp) % 300;
     let data: Bytes = (0..len).map(|at| ((at + number + stamp) * (at + 31) % 251) as u8).collect();
     let meta = NeedleMeta { name: Some(format!("file-{number}").into()), ..NeedleMeta::default() };
-    let (checksum, cookie) = (crc32c::crc32c(&data), Cookie(number as u32 * 1001));
+    let checksum = crc32c::crc32c(&data);
+    let cookie = Cookie(number as u32 * 1001);
     let needle = NewNeedle { key: key(number), cookie, data, checksum, meta };
     let record = needle.encode(Ts(stamp)).unwrap();
     [&record.head[..], &record.data, &record.tail].concat()
@@ -83,7 +84,8 @@ pub fn output(suffix: &str) -> PathBuf {
 
 fn split(dat: &[u8], spec: Spec) -> Vec<Vec<u8>> {
     let (data, parity) = spec.shards;
-    let (mut shards, mut rest) = (vec![Vec::new(); data], dat);
+    let mut shards = vec![Vec::new(); data];
+    let mut rest = dat;
     while !rest.is_empty() {
         let block = match spec.is_uniform {
             true => dat.len().div_ceil(data).next_multiple_of(SMALL),
@@ -118,7 +120,8 @@ fn checksum_file(shards: &[Vec<u8>], (data, parity): (usize, usize)) -> Vec<u8> 
         let entry = [number(1, id), number(2, shard.len()), bytes(3, crcs.collect()).concat()];
         payload.extend(bytes(5, entry.concat()).concat());
     }
-    let (len, crc) = (payload.len() as u32, crc32c::crc32c(&payload));
+    let len = payload.len() as u32;
+    let crc = crc32c::crc32c(&payload);
     [&b"ECSU\0\x01"[..], &len.to_be_bytes(), &crc.to_be_bytes(), &payload].concat()
 }
 
@@ -126,7 +129,8 @@ impl Fixture {
     /// Needle 2 was overwritten and needle 3 deleted before the encoding. Needle 1 is at offset 8.
     pub fn new(spec: Spec) -> Self {
         let mut dat = vec![3, 0, 0, 0, 0, 0, 0, 0];
-        let (mut live, mut rows) = (BTreeMap::new(), BTreeMap::new());
+        let mut live = BTreeMap::new();
+        let mut rows = BTreeMap::new();
         for (stamp, number) in (1..=spec.needles).chain([2]).enumerate() {
             let record = record(number, stamp as u64);
             let size = RowSize::Live(u32::from_be_bytes(record[12..16].try_into().unwrap()));
@@ -140,7 +144,8 @@ impl Fixture {
         rows.remove(&3);
         let mut ecx = Vec::new();
         rows.values().for_each(|row| row.write_to(&mut ecx, spec.width));
-        let (disk, shards) = (SimulatedDisk::new(spec.needles), split(&dat, spec));
+        let disk = SimulatedDisk::new(spec.needles);
+        let shards = split(&dat, spec);
         let block = if spec.is_uniform { shards[0].len() } else { 0 };
         let vif = json!({"bytesOffset": 0, "datFileSize": dat.len().to_string(), "ecShardConfig": {
             "dataShards": spec.shards.0, "parityShards": spec.shards.1,
@@ -199,8 +204,8 @@ impl Fixture {
     pub fn run(&self, out: &str, salvage: bool) -> Result<ImportReport, String> {
         let dirs: Vec<PathBuf> = (0..SERVERS).map(server).collect();
         let block_sizes = BlockSizes { large_bytes: LARGE as u64, small_bytes: SMALL as u64 };
-        let (options, mut report) =
-            (ImportOptions { salvage, block_sizes }, ImportReport::default());
+        let options = ImportOptions { salvage, block_sizes };
+        let mut report = ImportReport::default();
         let volumes = find_volumes(&self.disk, &dirs).map_err(|error| error.0)?;
         assert_eq!(volumes.len(), 1);
         Importer::new(&self.disk, &dirs, Path::new(out), options)

@@ -36,8 +36,8 @@ pub(super) fn write(
     lines: &mut dyn Iterator<Item = io::Result<Line>>,
 ) -> io::Result<FileEntry> {
     let file = File::options().write(true).create_new(true).mode(OWNER_ONLY).open(path)?;
-    let (mut file, mut written) =
-        (BufWriter::with_capacity(BUFFER_BYTES, file), FileDigest::default());
+    let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
+    let mut written = FileDigest::default();
     for line in lines {
         let mut bytes = serde_json::to_vec(&line?)?;
         bytes.push(b'\n');

@@ -106,8 +106,8 @@ impl Layers {
         lines: &mut dyn Iterator<Item = io::Result<Line>>,
     ) -> io::Result<()> {
         let staging = self.dir.staging();
-        let (unfinished, path) =
-            (staging.join(UNFINISHED), staging.join(self.rows.file_name(first)));
+        let unfinished = staging.join(UNFINISHED);
+        let path = staging.join(self.rows.file_name(first));
         remove(&unfinished)?;
         let mut lines = lines.filter(|line| first > 0 || !matches!(line, Ok((_, None))));
         let written = file::write(&unfinished, &mut lines).map_err(at(&path));

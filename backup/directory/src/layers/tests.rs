@@ -17,8 +17,10 @@ fn empty() -> (tempfile::TempDir, Layers) {
 
 #[test]
 fn lookups_and_ranges_have_the_newest_rows_in_few_files() {
-    let ((_dir, mut layers), mut model) = (empty(), BTreeMap::new());
-    let (random, mut most_files) = (&mut StdRng::seed_from_u64(1), 0);
+    let (_dir, mut layers) = empty();
+    let mut model = BTreeMap::new();
+    let random = &mut StdRng::seed_from_u64(1);
+    let mut most_files = 0;
     let key = |random: &mut StdRng| format!("o\0\"é\n{}", random.random_range(0..600));
     for step in 0..60 {
         let mut changes = BTreeMap::new();

@@ -51,7 +51,8 @@ async fn an_import_that_dies_at_any_commit_resumes_and_its_late_commits_conflict
     let objects: Vec<String> = (0..9).map(|n| format!("ophotos\0{n}")).collect();
     let mut keys = [vec!["aRESTORED".to_owned(), "bphotos".to_owned()], objects.clone()].concat();
     let line = |key| serde_json::to_string(&(key, "x".repeat(BATCH_BYTES / 4))).unwrap() + "\n";
-    let (dir, text) = (tempfile::tempdir().unwrap(), keys.iter().map(line).collect::<String>());
+    let dir = tempfile::tempdir().unwrap();
+    let text = keys.iter().map(line).collect::<String>();
     std::fs::write(dir.path().join("catalog.jsonl"), &text).unwrap();
     let file = FileEntry { bytes: text.len() as u64, crc32c: None };
     let export = CatalogEntry { file, rows: 11, references: 0, missing: 0 };

@@ -56,8 +56,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn back_up(&self, number: usize) -> Result<(), Problem> {
-        let (connection, directory) = (Connection::new(&self.world), &self.directories[number]);
-        let (world, owner) = (&self.world, number as u64);
+        let connection = Connection::new(&self.world);
+        let directory = &self.directories[number];
+        let world = &self.world;
+        let owner = number as u64;
         let reader = Reader { catalog: &connection, owner, random: &|| world.token() };
         // The operator may put an older copy of the directory back.
         let age = usize::from(self.has_rollbacks && world.below(4) == 0);
@@ -89,9 +91,11 @@ impl Run<'_> {
 }
 
 pub(super) fn run(seed: u64, flaw: Option<Flaw>, coverage: &Coverage) {
-    let (world, has_rollbacks) = (World::new(seed, flaw), !seed.is_multiple_of(4));
+    let world = World::new(seed, flaw);
+    let has_rollbacks = !seed.is_multiple_of(4);
     let run = Run { seed, world, has_rollbacks, directories: Default::default(), coverage };
-    let (world, mut actors) = (&run.world, [0, 1, 2, 3].map(|actor| run.start(actor)));
+    let world = &run.world;
+    let mut actors = [0, 1, 2, 3].map(|actor| run.start(actor));
     for _ in 0..STEPS {
         let actor = [0, 0, 0, 1, 2, 2, 2, 3][world.below(8)];
         match world.below(100) {

@@ -13,8 +13,8 @@ const DEFECT_SEEDS: Range<u64> = 0..20_000;
 fn no_seed_violates_an_invariant() {
     let range = std::env::var("DULSE_S3_SEEDS").unwrap_or_else(|_| "0..200".to_owned());
     let (first, end) = range.split_once("..").expect("expected FIRST..END");
-    let (seeds, coverage) =
-        (first.parse::<u64>().unwrap()..end.parse().unwrap(), Coverage::default());
+    let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
+    let coverage = Coverage::default();
     seeds.clone().for_each(|seed| run(seed, None, &coverage));
     let counts = [coverage.increments, coverage.overflows, coverage.rollbacks].map(|it| it.get());
     println!(

@@ -67,7 +67,8 @@ impl World {
 
     /// Mostly to a recent state, as a failover does.
     pub(super) fn roll_back(&self) {
-        let (backups, reach) = (self.backups.lock(), [2, 6, 30][self.below(3)]);
+        let backups = self.backups.lock();
+        let reach = [2, 6, 30][self.below(3)];
         if let Some(backup) = backups.iter().rev().nth(self.below(reach)) {
             self.restore(backup);
         }

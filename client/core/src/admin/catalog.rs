@@ -59,7 +59,8 @@ impl S3Catalog {
     /// Applies a commit if its conditions hold, and returns whether they did. It is never resent once it
     /// may have arrived. [`Catalog::commit`] also tells whether it may be applied despite an error.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
-        let (peers, path) = (self.0.peers(), protocol::COMMIT);
+        let peers = self.0.peers();
+        let path = protocol::COMMIT;
         let post =
             |address: String| async move { peers.post(&address, path, commit, COMMIT_LIMIT).await };
         self.0.call_leader(post, |error| missed_leader(error) && !may_be_applied(error)).await
@@ -78,7 +79,8 @@ impl S3Catalog {
             if server.state != "alive" {
                 continue;
             }
-            let (address, path) = (server.cluster_url, route::VOLUMES);
+            let address = server.cluster_url;
+            let path = route::VOLUMES;
             let volumes: HeldVolumes = self.0.peers().fetch(&address, path, LIST_LIMIT).await?;
             for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
                 let replica = Replica { address: address.clone(), server: volumes.server, config };
@@ -142,7 +144,8 @@ impl Catalog for S3Catalog {
     fn export_changes(&self, since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async move {
             let changes = since.map(|segment| format!("{}/{segment}", protocol::CHANGES));
-            let (peers, path) = (self.0.peers(), changes.as_deref().unwrap_or(protocol::EXPORT));
+            let peers = self.0.peers();
+            let path = changes.as_deref().unwrap_or(protocol::EXPORT);
             let download = |address: String| async move { peers.download(&address, path).await };
             let body = self.0.call_leader(download, missed_leader).await.map_err(|error| {
                 let outdated = "the leader is too old to export the catalog: upgrade the masters";

@@ -150,7 +150,8 @@ impl HealthyServer {
     /// Whether a lookup result refers to this server. A lookup may replace a loopback host with the request's host.
     #[doc(hidden)]
     pub fn is_at(&self, location: &Location) -> bool {
-        let (own, named) = (host_of(&self.url), host_of(&location.url));
+        let own = host_of(&self.url);
+        let named = host_of(&location.url);
         location.url == self.url
             || (is_loopback(own)
                 && !is_loopback(named)

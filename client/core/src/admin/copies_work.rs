@@ -67,7 +67,8 @@ impl Client {
     }
 
     async fn compare_once(&self, volume: VolumeId) -> Result<Comparison, ClientError> {
-        let (mut found, mut readings) = (Comparison::default(), Vec::new());
+        let mut found = Comparison::default();
+        let mut readings = Vec::new();
         for server in self.health().await?.servers {
             let mut reading = Reading {
                 cluster_url: server.cluster_url,

@@ -32,7 +32,8 @@ impl Client {
             match self.peers().fetch::<Masters>(address, route::MASTERS, LIST_LIMIT).await {
                 Ok(answer) => return Ok(answer.masters),
                 Err(PeerError::Unreachable { source, .. }) => {
-                    let (tried, reason) = (named.join(", "), source.to_string());
+                    let tried = named.join(", ");
+                    let reason = source.to_string();
                     last = ClientError::NoMasterAnswers { tried, reason };
                 }
                 Err(error) => last = error.into(),

@@ -134,7 +134,8 @@ impl<W: VolumeWork> Work<W> {
             volume.is_none() && UNSERVED.iter().any(|code| finding.code == code.as_str())
         });
         let unserved = unserved.map(|finding| finding.sentence.clone()).collect();
-        let (servers, kind) = (Vec::new(), PhantomData);
+        let servers = Vec::new();
+        let kind = PhantomData;
         let mut this = Self { client: client.clone(), volume, servers, missing, unserved, kind };
         let sharing = |url: &str| health.servers.iter().filter(|s| s.public_url == url).count();
         for mut server in health.servers.iter().filter(|server| holds(server)).cloned() {
@@ -156,7 +157,8 @@ impl<W: VolumeWork> Work<W> {
         server: HealthyServer,
         request: &(impl Serialize + Sync),
     ) -> Result<(), ClientError> {
-        let (peers, address) = (self.client.peers(), &server.cluster_url);
+        let peers = self.client.peers();
+        let address = &server.cluster_url;
         let report: JobReport<W> = peers.post(address, W::ROUTE, request, REPORT_LIMIT).await?;
         let jobs = report.volumes.iter().map(VolumeWork::job);
         let awaited = jobs.map(|job| (job.volume, job.completed + 1));
@@ -325,7 +327,9 @@ mod tests {
             awaited: BTreeMap::from([(volume, 2)]),
         };
         let is_done = |phase, completed| {
-            let (collection, done_bytes, total_bytes) = (Collection::default(), 0, 8);
+            let collection = Collection::default();
+            let done_bytes = 0;
+            let total_bytes = 8;
             let job = VolumeJob { volume, collection, phase, completed, done_bytes, total_bytes };
             server.has_completed::<VolumeScrub>(&job).ok()
         };

@@ -88,7 +88,8 @@ impl Client {
         fids: &Mutex<Vec<Fid>>,
     ) -> Result<Stored, ClientError> {
         let chunk_bytes = CHUNK_BYTES.max(source.len().div_ceil(MAX_CHUNKS));
-        let (sent, silent) = (AtomicU64::new(0), UploadOptions::new(&options.assign));
+        let sent = AtomicU64::new(0);
+        let silent = UploadOptions::new(&options.assign);
         let upload = async |index: u64| {
             let offset = index * chunk_bytes;
             let part = source.part(offset, chunk_bytes);
@@ -119,7 +120,8 @@ impl Client {
             list => serde_json::from_slice::<ChunkList>(&list?).ok(),
         };
         let Some(mut list) = list.filter(|list| list.chunks.is_some()) else { return Ok(None) };
-        let (len, chunks) = (list.arrange(), list.chunks.unwrap_or_default());
+        let len = list.arrange();
+        let chunks = list.chunks.unwrap_or_default();
         let are_short = chunks.iter().all(|chunk| chunk.size <= WHOLE_BYTES);
         let Some(len) = len.filter(|_| are_short) else { return Ok(None) };
         let client = self.clone();

@@ -312,7 +312,8 @@ impl Client {
                 outcome => return outcome,
             }
         }
-        let (mut backoff, begun) = (BACKOFF, self.inner.clock.boot());
+        let mut backoff = BACKOFF;
+        let begun = self.inner.clock.boot();
         // Waiting for a repair uses up no attempts, because its end can cause another transient error.
         let mut repair_backoff = BACKOFF;
         loop {

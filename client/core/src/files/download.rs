@@ -63,7 +63,8 @@ impl Download {
             decoder: MultiGzDecoder::new(Vec::new()),
             packed: Bytes::new(),
         });
-        let (body, idle_limit) = (response.into_body().into_data_stream(), IDLE_LIMIT);
+        let body = response.into_body().into_data_stream();
+        let idle_limit = IDLE_LIMIT;
         Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }
 

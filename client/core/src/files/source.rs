@@ -90,7 +90,8 @@ impl Source {
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
         let source = self.clone();
         stream::try_unfold(0, move |offset| {
-            let (source, attempt_state) = (source.clone(), attempt_state.clone());
+            let source = source.clone();
+            let attempt_state = attempt_state.clone();
             async move {
                 if offset >= source.len {
                     return Ok(None);
@@ -258,7 +259,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_upload_has_stalled_only_once_it_sends_nothing() {
-        let (attempt_state, limit) = (AttemptState::new(None), Duration::from_millis(100));
+        let attempt_state = AttemptState::new(None);
+        let limit = Duration::from_millis(100);
         let sending = async {
             for _ in 0..12 {
                 attempt_state.add(b"x");

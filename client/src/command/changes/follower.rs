@@ -66,7 +66,9 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
         requested: BTreeSet::new(),
         reasons: BTreeMap::new(),
     };
-    let (mut progress_at, mut reported, mut pause) = (Instant::now(), None, Duration::ZERO);
+    let mut progress_at = Instant::now();
+    let mut reported = None;
+    let mut pause = Duration::ZERO;
     loop {
         let round = follower.round(pause).await;
         follower.save()?;
@@ -157,7 +159,8 @@ impl Round {
 impl Follower<'_> {
     /// Begins after `pause`.
     async fn round(&mut self, pause: Duration) -> io::Result<Round> {
-        let (mut round, start) = (Round::default(), Instant::now() + pause);
+        let mut round = Round::default();
+        let start = Instant::now() + pause;
         while let Ok(Some(response)) = timeout_at(start, self.requests.next()).await {
             self.receive(response, &mut round)?;
         }
@@ -198,7 +201,8 @@ impl Follower<'_> {
     }
 
     fn request(&mut self, reading: Reading) {
-        let (feed, id) = (self.feed, reading.volume.id);
+        let feed = self.feed;
+        let id = reading.volume.id;
         let Some(cursor) = self.cursors.get(&id).cloned() else { return };
         self.requested.insert(id);
         let response =
@@ -237,7 +241,8 @@ impl Follower<'_> {
         }
         match page {
             Ok(page) => {
-                let (is_last, has_advanced) = (!page.more, page.cursor != cursor);
+                let is_last = !page.more;
+                let has_advanced = page.cursor != cursor;
                 self.print_page(&volume, page, cursor.is_empty())?;
                 if is_last {
                     self.finished.insert(id);

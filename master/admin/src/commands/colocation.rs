@@ -195,7 +195,8 @@ pub(crate) async fn permit_move(cluster: &Cluster, address: &str) -> Result<(), 
         cluster.log.change_masters(ChangeMasters::Transfer(None)).await?;
         return Err(refused("it has to stop leading first"));
     }
-    let (address, node) = (address.to_owned(), voter.node.clone());
+    let address = address.to_owned();
+    let node = voter.node.clone();
     let renewed = cluster.clock.boot();
     *cluster.colocations.permission.lock() = Some(Permission { address, node, renewed });
     Ok(())

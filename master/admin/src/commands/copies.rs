@@ -128,12 +128,13 @@ async fn accept_one(
 }
 
 fn loss(at_stake: Vec<VolumeId>) -> String {
-    match at_stake.is_empty() {
-        true => "no volume goes back to older files".to_owned(),
-        false => format!(
+    if at_stake.is_empty() {
+        "no volume goes back to older files".to_owned()
+    } else {
+        format!(
             "if anything was written to {} since these files were copied, it is lost, and what was deleted returns",
             named(at_stake)
-        ),
+        )
     }
 }
 
@@ -154,13 +155,15 @@ async fn enroll(cluster: &Cluster, address: &str, is_sure: bool) -> Result<Copie
             );
             return Err(Problem::new(Code::Conflict, message));
         }
-        let at_stake = match state.feature_level >= FeatureLevel::MARKS {
-            true => needed_from(state, topology, marks, copy),
-            false => irreplaceable(state, topology, copy.server),
+        let at_stake = if state.feature_level >= FeatureLevel::MARKS {
+            needed_from(state, topology, marks, copy)
+        } else {
+            irreplaceable(state, topology, copy.server)
         };
         Ok((Enrollment::of_copy(topology, copy), original, at_stake))
     })?;
-    let (is_harmless, loss) = (at_stake.is_empty(), loss(at_stake));
+    let is_harmless = at_stake.is_empty();
+    let loss = loss(at_stake);
     if !is_sure && !is_harmless {
         return Ok(unconfirmed(format!(
             "{address} would replace the directory that last ran at {original}: {loss}"

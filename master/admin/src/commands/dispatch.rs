@@ -123,7 +123,8 @@ async fn change_at_level_4(
             reset::discard(cluster, peers, *volume, replica, *may_lose).await.map(completed)
         }
         ChangeCluster::SetReplication { collection, placement, keep, is_sure } => {
-            let (collection, keep) = (collection.as_ref(), keep.as_deref());
+            let collection = collection.as_ref();
+            let keep = keep.as_deref();
             let request = Request { collection, placement: *placement, keep, is_sure: *is_sure };
             set_replication(cluster, peers, request).await
         }

@@ -309,8 +309,8 @@ pub(crate) async fn delete(
 ) -> Result<CopiesChanged, Problem> {
     tokio::time::sleep(REPORTED_WITHIN).await;
     cluster.read(|state, topology| {
-        let (survey, is_gone) =
-            (cluster.coding.survey(), |server| is_forgotten(state, topology, server));
+        let survey = cluster.coding.survey();
+        let is_gone = |server| is_forgotten(state, topology, server);
         let mut meant =
             state.configs().filter(|config| is_meant(config) && !survey.is_lost(config, is_gone));
         meant.try_for_each(|config| check_holds_no_objects(config, state, topology))?;

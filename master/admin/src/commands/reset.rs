@@ -254,9 +254,10 @@ fn require_shards(
 ) -> Result<(), Problem> {
     let (Some(base), survey) = (base, cluster.coding.survey()) else { return Ok(()) };
     let generation = config.coding.as_deref().and_then(|coding| coding.generation(base));
-    let is_usable = match choice.is_current {
-        true => survey.may_keep_only(config, choice.server),
-        false => generation.is_some_and(|generation| {
+    let is_usable = if choice.is_current {
+        survey.may_keep_only(config, choice.server)
+    } else {
+        generation.is_some_and(|generation| {
             // The poll may still list a server that has stopped.
             let is_alive =
                 |id| cluster.read(|_, topology| topology.server(id).is_some_and(|it| it.is_alive));
@@ -264,7 +265,7 @@ fn require_shards(
             let shards =
                 holders.filter_map(|(number, _)| survey.view(config).shard(generation, number));
             shards.count() >= generation.code.data_shards()
-        }),
+        })
     };
     if is_usable {
         return Ok(());

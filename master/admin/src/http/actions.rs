@@ -32,7 +32,8 @@ pub(super) async fn act(State(state): State<HttpState>, request: Request) -> Jso
     let credential = claim.verify(&state, &body).await?;
     let request: ActionRequest = serde_json::from_slice(&body).map_err(invalid)?;
 
-    let (cluster, peers) = (&*state.cluster, &state.peers);
+    let cluster = &*state.cluster;
+    let peers = &state.peers;
     let here = || perform(cluster, peers, &request);
     let outcome = at_leader(cluster, peers, LEADER_ROUTE, || &request, LIMIT, here).await;
     let outcome = outcome.map_err(explain_older_leader)?;

@@ -61,9 +61,11 @@ async fn intent(
     State(http): State<HttpState>,
     body: JsonBody<Vec<VolumeId>>,
 ) -> JsonReply<ClusterIntent> {
-    let (retained, cluster) = (parsed(body, "list of volumes")?, &*http.cluster);
+    let retained = parsed(body, "list of volumes")?;
+    let cluster = &*http.cluster;
     cluster.log.require_leadership()?;
-    let (desired, mut intent) = (cluster.log.desired(), ClusterIntent::default());
+    let desired = cluster.log.desired();
+    let mut intent = ClusterIntent::default();
     intent.default_replication = Some(http.default_replication());
     intent.deleted = retained.into_iter().filter(|id| desired.discarded.contains(*id)).collect();
     intent.codes = cluster.log.read(|state| {
@@ -81,7 +83,8 @@ async fn restore_settings(
     State(http): State<HttpState>,
     body: JsonBody<Vec<RestoredSetting>>,
 ) -> JsonReply<()> {
-    let (settings, cluster) = (parsed(body, "list of settings")?, &*http.cluster);
+    let settings = parsed(body, "list of settings")?;
+    let cluster = &*http.cluster;
     if settings.len() > RestoredSetting::MAX_PER_REQUEST {
         let message = format!("a request can have {} settings", RestoredSetting::MAX_PER_REQUEST);
         return Err(Problem::new(Code::BadRequest, message));
@@ -131,7 +134,8 @@ async fn restore_volume(
     State(http): State<HttpState>,
     body: JsonBody<RestoreVolume>,
 ) -> JsonReply<RestoreTarget> {
-    let (request, cluster) = (parsed(body, "volume restore")?, &*http.cluster);
+    let request = parsed(body, "volume restore")?;
+    let cluster = &*http.cluster;
     cluster.log.require_leadership()?;
     let _alone = cluster.decisions.lock().await;
     let wall_ms = cluster.clock.wall_ns() / 1_000_000;
@@ -160,7 +164,8 @@ async fn restore_volume(
 }
 
 async fn assign(cluster: &Cluster, restored: RestoredVolume) -> Result<RestoreTarget, Problem> {
-    let (id, server) = (restored.volume.id, restored.member.server);
+    let id = restored.volume.id;
+    let server = restored.member.server;
     let changed = || {
         Problem::new(
             Code::Conflict,

@@ -36,7 +36,8 @@ pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> 
     // Here too, because the leader may run an older version.
     check_deletable(&collection)?;
     let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
-    let (cluster, peers) = (&state.cluster, &state.peers);
+    let cluster = &state.cluster;
+    let peers = &state.peers;
     let here = || dispatch::change(cluster, peers, &asked);
     let call = || asked.clone();
     let done: CopiesChanged =
@@ -51,7 +52,10 @@ pub(super) async fn info(State(state): State<HttpState>, request: Request) -> Re
     let collection = named(&params)?;
     let limit_bytes = state.cluster.layouts().volume_size_limit_bytes;
     let info = state.cluster.read(|replicated, topology| {
-        let (mut volumes, mut replicas, mut files, mut used_bytes) = (0, 0, 0, 0);
+        let mut volumes = 0;
+        let mut replicas = 0;
+        let mut files = 0;
+        let mut used_bytes = 0;
         for config in replicated.configs().filter(|config| config.collection == collection) {
             let reports: Vec<_> = topology.reports_of(config).map(|(_, report)| report).collect();
             volumes += 1;

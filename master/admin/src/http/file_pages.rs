@@ -110,7 +110,8 @@ pub(super) async fn files(
     params: Params,
     headers: HeaderMap,
 ) -> Reply {
-    let (frame, access) = (frame("Files"), Access::of(&state));
+    let frame = frame("Files");
+    let access = Access::of(&state);
     let cluster = state.cluster.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     let asked = params.value("fid");
     let (html, status) = if let Some(asked) = asked.filter(|_| access.may_read()) {

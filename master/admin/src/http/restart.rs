@@ -37,7 +37,8 @@ async fn prepare_stop(
     State(state): State<HttpState>,
     body: JsonBody<String>,
 ) -> JsonReply<Option<String>> {
-    let (address, assessment) = (parsed(body, "stop")?, state.assessor.as_leader()?);
+    let address = parsed(body, "stop")?;
+    let assessment = state.assessor.as_leader()?;
     restart::take_turn(&state.cluster, &assessment, &address).map(Json)
 }
 

@@ -102,7 +102,9 @@ async fn vacuum_report(State(fake): State<Arc<FakeVolumeServer>>) -> Response {
 
 fn vacuum_of(phase: JobPhase, completed: u64) -> Json<VacuumReport> {
     let volume = dulse_shared::id::VolumeId::new(1).unwrap();
-    let (collection, done_bytes, total_bytes) = (dulse_shared::id::Collection::default(), 0, 8);
+    let collection = dulse_shared::id::Collection::default();
+    let done_bytes = 0;
+    let total_bytes = 8;
     let job = VolumeJob { volume, collection, phase, done_bytes, total_bytes, completed };
     Json(VacuumReport { volumes: vec![VolumeVacuum { job, last: None }] })
 }
@@ -247,7 +249,8 @@ impl Rig {
     }
 
     async fn beat(&self, heartbeat: &Heartbeat) -> Result<HeartbeatAnswer, Problem> {
-        let (server, incarnation) = (heartbeat.server, heartbeat.incarnation);
+        let server = heartbeat.server;
+        let incarnation = heartbeat.incarnation;
         *self.fake.identity.lock() = Some(ServerIdentity { server, incarnation });
         let request = Request::post("/heartbeat")
             .header("content-type", "application/json")

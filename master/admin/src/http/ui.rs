@@ -203,8 +203,10 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
         .replace("sort=-Copies", "sort=-Replicas");
     let uri = renamed.parse().unwrap_or(uri);
     let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
-        let (VolumeView { id, ttl, disk, .. }, collection) = (volume, volume.collection_label());
-        let (state, servers) = (volume.state_words(), volume.servers.join(" "));
+        let VolumeView { id, ttl, disk, .. } = volume;
+        let collection = volume.collection_label();
+        let state = volume.state_words();
+        let servers = volume.servers.join(" ");
         format!("{id} {collection} {state} {ttl} {disk} {servers}")
     });
     page(VolumesPage { frame: frame("Volumes"), table, states }.render())

@@ -106,7 +106,8 @@ fn replicas(config: &VolumeConfig, topology: &Topology) -> Vec<ReplicaView> {
 }
 
 pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
-    let (detail, now_secs) = (detail(&state, &uri)?, state.cluster.clock.wall_secs());
+    let detail = detail(&state, &uri)?;
+    let now_secs = state.cluster.clock.wall_secs();
     page(VolumePage { frame: frame("Volumes"), detail, now_secs }.render())
 }
 

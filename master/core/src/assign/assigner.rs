@@ -249,7 +249,8 @@ impl Assigner {
     /// Data that returns from a remote primary to the `local` server crosses that one's link twice. Another volume
     /// with a local primary lets later requests balance the disks by the other replicas.
     fn add_partner(&self, request: &AssignRequest, local: &LocationFilter) {
-        let (key, layouts) = (&request.key, self.cluster.layouts());
+        let key = &request.key;
+        let layouts = self.cluster.layouts();
         let has_few =
             |layout: &VolumeLayout| layout.writable.counts(local).volumes < MAX_LOCAL_VOLUMES;
         let has_slots = self.cluster.read(|_, topology| {
@@ -424,7 +425,8 @@ impl Assigner {
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
         let mut layouts = self.cluster.watch_layouts();
         // The replication of the layout that has grown. The default may have changed since.
-        let (mut grown, begun) = (None, self.cluster.clock.boot());
+        let mut grown = None;
+        let begun = self.cluster.clock.boot();
         let demand = request.demand(request.volumes_to_grow);
         loop {
             let current = layouts.borrow_and_update().clone();

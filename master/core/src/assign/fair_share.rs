@@ -80,7 +80,9 @@ mod tests {
     /// the count of each server, and how many stayed at their origin.
     fn assign(free: &[u64], origins: impl Iterator<Item = usize>) -> (Vec<u64>, u64) {
         let servers: Vec<_> = (0..).map(server).zip(free.iter().copied()).collect();
-        let (mut shares, mut counts, mut local) = (FairShares::default(), vec![0; free.len()], 0);
+        let mut shares = FairShares::default();
+        let mut counts = vec![0; free.len()];
+        let mut local = 0;
         for origin in origins {
             let ahead = shares.ahead(&servers, BYTES);
             let mut candidates = (origin..origin + free.len()).map(|n| n % free.len());

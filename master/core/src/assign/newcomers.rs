@@ -30,7 +30,8 @@ pub(super) struct Newcomers(Mutex<(Weak<Layouts>, HashSet<LayoutKey>)>);
 impl Newcomers {
     /// Selects each server that should get its first volume of the request's layout now.
     pub(super) fn find(&self, cluster: &Cluster, request: &AssignRequest) -> Vec<LocationFilter> {
-        let (layouts, AssignRequest { key, location, .. }) = (cluster.layouts(), request);
+        let layouts = cluster.layouts();
+        let AssignRequest { key, location, .. } = request;
         // A layout without writable volumes grows anyway.
         let writable = layouts.layouts.get(key).map(|layout| &layout.writable);
         let writable = writable.filter(|it| it.counts(location).volumes > 0);

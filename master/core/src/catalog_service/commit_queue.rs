@@ -107,7 +107,8 @@ mod tests {
 
     #[tokio::test]
     async fn commits_that_grow_as_json_do_not_fail_their_batch() {
-        let (dir, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let dir = tempfile::tempdir().unwrap();
+        let tasks = Tasks::new();
         let config = RaftConfig {
             dir: dir.path().to_owned(),
             address: "127.0.0.1:9333".parse().unwrap(),

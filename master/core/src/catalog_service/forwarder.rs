@@ -39,7 +39,9 @@ impl Forwarder {
         leader: ServerAddress,
         keys: &[String],
     ) -> Result<Vec<Option<Row>>, Problem> {
-        let (cluster, address, body) = (&*self.cluster, leader.cluster(), encode(keys)?);
+        let cluster = &*self.cluster;
+        let address = leader.cluster();
+        let body = encode(keys)?;
         // The leader would close the connection, which other reads share.
         if body.len() > MAX_REQUEST_BYTES {
             return Err(Problem::new(Code::TooLarge, "the S3 catalog read has too many keys"));
@@ -71,12 +73,16 @@ impl Forwarder {
     }
 
     async fn send_commit(&self, leader: &ServerAddress, commit: &Commit) -> Held {
-        let failed = |error| match protocol::may_be_applied(&error) {
-            true => unknown_outcome(error),
-            false => forwarding_error(leader, error),
+        let failed = |error| {
+            if protocol::may_be_applied(&error) {
+                unknown_outcome(error)
+            } else {
+                forwarding_error(leader, error)
+            }
         };
         let Commit { expect, expect_none, rows } = commit;
-        let (address, body) = (leader.cluster(), encode(&(expect, expect_none, rows))?);
+        let address = leader.cluster();
+        let body = encode(&(expect, expect_none, rows))?;
         match self.commits.call(&address, body, COMMIT_LIMIT).await.map_err(failed)? {
             Some(body) => decode(&body).map_err(unknown_outcome),
             None => {

@@ -90,7 +90,8 @@ impl LineageKeeper {
             wake: Notify::new(),
             asked: Mutex::default(),
         });
-        let (background, inner) = (keeper.clone(), tasks.clone());
+        let background = keeper.clone();
+        let inner = tasks.clone();
         tasks.spawn("catalog lineage", async move {
             tokio::select! {
                 () = inner.stopped() => {}
@@ -132,8 +133,8 @@ impl LineageKeeper {
 
     async fn keep_up(&self) {
         let mut last_round = self.cluster.clock.boot();
-        let (mut layouts, mut applied) =
-            (self.cluster.watch_layouts(), self.cluster.watch_layouts_index());
+        let mut layouts = self.cluster.watch_layouts();
+        let mut applied = self.cluster.watch_layouts_index();
         loop {
             let is_active = self.awaits_anchor()
                 || tokio::select! {
@@ -171,7 +172,8 @@ impl LineageKeeper {
         let Some(term) = self.cluster.log.confirmed_term().filter(|_| self.is_in_force()) else {
             return false;
         };
-        let (salvage_entry, asked) = (self.raft.catalog.salvage_entry(), self.asked.lock());
+        let salvage_entry = self.raft.catalog.salvage_entry();
+        let asked = self.asked.lock();
         let is_outdated = (asked.term, asked.salvage_entry) != (term, salvage_entry);
         // A salvage is logged before it ends.
         self.raft.catalog.damage().is_none()
@@ -182,7 +184,8 @@ impl LineageKeeper {
     }
 
     async fn round(&self) -> Result<(), Problem> {
-        let (log, demanded) = (&self.cluster.log, self.demanded.load(Ordering::SeqCst));
+        let log = &self.cluster.log;
+        let demanded = self.demanded.load(Ordering::SeqCst);
         let term = log.confirmed_term().ok_or_else(|| log.not_leading(log.leadership().leader))?;
         let must_anchor = demanded > self.anchored.load(Ordering::SeqCst);
         // The first server to report may be one that missed the last epochs.
@@ -191,7 +194,8 @@ impl LineageKeeper {
         {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (salvage_entry, servers) = (self.raft.catalog.salvage_entry(), LiveServers::of(self));
+        let salvage_entry = self.raft.catalog.salvage_entry();
+        let servers = LiveServers::of(self);
         let is_new_term = self.asked.lock().term != term;
         let result = self.exchange(&servers, must_anchor, is_new_term).await;
         *self.asked.lock() = Asked { term, salvage_entry, servers: servers.runs().collect() };
@@ -211,9 +215,10 @@ impl LineageKeeper {
         let mut witnesses =
             Witnesses::read(self, servers, self.cluster.cluster_id()?, &live).await?;
         // The previous leader's last commits may have no anchor.
-        match must_anchor || (is_new_term && witnesses.is_established()) {
-            true => witnesses.anchor().await,
-            false => witnesses.verify().await.map(drop),
+        if must_anchor || (is_new_term && witnesses.is_established()) {
+            witnesses.anchor().await
+        } else {
+            witnesses.verify().await.map(drop)
         }
     }
 
@@ -289,7 +294,8 @@ impl VolumeServers for LiveServers<'_> {
     fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>> {
         Box::pin(async move {
             let (incarnation, address) = self.by_id.get(&offer.server)?;
-            let (run, deadlines) = ((offer.server, *incarnation), &self.keeper.deadlines);
+            let run = (offer.server, *incarnation);
+            let deadlines = &self.keeper.deadlines;
             let _turn = self.turns.acquire().await;
             let limit = deadlines.limit(run, self.runs());
             let reply = self.keeper.peers.post(address, LineageOffer::ROUTE, &offer, limit);
@@ -301,7 +307,8 @@ impl VolumeServers for LiveServers<'_> {
     }
 
     fn has_s3_data(&self) -> BoxFuture<'_, Result<bool, Problem>> {
-        let (from, to) = (BUCKET_ROWS.0.to_owned(), BUCKET_ROWS.1.to_owned());
+        let from = BUCKET_ROWS.0.to_owned();
+        let to = BUCKET_ROWS.1.to_owned();
         let buckets = Scan { from, to, limit: 1, ..Scan::default() };
         Box::pin(async move {
             Ok(self.keeper.has_s3_volumes() || !self.keeper.scan(&buckets).await?.items.is_empty())
@@ -310,9 +317,10 @@ impl VolumeServers for LiveServers<'_> {
 
     fn report_rollback(&self, server: ServerId, reply: &LineageReply) -> BoxFuture<'_, ()> {
         let is_masters = matches!(reply, LineageReply::MastersRolledBack(_));
-        let (older, newer) = match is_masters {
-            true => ("the masters".to_owned(), format!("volume server {server}")),
-            false => (format!("volume server {server}"), "the masters".to_owned()),
+        let (older, newer) = if is_masters {
+            ("the masters".to_owned(), format!("volume server {server}"))
+        } else {
+            (format!("volume server {server}"), "the masters".to_owned())
         };
         tracing::error!(
             "the state of {older} lacks history that {newer} saw, so S3's lifecycle rules and garbage \

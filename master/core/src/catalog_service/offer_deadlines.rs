@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn a_failing_server_is_waited_for_only_while_no_other_works() {
-        let (deadlines, runs) =
-            (OfferDeadlines::default(), [1, 2].map(|n| (server(n), Incarnation::default())));
+        let deadlines = OfferDeadlines::default();
+        let runs = [1, 2].map(|n| (server(n), Incarnation::default()));
         let limits = || runs.map(|run| deadlines.limit(run, runs.into_iter()));
         assert_eq!(limits(), [FULL_LIMIT; 2]);
         deadlines.note(runs[0], true);

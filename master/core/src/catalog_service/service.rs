@@ -134,9 +134,10 @@ impl CatalogService {
     /// Before a leader stops without a successor, lets the volume servers see its last commits.
     #[doc(hidden)]
     pub async fn await_witness(&self) {
-        match self.0.lineage.is_in_force() {
-            true => self.0.lineage.anchor_last_commits().await,
-            false => rollback::await_witness(&self.0.cluster).await,
+        if self.0.lineage.is_in_force() {
+            self.0.lineage.anchor_last_commits().await
+        } else {
+            rollback::await_witness(&self.0.cluster).await
         }
     }
 
@@ -209,7 +210,8 @@ impl dulse_catalog::Catalog for CatalogService {
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async {
-            let (here, there) = (|| self.export_here(None), |leader| self.export_at(leader));
+            let here = || self.export_here(None);
+            let there = |leader| self.export_at(leader);
             let body = route_to_leader(&self.0.cluster, here, there).await?;
             read_export(body.into_data_stream()).await
         })

@@ -22,7 +22,8 @@ const OWN_LINK_SILENCE: Duration = SILENCE_LIMIT.saturating_mul(2);
 /// Resolves with a server's address once `server` or any member of `volume` is dead.
 /// A write needs them all. Call it right after the leader has chosen them.
 pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: ServerId) -> String {
-    let (chosen_at, mut servers) = (cluster.clock.boot(), vec![server]);
+    let chosen_at = cluster.clock.boot();
+    let mut servers = vec![server];
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let dead = cluster.read(|state, topology| {

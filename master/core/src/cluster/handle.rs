@@ -268,7 +268,8 @@ impl Cluster {
     }
 
     fn observe_volumes(&self, new: &Layouts) {
-        let (old, mut observer) = (self.layouts(), self.events.volume_observer.lock());
+        let old = self.layouts();
+        let mut observer = self.events.volume_observer.lock();
         for (kind, text) in self.log.read(|state| observer.observe(state, &old, new)) {
             self.events.record_activity(kind, "", text, self.wall_ms());
         }

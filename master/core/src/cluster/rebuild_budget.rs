@@ -41,7 +41,8 @@ mod tests {
     #[test]
     fn a_tenth_of_the_time_can_be_spent_and_what_is_cheap_is_never_put_off() {
         for took in [1, 30, 250] {
-            let (mut budget, mut spent) = (RebuildBudget::default(), 0);
+            let mut budget = RebuildBudget::default();
+            let mut spent = 0;
             for ms in 0..10_000 {
                 if budget.is_left(BootTime::default().plus(Duration::from_millis(ms))) {
                     budget.spend(Duration::from_millis(took));

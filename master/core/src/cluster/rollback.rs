@@ -101,7 +101,8 @@ pub(crate) fn position_for(
 
 /// Before a leader stops without a successor, lets a volume server see its last commits.
 pub(crate) async fn await_witness(cluster: &Cluster) {
-    let (last, began) = (cluster.log.read(|state| state.catalog), cluster.clock.boot());
+    let last = cluster.log.read(|state| state.catalog);
+    let began = cluster.clock.boot();
     while tenure(cluster).and_then(|tenure| tenure.witnessed).is_some_and(|index| index < last)
         && cluster.clock.since(began) < WITNESS_LIMIT
     {

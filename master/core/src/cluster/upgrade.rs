@@ -38,7 +38,8 @@ struct Participant {
 /// Raises the level to the highest of this build, and waits until every server enforces it.
 pub async fn finalize(cluster: &Cluster, peers: &PeerClient) -> Result<FinalizedUpgrade, Problem> {
     cluster.log.require_leadership()?;
-    let (previous_level, feature_level) = (cluster.feature_level(), FeatureLevel::HIGHEST);
+    let previous_level = cluster.feature_level();
+    let feature_level = FeatureLevel::HIGHEST;
     if previous_level < feature_level {
         await_reports(cluster).await;
         let mut servers = other_masters(cluster);
@@ -75,7 +76,8 @@ pub async fn restore_level(
 
 /// Asks the operator to finalize. It is no health finding, because a rolling upgrade waits for health.
 pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
-    let (level, highest) = (state.feature_level, FeatureLevel::HIGHEST);
+    let level = state.feature_level;
+    let highest = FeatureLevel::HIGHEST;
     (state.cluster.is_some() && level < highest).then(|| {
         let sentence = format!(
             "the cluster is at feature level {level} of {highest}, so this version's new features \

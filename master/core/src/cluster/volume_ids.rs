@@ -46,7 +46,8 @@ fn refuse_beside_lost_cluster(cluster: &Cluster) -> Result<(), Problem> {
 /// Skips ids if the only voter runs on a copy of its database, which may predate servers of the cluster. Then
 /// records the present file.
 pub(crate) async fn check_database(cluster: &Cluster) -> Result<(), Problem> {
-    let (identity, recorded) = (cluster.log.sole_database(), cluster.log.desired().sole_database);
+    let identity = cluster.log.sole_database();
+    let recorded = cluster.log.desired().sole_database;
     if identity == recorded
         || !cluster.log.leads()
         || cluster.feature_level() < FeatureLevel::ROSTER

@@ -114,7 +114,8 @@ fn move_one(
     let shard = movable_shard(survey, config, loads[from].server)?;
     let targets = shard_targets(cluster_view, config, shard.id, shard.size_bytes);
     let to = loads.iter().position(|load| targets.contains(&load.server))?;
-    let (source, target) = (&loads[from], &loads[to]);
+    let source = &loads[from];
+    let target = &loads[to];
     let helps = source.fullness() - target.fullness() >= TOLERANCE
         && target.part(target.used_bytes + shard.size_bytes)
             <= source.part(source.used_bytes.saturating_sub(shard.size_bytes));
@@ -143,8 +144,9 @@ mod tests {
     /// Servers 1 to 4 have a shard of each of ten volumes, which takes this percentage of their disks. Server 5
     /// is empty.
     fn moves(percent: u64) -> Vec<ServerId> {
-        let (mut state, mut topology, layout) =
-            (ClusterState::default(), Topology::default(), plain_layout());
+        let mut state = ClusterState::default();
+        let mut topology = Topology::default();
+        let layout = plain_layout();
         state.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: "001".parse().unwrap(),
@@ -152,7 +154,8 @@ mod tests {
             disk: layout.disk,
             members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]; 10],
         });
-        let (id, encoder) = (GenerationId::from(1), state.volume(volume(1)).unwrap().members[0]);
+        let id = GenerationId::from(1);
+        let encoder = state.volume(volume(1)).unwrap().members[0];
         let generation = Generation {
             id,
             code: "2+2".parse().unwrap(),

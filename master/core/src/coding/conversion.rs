@@ -63,8 +63,8 @@ pub fn plan(
 ) -> Result<Result<Recoding, String>, Problem> {
     cluster.read(|state, topology| {
         let config = state.volume(id).ok_or_else(|| no_such_volume(id))?;
-        let (cluster_view, policy) =
-            (ClusterView { state, topology }, cluster.coding.settings().policy(state));
+        let cluster_view = ClusterView { state, topology };
+        let policy = cluster.coding.settings().policy(state);
         let planned = match (change, config.coding.as_deref()) {
             (ChangeCoding::Encode { code, .. }, _) => encode(cluster_view, config, code, policy),
             (ChangeCoding::Decode { .. }, Some(coding)) => cluster_view.decode(config, coding),

@@ -117,8 +117,8 @@ impl Coordinator {
         }
         let has_recodings = !recodings.is_empty();
         let recodings = recodings.into_values().map(async |recoding| {
-            let (volume, stage) =
-                (recoding.id, recoding.coding.as_ref().map(|coding| coding.stage));
+            let volume = recoding.id;
+            let stage = recoding.coding.as_ref().map(|coding| coding.stage);
             match self.cluster.log.propose(Command::RecodeVolume(recoding)).await {
                 Ok(_) => tracing::info!(
                     "volume {volume} is {}",

@@ -49,9 +49,11 @@ pub(crate) struct Work {
 
 impl CodingPlanner {
     pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> Work {
-        let (survey, desired) = (cluster.coding.survey(), cluster.log.desired());
+        let survey = cluster.coding.survey();
+        let desired = cluster.log.desired();
         cluster.read_marks(|state, topology, marks| {
-            let (cluster_view, board) = (ClusterView { state, topology }, &cluster.coding);
+            let cluster_view = ClusterView { state, topology };
+            let board = &cluster.coding;
             let mut work = continue_conversions(cluster, cluster_view, marks, &survey, id);
             for (volume, repair) in self.repairs.plan(cluster_view, &survey, board, &cluster.clock)
             {
@@ -63,8 +65,8 @@ impl CodingPlanner {
                     (Repair::Rebuild { .. }, None) => {}
                 }
             }
-            let (wanted, limit_bytes) =
-                (&desired.wanted_codes, cluster.layouts().volume_size_limit_bytes);
+            let wanted = &desired.wanted_codes;
+            let limit_bytes = cluster.layouts().volume_size_limit_bytes;
             if let Some(recoding) = self.schedule.next(
                 cluster_view,
                 &survey,
@@ -112,8 +114,10 @@ fn continue_conversions(
     survey: &Survey,
     id: ClusterId,
 ) -> Work {
-    let (state, board) = (cluster_view.state, &cluster.coding);
-    let (mut work, now) = (Work::default(), cluster.clock.boot());
+    let state = cluster_view.state;
+    let board = &cluster.coding;
+    let mut work = Work::default();
+    let now = cluster.clock.boot();
     board.failures.lock().retain(|volume, failure| {
         state.volumes.contains_key(volume) && now.since(failure.at) < FAILURES_SHOWN_FOR
     });
@@ -198,7 +202,8 @@ fn given_up_code(
     policy: ErasurePolicy,
     recoding: &Recoding,
 ) -> Option<ErasureCode> {
-    let (config, next) = (cluster_view.state.volume(recoding.id)?, recoding.coding.as_ref()?);
+    let config = cluster_view.state.volume(recoding.id)?;
+    let next = recoding.coding.as_ref()?;
     let present = config.coding.as_deref();
     let begins = matches!(next.stage, CodingStage::Encoding | CodingStage::Decoding)
         && present.is_none_or(|present| present.stage != next.stage);
@@ -265,7 +270,8 @@ mod tests {
 
     #[test]
     fn a_narrowed_code_is_recorded_before_every_replica_has_reported_that_it_is_full() {
-        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        let mut state = ClusterState::default();
+        let layout = plain_layout();
         state.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: "001".parse().unwrap(),

@@ -45,9 +45,10 @@ impl Poller {
         let turns = Semaphore::new(MAX_NEIGHBOURS_SENT.div_ceil(self.servers.len().max(1)));
         let ask = async |known: &Neighbour| {
             let is_told = self.told.get(&known.server) == runs.get(&known.server);
-            let (_turn, servers) = match is_told {
-                true => (None, Vec::new()),
-                false => (turns.acquire().await.ok(), self.servers.clone()),
+            let (_turn, servers) = if is_told {
+                (None, Vec::new())
+            } else {
+                (turns.acquire().await.ok(), self.servers.clone())
             };
             let poll = CodingPoll { cluster: id, servers, with_replicas };
             let report = peers.post(&known.cluster_url, CodingPoll::ROUTE, &poll, LIMIT).await;

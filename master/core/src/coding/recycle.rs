@@ -57,10 +57,8 @@ pub(super) fn is_empty(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> 
 /// Only if the members that stay are servers on which a new volume could be created.
 fn decode_for_uploads(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Option<Recoding> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
-    let (recoding, sites) = (
-        cluster_view.decode(config, coding).ok()?,
-        Sites::of(cluster_view.state, cluster_view.topology, config),
-    );
+    let recoding = cluster_view.decode(config, coding).ok()?;
+    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
     let stays = |capacity: &&ServerCapacity| {
         config.has_member(capacity.server) && !recoding.dismissed.contains(&capacity.server)
     };

@@ -118,8 +118,8 @@ pub(crate) fn drain_obstacle(
         return Some(stalled.to_string());
     }
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
-    let (generation, sites) =
-        (coding.active()?, Sites::of(cluster_view.state, cluster_view.topology, config));
+    let generation = coding.active()?;
+    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
     if sites.domain_count() < generation.code.total_shards() {
         return cluster_view.narrow(config, coding, &sites).err();
     }
@@ -153,7 +153,8 @@ impl Planner<'_> {
         let Some((shard, server)) = placed else {
             return self.narrow(view, generation, &sites, &needs).map(Repair::Recode);
         };
-        let (now, running) = (self.clock.boot(), self.rebuilding.entry(server).or_default());
+        let now = self.clock.boot();
+        let running = self.rebuilding.entry(server).or_default();
         let is_recent =
             self.memory.ordered_at.get(&shard).is_some_and(|at| now.since(*at) < RETRY_PAUSE);
         if is_recent || *running >= REBUILDS_AT_ONCE {
@@ -277,7 +278,8 @@ impl Planner<'_> {
         sites: &Sites,
         needs: &[(Need, ShardId)],
     ) -> Option<Recoding> {
-        let (ClusterView { state, topology }, config) = (self.cluster_view, view.config);
+        let ClusterView { state, topology } = self.cluster_view;
+        let config = view.config;
         let may_change =
             |coding: &&Coding| matches!(coding.stage, CodingStage::Coded | CodingStage::Switching);
         let coding = config.coding.as_deref().filter(may_change).filter(|_| self.may_narrow)?;
@@ -289,7 +291,8 @@ impl Planner<'_> {
                 || (!self.survey.responded.contains(holder)
                     && self.absent_for(*holder) >= NARROWING_DELAY)
         });
-        let (domains, now) = (sites.domain_count(), self.clock.boot());
+        let domains = sites.domain_count();
+        let now = self.clock.boot();
         let has_rested = self.board.has_rested(config.id, RETRY_PAUSE, now);
         if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
             return None;

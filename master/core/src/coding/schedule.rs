@@ -48,7 +48,8 @@ impl Schedule {
         limit_bytes: u64,
         clock: &Clock,
     ) -> Option<Recoding> {
-        let (settings, now) = (board.settings(), clock.boot());
+        let settings = board.settings();
+        let now = clock.boot();
         self.note_full(cluster_view, settings, limit_bytes, now);
         if !has_capacity(cluster_view, survey) {
             return None;
@@ -219,7 +220,8 @@ fn reencoding(
     config: &VolumeConfig,
 ) -> Option<Result<Recoding, String>> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
-    let (active, view) = (coding.active()?, survey.view(config));
+    let active = coding.active()?;
+    let view = survey.view(config);
     if !is_strong_enough(config, active.code) {
         return Some(
             cluster_view.encode(config, None).or_else(|_| cluster_view.decode(config, coding)),
@@ -240,9 +242,10 @@ fn reencoding(
     Some(cluster_view.encode(config, Some(active.code)).or_else(|error| {
         // A vacuum gives up its code for a holder that is full, but waits for one that is unreachable.
         let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
-        match wants_vacuum && sites.place(active.code, 0).is_err() {
-            true => Err(error),
-            false => cluster_view.encode(config, None).map_err(|_| error),
+        if wants_vacuum && sites.place(active.code, 0).is_err() {
+            Err(error)
+        } else {
+            cluster_view.encode(config, None).map_err(|_| error)
         }
     }))
 }

@@ -127,7 +127,8 @@ impl Sites {
         capacities.retain(|capacity| {
             member.is_some_and(|member| member.data_center == capacity.data_center)
         });
-        let (home, occupied) = (home_machine(topology, config), Occupied::by(topology, config));
+        let home = home_machine(topology, config);
+        let occupied = Occupied::by(topology, config);
         let domains =
             Domains { are_machines: home.is_none() && Domains::of(state, topology).are_machines };
         Self { domains, placement: config.placement, capacities, occupied, home }
@@ -166,7 +167,8 @@ impl Sites {
         code: ErasureCode,
         base_bytes: u64,
     ) -> Result<Vec<ServerId>, String> {
-        let (placement, total) = (self.placement, code.total_shards());
+        let placement = self.placement;
+        let total = code.total_shards();
         if code.parity_shards() + 1 < placement.copies() {
             return Err(format!(
                 "code {code} would tolerate fewer failures than replication {placement}: use at \
@@ -393,7 +395,8 @@ mod tests {
     fn holders_borrow_from_the_reserve_only_what_they_get_back() {
         let mut sites = sites("001", (0..7).map(|n| (n, 0)));
         sites.capacities[..6].iter_mut().for_each(|capacity| capacity.new_replica_bytes = 0);
-        let (holders, code) = ((1..=6).map(server).collect::<Vec<_>>(), "4+2".parse().unwrap());
+        let holders = (1..=6).map(server).collect::<Vec<_>>();
+        let code = "4+2".parse().unwrap();
         sites.occupied = Occupied { servers: holders.clone(), bytes_each: 50, are_shards: true };
         assert_eq!(sites.place(code, 200).unwrap(), holders);
         assert!(sites.place(code, 204).is_err());

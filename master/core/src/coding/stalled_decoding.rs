@@ -85,7 +85,8 @@ impl<'a> StalledDecoding<'a> {
 
 impl fmt::Display for StalledDecoding<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (url, missing) = (&self.member.url, ByteSize(self.missing_bytes));
+        let url = &self.member.url;
+        let missing = ByteSize(self.missing_bytes);
         write!(f, "{url} needs {missing} more free space for a full replica")
     }
 }

@@ -67,7 +67,8 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
 /// What a coded volume saves when it has all its shards and stubs: a lost shard is no saving.
 fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Option<i64> {
     let coding = config.coding.as_deref().filter(|_| config.has_stubs())?;
-    let (generation, report) = (coding.active()?, topology.last_report_of(config)?);
+    let generation = coding.active()?;
+    let report = topology.last_report_of(config)?;
     let mut shards = survey.view(config).facts.shards.iter();
     let (_, shard) = shards.find(|(_, shard)| shard.id.generation == generation.id)?;
     let coded_bytes = shard.size_bytes * generation.code.total_shards() as u64
@@ -82,7 +83,8 @@ fn coded_volume(
     survey: &Survey,
     tolerated_failures: Option<usize>,
 ) -> Option<CodedVolume> {
-    let (coding, view) = (config.coding.as_deref()?, survey.view(config));
+    let coding = config.coding.as_deref()?;
+    let view = survey.view(config);
     let shards = coding
         .active()
         .map_or_else(Vec::new, |generation| shard_states(&view, generation, topology, survey));

@@ -56,9 +56,12 @@ pub(super) fn admit(
     let server = copy.server;
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
     let has_marks = cluster.feature_level() >= FeatureLevel::MARKS;
-    let refusal = known.as_ref().and_then(|known| match has_marks {
-        true => (!is_in_service(known, &copy)).then(|| outdated(known, &copy)),
-        false => cluster.log.read(|state| level_4::refusal(state, topology, known, &copy)),
+    let refusal = known.as_ref().and_then(|known| {
+        if has_marks {
+            (!is_in_service(known, &copy)).then(|| outdated(known, &copy))
+        } else {
+            cluster.log.read(|state| level_4::refusal(state, topology, known, &copy))
+        }
     });
     // Its remedy depends on its volumes, and a full report follows the refusal.
     let is_described = heartbeat.since == 0 || !has_marks;
@@ -98,7 +101,8 @@ fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
 }
 
 fn outdated(known: &RosterEntry, copy: &RefusedCopy) -> String {
-    let (url, original) = (&copy.entry.url, &known.url);
+    let url = &copy.entry.url;
+    let original = &known.url;
     format!(
         "the data directory of {url} is a copy or a part of the one that last ran at {original}. Stop \
          this server, and use the original. If that is lost, run `dulse cluster accept-copy {url}`. \

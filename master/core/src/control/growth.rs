@@ -174,7 +174,8 @@ impl Provisioner {
             now.since(failed) >= GROW_AHEAD_PAUSE
                 || self.cluster.layouts().capacity.free_slots > free_slots
         });
-        let (work, growth) = (self.work.lock(), (key.clone(), location.clone()));
+        let work = self.work.lock();
+        let growth = (key.clone(), location.clone());
         (is_due && !work.growing.contains_key(&growth))
             .then(|| self.join_or_begin_growth(work, growth, demand))
     }
@@ -188,11 +189,10 @@ impl Provisioner {
         follows_default: bool,
     ) -> Result<usize, Problem> {
         let planning = self.cluster.planning.lock().await;
-        let key = &match follows_default {
-            true => {
-                LayoutKey { placement: self.cluster.placement_of(&key.collection), ..key.clone() }
-            }
-            false => key.clone(),
+        let key = &if follows_default {
+            LayoutKey { placement: self.cluster.placement_of(&key.collection), ..key.clone() }
+        } else {
+            key.clone()
         };
         let command = self.plan_growth(key, location, |_| count)?;
         let planned = match &command {
@@ -415,7 +415,8 @@ impl Provisioner {
         let config = creation.config.clone();
         let servers = self.cluster.read(|_, topology| neighbours(&config, topology).collect());
         let body = CreateVolume { cluster, config, servers };
-        let (address, path) = (&creation.cluster_url, route::CREATE_VOLUME);
+        let address = &creation.cluster_url;
+        let path = route::CREATE_VOLUME;
         let mut retries = Backoff::constant(JOIN_ATTEMPTS - 1, JOIN_PAUSE);
         loop {
             let response = self.peers.post(address, path, &body, CREATE_LIMIT).await;

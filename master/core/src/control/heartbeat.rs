@@ -61,8 +61,11 @@ pub(crate) async fn receive(
     Sender { mut facts, probed }: Sender,
 ) -> Result<HeartbeatResponse, HeartbeatError> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
-    let (server, seq, is_stopping) = (heartbeat.server, heartbeat.seq, heartbeat.stopping);
-    let (is_full, commits) = (heartbeat.since == 0, std::mem::take(&mut facts.commits));
+    let server = heartbeat.server;
+    let seq = heartbeat.seq;
+    let is_stopping = heartbeat.stopping;
+    let is_full = heartbeat.since == 0;
+    let commits = std::mem::take(&mut facts.commits);
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let admitted = cluster.update_topology(|topology, now| {
         let admitted = enrollment::admit(cluster, topology, heartbeat, &facts, now);
@@ -196,9 +199,10 @@ pub(crate) fn check_cluster(
                 cluster.log.hear_cluster(&address_of(heartbeat), other);
             }
             let message = other_cluster(heartbeat, other, cluster_id, is_empty);
-            match is_empty && has_volumes {
-                true => Err(Refusal::EmptyMaster(message).into()),
-                false => Err(Refusal::OtherCluster(message).into()),
+            if is_empty && has_volumes {
+                Err(Refusal::EmptyMaster(message).into())
+            } else {
+                Err(Refusal::OtherCluster(message).into())
             }
         }
         _ => Ok(cluster_id),
@@ -213,7 +217,8 @@ fn build_response(
     received: Received,
     foreign: Admitted,
 ) -> HeartbeatAnswer {
-    let (layouts, mut refused) = (cluster.layouts(), foreign.refused);
+    let layouts = cluster.layouts();
+    let mut refused = foreign.refused;
     let contradictions =
         layouts.contradictions.iter().filter(|found| is_leader && found.server == server);
     refused.extend(

@@ -46,12 +46,14 @@ pub(crate) async fn probe_newcomer(
     if is_known {
         return None;
     }
-    let (url, cluster_url) = (heartbeat.url.clone(), heartbeat.cluster_url.clone());
+    let url = heartbeat.url.clone();
+    let cluster_url = heartbeat.cluster_url.clone();
     Some(probe(cluster, peers, &Target { member, url, cluster_url }, FIRST_LIMIT).await)
 }
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
-    let (mut misses, mut pause) = (HashMap::new(), INTERVAL);
+    let mut misses = HashMap::new();
+    let mut pause = INTERVAL;
     for number in 0_u64.. {
         tokio::time::sleep(pause).await;
         let reaches_all = misses.is_empty()

@@ -23,7 +23,8 @@ pub(super) fn removal_order(
     let mut members = topology.reports_of(config);
     let (server, report) =
         members.find(|(server, _)| has_healthy_replica(server, id) && !server.is_stale(config))?;
-    let (mark, member) = (marks.for_config(config), server.cluster_url.clone());
+    let mark = marks.for_config(config);
+    let member = server.cluster_url.clone();
     Some(SurplusReplica { mark, epoch, member, digest: report.digest })
 }
 
@@ -103,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
-        let (log, layout) = (Arc::new(LoneLog::founded(true)), plain_layout());
+        let log = Arc::new(LoneLog::founded(true));
+        let layout = plain_layout();
         log.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: "001".parse().unwrap(),

@@ -22,7 +22,8 @@ pub async fn record_default(cluster: &Cluster, peers: &PeerClient) {
         return;
     }
     let mut flags = cluster.convergence.settings().default_replication;
-    let (mut dissenters, mut have_all_responded) = (Vec::new(), true);
+    let mut dissenters = Vec::new();
+    let mut have_all_responded = true;
     for (address, theirs) in flags_of_others(cluster, peers).await {
         match theirs {
             None => have_all_responded = false,

@@ -50,9 +50,11 @@ impl ConvergencePlanner {
             *self = Self::default();
             return None;
         }
-        let (desired, served) = (cluster.log.desired(), served_layouts(cluster));
-        let (layouts, survey, now) =
-            (cluster.layouts(), cluster.coding.survey(), cluster.clock.boot());
+        let desired = cluster.log.desired();
+        let served = served_layouts(cluster);
+        let layouts = cluster.layouts();
+        let survey = cluster.coding.survey();
+        let now = cluster.clock.boot();
         let step = cluster.read(|state, topology| {
             let cluster_view = ClusterView { state, topology };
             if cluster.awaits_members(state, topology)
@@ -164,7 +166,8 @@ fn next_move(
     layouts: &Layouts,
     served: &ServedLayout,
 ) -> Option<Step> {
-    let (layout, limit_bytes) = (layouts.layouts.get(&served.key), layouts.volume_size_limit_bytes);
+    let layout = layouts.layouts.get(&served.key);
+    let limit_bytes = layouts.volume_size_limit_bytes;
     let is_blocked = layout.is_none_or(|layout| layout.writable.ids().is_empty());
     let is_nearly_full = layout.is_none_or(|layout| layout.remaining_bytes < limit_bytes);
     let plan = |bytes| plan_space(cluster_view, survey, &served.key, bytes);

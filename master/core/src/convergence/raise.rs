@@ -35,7 +35,9 @@ pub(crate) fn next_raise(
 ) -> Result<Option<VolumeId>, String> {
     let ClusterView { state, topology } = cluster_view;
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
-    let (mut next, mut missing_bytes, mut fit) = (None, 0, true);
+    let mut next = None;
+    let mut missing_bytes = 0;
+    let mut fit = true;
     for config in pending.iter().filter(|config| topology.has_replica(config)) {
         let size_bytes = topology.largest_replica_bytes(config);
         // A tenth is to spare, for the writes that arrive meanwhile.

@@ -22,7 +22,8 @@ pub(crate) struct ServedLayout {
 /// The default layout, S3's if there is a gateway, and those in use. Do not call it inside [`Cluster::read`].
 pub(crate) fn served_layouts(cluster: &Cluster) -> Vec<ServedLayout> {
     let s3_only = cluster.convergence.settings().s3_only;
-    let (layouts, now) = (cluster.layouts(), cluster.clock.boot());
+    let layouts = cluster.layouts();
+    let now = cluster.clock.boot();
     let has_gateway = s3_only || cluster.log.catalog_row(S3Status::KEY).is_some();
     let defaults =
         [(!s3_only).then(Collection::default), "s3".parse().ok().filter(|_| has_gateway)];

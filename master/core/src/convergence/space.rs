@@ -110,8 +110,8 @@ impl Search<'_> {
             if self.can_grow(None) {
                 break;
             }
-            let (before, planned) =
-                (self.balances.clone(), freed.iter().flat_map(|(_, moves)| moves));
+            let before = self.balances.clone();
+            let planned = freed.iter().flat_map(|(_, moves)| moves);
             match self.free_up(source, planned.map(|(item, _)| item.volume()).collect()) {
                 Some(moves) => freed.push((source, moves)),
                 None => self.balances = before,
@@ -182,7 +182,8 @@ impl Search<'_> {
         let from = topology.server(self.capacities[source].server)?;
         let mut moves = Vec::new();
         for (item, size_bytes) in self.candidates(from, self.balances[source]) {
-            let (config, bytes) = (state.volume(item.volume())?, size_bytes.cast_signed());
+            let config = state.volume(item.volume())?;
+            let bytes = size_bytes.cast_signed();
             let lacks_only_slot = self.balances[source].bytes >= self.wanted_bytes;
             if moved.contains(&config.id) || (lacks_only_slot && matches!(item, Movable::Shard(_)))
             {

@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn only_what_is_new_is_counted_and_a_restarted_server_counts_from_nothing() {
-        let (mut topology, mut traffic) = (Topology::default(), ClusterTraffic::default());
+        let mut topology = Topology::default();
+        let mut traffic = ClusterTraffic::default();
         let mut reads_after = |seq, server, count| {
             let counter = TrafficCounter::default();
             (0..count).for_each(|_| counter.note(true, false, 1, Duration::ZERO));

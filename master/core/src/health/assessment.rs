@@ -69,13 +69,13 @@ pub(crate) enum Vantage<'a> {
 }
 
 pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
-    // A server that just died must not look healthy for a moment.
-    cluster.refresh();
-    cluster.rebuild_if_stale();
-    let (layouts, masters, desired) =
-        (cluster.layouts(), cluster.log.masters(), cluster.log.desired());
-    let (s3, served, survey) =
-        (s3_status::read(cluster), served_layouts(cluster), cluster.coding.survey());
+    refresh(cluster);
+    let layouts = cluster.layouts();
+    let masters = cluster.log.masters();
+    let desired = cluster.log.desired();
+    let s3 = s3_status::read(cluster);
+    let served = served_layouts(cluster);
+    let survey = cluster.coding.survey();
     let mut erasure_coding = coding::coding_status(cluster);
     let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
 
@@ -136,6 +136,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         refused_assigns: cluster.convergence.refused_assigns(),
         is_from_leader: matches!(vantage, Vantage::Leader { .. }),
     }
+}
+
+/// Brings the topology up to date, so that a server that just died never looks healthy.
+fn refresh(cluster: &Cluster) {
+    cluster.refresh();
+    cluster.rebuild_if_stale();
 }
 
 fn examine_servers(

@@ -74,7 +74,8 @@ impl Assessor {
         if let Some(why) = self.cluster.log.why_leaderless() {
             return Err(Problem::new(Code::NoLeader, why));
         }
-        let (mut computed, began) = (self.computed.lock(), self.cluster.clock.boot());
+        let mut computed = self.computed.lock();
+        let began = self.cluster.clock.boot();
         if let Some((assessment, _)) = computed.as_ref().filter(|(_, until)| began < *until) {
             return Ok(assessment.clone());
         }

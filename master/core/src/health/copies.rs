@@ -48,7 +48,8 @@ fn valuable_copy_finding(
     copy: &RefusedCopy,
 ) -> Option<Finding> {
     let ClusterView { state, topology } = cluster_view;
-    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let url = &copy.entry.url;
+    let original = topology.name_of(copy.server);
     let fact = format!(
         "volume server {url} is refused, because its directory has the identity of {original}"
     );
@@ -91,7 +92,8 @@ pub(super) fn finding(
 ) -> Finding {
     let ClusterView { state, topology } = cluster_view;
     let has_marks = state.feature_level >= FeatureLevel::MARKS;
-    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let url = &copy.entry.url;
+    let original = topology.name_of(copy.server);
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
     let accept = format!("dulse cluster accept-copy {}", shell_word(url));

@@ -155,7 +155,8 @@ mod tests {
     impl Observed {
         fn new() -> Self {
             let contents = Contents { live_bytes: 1 << 40, ..Contents::default() };
-            let (forecaster, clock) = (Forecaster::default(), Clock::manual(0));
+            let forecaster = Forecaster::default();
+            let clock = Clock::manual(0);
             forecaster.note(clock.boot(), Some(contents));
             Self { forecaster, clock, contents }
         }

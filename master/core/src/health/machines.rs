@@ -23,7 +23,9 @@ pub(super) fn examine(
     survey: &Survey,
 ) {
     let ClusterView { state, topology } = cluster_view;
-    let (mut moving, mut blocked, mut inherited) = (Vec::new(), Vec::new(), Vec::new());
+    let mut moving = Vec::new();
+    let mut blocked = Vec::new();
+    let mut inherited = Vec::new();
     for crowded in crowded_volumes(cluster_view) {
         let id = crowded.config.id;
         match crowded.relief {

@@ -128,10 +128,11 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterV
             .iter()
             .filter(|config| config.state == VolumeState::Writable)
             .filter_map(|config| {
-                let obstacle = match config.has_shard_on(server.id) {
-                    true => drain_obstacle(cluster_view, &survey, config, server.id),
-                    false => (!finder.has_target(config))
-                        .then(|| "no other server can take a replica".to_owned()),
+                let obstacle = if config.has_shard_on(server.id) {
+                    drain_obstacle(cluster_view, &survey, config, server.id)
+                } else {
+                    (!finder.has_target(config))
+                        .then(|| "no other server can take a replica".to_owned())
                 };
                 Some((config.id, obstacle?))
             });

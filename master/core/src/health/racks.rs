@@ -31,7 +31,8 @@ const MAX_MOVES: usize = 10;
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served: &[ServedLayout]) {
     report.extend(unused_servers(cluster_view, served));
     let ClusterView { state, topology } = cluster_view;
-    let (mut too_close, mut too_far) = (Vec::new(), Vec::new());
+    let mut too_close = Vec::new();
+    let mut too_far = Vec::new();
     // Shards have rules of their own, and a missing replica has its own finding.
     let complete = state.configs().filter(|config| {
         let copies = config.placement.copies();
@@ -40,9 +41,10 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served
     for config in complete {
         let servers = members(topology, config);
         if servers.len() == config.members.len() && !allows(config.placement, &servers) {
-            match is_too_close(config.placement, &servers) {
-                true => too_close.push(config),
-                false => too_far.push(config),
+            if is_too_close(config.placement, &servers) {
+                too_close.push(config)
+            } else {
+                too_far.push(config)
             }
         }
     }
@@ -113,7 +115,9 @@ fn misplaced(
     let command = |config: &&VolumeConfig| {
         let Move { from, to } = correcting_move(cluster_view, config)?;
         let [from, to] = [from, to].map(|server| cluster_view.topology.name_of(server));
-        let (id, from, to) = (config.id, shell_word(&from), shell_word(&to));
+        let id = config.id;
+        let from = shell_word(&from);
+        let to = shell_word(&to);
         Some(format!("dulse volume move {id} --from {from} --to {to}"))
     };
     let commands: Vec<String> = configs.iter().take(MAX_MOVES).filter_map(command).collect();

@@ -70,7 +70,8 @@ pub fn take_turn(
         let holder = Member { server: first.id, run: first.incarnation };
         Ok::<_, Problem>((holder, named.iter().map(|server| server.id).collect()))
     })?;
-    let (mut turns, now) = (cluster.stop_turns.lock(), cluster.clock.boot());
+    let mut turns = cluster.stop_turns.lock();
+    let now = cluster.clock.boot();
     turns.term.take_if(|(known, _)| *known != term);
     let (_, first_request_at) = *turns.term.get_or_insert((term, now));
     if let Some(turn) = turns.open(cluster).filter(|turn| turn.holder != holder) {

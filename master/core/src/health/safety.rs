@@ -116,9 +116,10 @@ fn data(assessment: &Assessment) -> Statement {
     let Tolerance { servers, disks, machines, of, .. } = assessment.tolerance;
     let warning = |text| Statement::new(Level::Warning, text);
     let (Some(servers), Some(disks), Some(machines)) = (servers, disks, machines) else {
-        return match lacks_state(&assessment.health) {
-            true => warning("It is unknown how many failures the data would survive."),
-            false => Statement::new(Level::Info, "Nothing is stored yet."),
+        return if lacks_state(&assessment.health) {
+            warning("It is unknown how many failures the data would survive.")
+        } else {
+            Statement::new(Level::Info, "Nothing is stored yet.")
         };
     };
     if assessment.unavailable_volumes > 0 {

@@ -107,15 +107,12 @@ pub(super) fn examine_space(
         report.find(FindingCode::LowSpace, sentence);
     } else if let Some(urls) = servers_with(&|dir| dir.is_low) {
         let fact = format!("free space is down to --min-free-space on {urls}");
-        report.add(match takes_uploads {
-            true => {
-                let sentence = format!("{fact}, so uploads go to the other servers");
-                Finding::new(FindingCode::LowSpace, sentence).at_most(Verdict::Healthy)
-            }
-            false => {
-                let sentence = format!("{fact}: delete files, or add a volume server");
-                Finding::new(FindingCode::LowSpace, sentence)
-            }
+        report.add(if takes_uploads {
+            let sentence = format!("{fact}, so uploads go to the other servers");
+            Finding::new(FindingCode::LowSpace, sentence).at_most(Verdict::Healthy)
+        } else {
+            let sentence = format!("{fact}: delete files, or add a volume server");
+            Finding::new(FindingCode::LowSpace, sentence)
         });
     }
 

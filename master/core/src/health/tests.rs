@@ -29,7 +29,9 @@ fn cluster(
     dirs: &[DirReport],
     of_volume: VolumeReport,
 ) -> Cluster {
-    let (log, clock, key) = (Arc::new(LoneLog::founded(true)), Clock::manual(1), plain_layout());
+    let log = Arc::new(LoneLog::founded(true));
+    let clock = Clock::manual(1);
+    let key = plain_layout();
     let placement = replication.parse().unwrap();
     let on = vec![(1..=members).map(|n| (server(n), Incarnation(1))).collect()];
     log.apply(&Command::CreateVolumes {

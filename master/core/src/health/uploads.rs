@@ -36,7 +36,8 @@ pub(super) fn examine(
     if cluster_view.topology.alive().next().is_none() {
         return false;
     }
-    let (layouts, location) = (cluster.layouts(), &LocationFilter::default());
+    let layouts = cluster.layouts();
+    let location = &LocationFilter::default();
     let mut blocked: Vec<(GrowthError, Vec<&LayoutKey>)> = Vec::new();
     let mut limited = None;
     for ServedLayout { key, .. } in served {
@@ -77,7 +78,8 @@ pub(super) fn examine(
 
 /// Whether every layout that takes uploads, or is expected to, would go on without any one machine.
 pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
-    let (served, layouts) = (served_layouts(cluster), cluster.layouts());
+    let served = served_layouts(cluster);
+    let layouts = cluster.layouts();
     let writable = layouts.layouts.iter().filter(|(_, layout)| !layout.writable.ids().is_empty());
     let keys: HashSet<&LayoutKey> =
         writable.map(|(key, _)| key).chain(served.iter().map(|layout| &layout.key)).collect();

@@ -60,7 +60,8 @@ pub(super) fn examine(
 ) -> Counts {
     let ClusterView { state, topology } = cluster_view;
     let mut finder = TargetFinder::new(state, topology, std::iter::empty());
-    let (mut groups, mut counts) = (BTreeMap::<Trouble, Vec<VolumeId>>::new(), Counts::default());
+    let mut groups = BTreeMap::<Trouble, Vec<VolumeId>>::new();
+    let mut counts = Counts::default();
     for config in state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
         let availability = availability(cluster_view, config, placed, &mut finder, has_leader);
@@ -192,12 +193,9 @@ fn describe(
                 .to_owned(),
         ),
         Trouble::UnderReplicated { has_target } => {
-            let remedy = match has_target {
-                true => format!("the missing replicas are restored automatically{}", progress(repairs)),
-                false => "no other server can take a replica, so restart the missing server, delete files \
+            let remedy = if has_target { format!("the missing replicas are restored automatically{}", progress(repairs)) } else { "no other server can take a replica, so restart the missing server, delete files \
                           of other volumes, or add a volume server"
-                    .to_owned(),
-            };
+                    .to_owned() };
             (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
         }
         Trouble::Moving => {

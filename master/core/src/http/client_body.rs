@@ -154,7 +154,8 @@ mod tests {
     }
 
     async fn copied_digits(dir: &Path, memory_bytes: usize) -> ClientBody {
-        let (mut body, dir) = (digits(), SpoolDir::new(dir.into(), Default::default()));
+        let mut body = digits();
+        let dir = SpoolDir::new(dir.into(), Default::default());
         body.begin_copy(&dir, Semaphore::new(memory_bytes).into()).await;
         body
     }

@@ -14,7 +14,8 @@ use crate::volume_layout::ServerLocation;
 
 /// The location for the client that sent `headers`.
 pub fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Location {
-    let (mut url, mut public_url) = (place.url.clone(), place.public_url.clone());
+    let mut url = place.url.clone();
+    let mut public_url = place.public_url.clone();
     if place.follows_request_host
         && let Some(host) = request_host(headers)
     {

@@ -88,7 +88,8 @@ impl DiskUsage {
 
 impl Usage {
     fn of(server: &VolumeServer, shard_bytes: u64) -> Self {
-        let (mut live_bytes, mut garbage_bytes) = (shard_bytes, 0_u64);
+        let mut live_bytes = shard_bytes;
+        let mut garbage_bytes = 0_u64;
         for report in server.volumes.values() {
             // A stub reports the needles in the shards.
             if report.logical_bytes() > report.size_bytes {

@@ -74,7 +74,8 @@ async fn respond(
     // Before its volumes can be picked, so that no assignment reuses a key that they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);
     state.relay.spools.respect_reserves(&heartbeat.dirs);
-    let (server, seen) = (heartbeat.server, facts.catalog_position);
+    let server = heartbeat.server;
+    let seen = facts.catalog_position;
     let tenure = rollback::examine(&state.cluster, seen).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;
     let sender = Sender { facts, probed };

@@ -24,7 +24,8 @@ impl Params {
 
 /// Refuses a location or a disk type that no known server has, unless the servers have yet to report.
 pub fn require_known_servers(state: &HttpState, params: &Params) -> Result<(), Problem> {
-    let (location, disk) = (params.location_filter(), params.disk()?);
+    let location = params.location_filter();
+    let disk = params.disk()?;
     if location.is_none() && disk.is_none() {
         return Ok(());
     }

@@ -281,9 +281,10 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
 
 /// The volume server fills in the placeholder for its own client. Below feature level 3 it may not know how.
 fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
-    let public_url = match place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
-        true => with_host(&place.public_url, HOST_PLACEHOLDER),
-        false => place.public_url.clone(),
+    let public_url = if place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
+        with_host(&place.public_url, HOST_PLACEHOLDER)
+    } else {
+        place.public_url.clone()
     };
     Location { url: place.url.clone(), public_url }
 }

@@ -58,7 +58,8 @@ pub struct Span {
 
 impl Overview {
     pub(super) fn of(state: &HttpState, assessment: &Assessment) -> Self {
-        let (cluster, placement) = (&state.cluster, state.default_replication());
+        let cluster = &state.cluster;
+        let placement = state.default_replication();
         let contents = cluster.cluster_id().ok().map(|_| Contents::of(cluster));
         let layouts = cluster.layouts();
         let usable = cluster.read(|replicated, topology| {
@@ -138,7 +139,8 @@ fn when_full(forecast: Forecast) -> Answer {
             Answer::new("not filling up", "", detail)
         }
         Forecast::Full { in_secs, grown_bytes, observed_secs } => {
-            let (grown, observed) = (Frame::default().bytes(&grown_bytes), period(observed_secs));
+            let grown = Frame::default().bytes(&grown_bytes);
+            let observed = period(observed_secs);
             let shade = match in_secs {
                 ..DAY_SECS => "bad",
                 DAY_SECS..WARNING_SECS => "warn",
@@ -184,9 +186,10 @@ pub fn spans(message: &str) -> Vec<Span> {
 fn with_space(word: &str) -> String {
     let size = word.trim_matches([' ', '(', ')', ',', ';', ':', '.']);
     let unit = size.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-    match unit != size && ["B", "KB", "MB", "GB", "TB", "PB"].contains(&unit) {
-        true => word.replacen(unit, &format!(" {unit}"), 1),
-        false => word.to_owned(),
+    if unit != size && ["B", "KB", "MB", "GB", "TB", "PB"].contains(&unit) {
+        word.replacen(unit, &format!(" {unit}"), 1)
+    } else {
+        word.to_owned()
     }
 }
 

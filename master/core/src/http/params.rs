@@ -219,7 +219,8 @@ fn decode_pairs(text: &[u8]) -> Vec<Param> {
     let parts = text.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
     let pair = |part: &[u8]| {
         let mut halves = part.splitn(2, |byte| *byte == b'=').map(decode);
-        let (name, value) = (halves.next().unwrap_or_default(), halves.next().unwrap_or_default());
+        let name = halves.next().unwrap_or_default();
+        let value = halves.next().unwrap_or_default();
         Param {
             name: String::from_utf8_lossy(&name).into_owned(),
             value: String::from_utf8_lossy(&value).into_owned(),

@@ -102,7 +102,9 @@ impl SpoolDir {
 impl Spool {
     /// A cancelled call has no effect, provided that the next one appends the same bytes.
     pub(super) async fn append(&mut self, bytes: &Bytes) -> io::Result<()> {
-        let (file, data, offset) = (self.file.clone(), bytes.clone(), self.len_bytes);
+        let file = self.file.clone();
+        let data = bytes.clone();
+        let offset = self.len_bytes;
         let end = offset + bytes.len() as u64;
         self.file
             .dir
@@ -120,7 +122,9 @@ impl Spool {
 
     /// All that was appended so far. If it is corrupt, an error takes the place of the last block.
     pub(super) fn read(&self) -> impl Stream<Item = io::Result<Bytes>> + use<> {
-        let (file, len_bytes, expected) = (self.file.clone(), self.len_bytes, self.checksum);
+        let file = self.file.clone();
+        let len_bytes = self.len_bytes;
+        let expected = self.checksum;
         stream::try_unfold((0, 0), move |(offset, checksum)| {
             let file = file.clone();
             async move {
@@ -166,7 +170,8 @@ impl Drop for ClaimedFile {
 impl Drop for Spool {
     /// Freeing a large file's pages takes as long as many small requests, so a blocking thread does it.
     fn drop(&mut self) {
-        let (file, runtime) = (self.file.clone(), tokio::runtime::Handle::try_current());
+        let file = self.file.clone();
+        let runtime = tokio::runtime::Handle::try_current();
         if let Ok(runtime) = runtime {
             runtime.spawn_blocking(move || file.file.set_len(0));
         }
@@ -219,7 +224,8 @@ mod tests {
         }
         dir.create(sixth).await.unwrap();
 
-        let (total_bytes, min_free_bytes) = (dir.total_bytes, dir.total_bytes);
+        let total_bytes = dir.total_bytes;
+        let min_free_bytes = dir.total_bytes;
         dir.respect_reserves(&[DirReport {
             total_bytes,
             min_free_bytes,

@@ -94,7 +94,8 @@ fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layou
 /// Volumes by data center, rack and server.
 pub(super) async fn volume_status(State(state): State<HttpState>, params: Params) -> Reply {
     let payload = state.cluster.read(|_, topology| {
-        let (mut centers, servers) = (json!({}), topology.by_place(|server| server.is_alive));
+        let mut centers = json!({});
+        let servers = topology.by_place(|server| server.is_alive);
         for server in &servers {
             let volumes: Vec<Value> = server.volumes.values().map(volume_info).collect();
             centers[&server.data_center][&server.rack][&server.url] = volumes.into();
@@ -126,7 +127,8 @@ fn volume_info(volume: &VolumeReport) -> Value {
 
 /// A data center or a rack, with the slots of its `parts`.
 fn group(id: &str, name_of_parts: &str, parts: Vec<Value>) -> Value {
-    let (max, free) = (sum(&parts, "Max"), sum(&parts, "Free"));
+    let max = sum(&parts, "Max");
+    let free = sum(&parts, "Free");
     json!({ "Id": id, "Max": max, "Free": free, (name_of_parts): parts })
 }
 

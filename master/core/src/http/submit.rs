@@ -90,7 +90,8 @@ async fn send_to_any(
     let mut failed = Vec::new();
     let mut assignment = assign(state, wanted, &failed).await?;
     loop {
-        let (volume, target) = (assignment.fid.volume, target(state, &assignment, head, stamp));
+        let volume = assignment.fid.volume;
+        let target = target(state, &assignment, head, stamp);
         let is_last = failed.len() + 1 == MAX_VOLUMES_TRIED;
         let can_rewind = upload.rewind_test();
         let detour = async {

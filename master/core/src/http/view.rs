@@ -329,7 +329,8 @@ fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> Strin
 }
 
 fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
-    let (now, now_secs) = (clock.boot(), clock.wall_secs());
+    let now = clock.boot();
+    let now_secs = clock.wall_secs();
     let absent = absences::volumes_of_absent(replicated, topology);
     let view = |server: &VolumeServer| ServerView {
         id: server.id.to_string(),

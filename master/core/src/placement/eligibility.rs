@@ -30,9 +30,12 @@ pub(crate) fn eligible_servers<'a>(
         }
     }
     servers.retain(|server| {
-        main.iter().any(|(center, racks)| match *center == server.data_center {
-            true => placement.other_racks() > 0 || racks.contains(&*server.rack),
-            false => placement.other_data_centers() > 0,
+        main.iter().any(|(center, racks)| {
+            if *center == server.data_center {
+                placement.other_racks() > 0 || racks.contains(&*server.rack)
+            } else {
+                placement.other_data_centers() > 0
+            }
         })
     });
     servers

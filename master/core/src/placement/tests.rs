@@ -84,11 +84,13 @@ pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> Se
 
 /// Up to nine servers; a machine stands in one rack and may run several of them.
 fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
-    let (centers, racks) = (rng.random_range(1..4), rng.random_range(1..4));
+    let centers = rng.random_range(1..4);
+    let racks = rng.random_range(1..4);
     let servers = rng.random_range(1..10);
     let capacities = (1..=servers).map(|n| {
         let host: u32 = rng.random_range(0..8);
-        let (center, rack) = (format!("dc{}", host % centers), format!("r{}", host / 2 % racks));
+        let center = format!("dc{}", host % centers);
+        let rack = format!("r{}", host / 2 % racks);
         let url = format!("host{host}:{n}");
         ServerCapacity { url, ..capacity(n, (&center, &rack), rng.random_range(0..3)) }
     });
@@ -136,12 +138,13 @@ pub(crate) fn is_right(
 
 #[test]
 fn a_placement_is_found_exactly_when_one_exists() {
-    let (mut found, mut short) = (0, 0);
+    let mut found = 0;
+    let mut short = 0;
     for seed in 0..4000 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let capacities = drawn_capacities(&mut rng);
-        let (placement, location) =
-            (drawn_placement(&mut rng), drawn_location(&capacities, &mut rng));
+        let placement = drawn_placement(&mut rng);
+        let location = drawn_location(&capacities, &mut rng);
         let choices = every_choice(&capacities, placement.copies());
         let is_right = |members: &Vec<&ServerCapacity>| {
             keeps_rules(placement, members) && members[0].matches(&location)
@@ -223,7 +226,8 @@ fn an_error_says_what_the_replication_needs() {
 
 #[test]
 fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten() {
-    let (mut state, mut topology) = (ClusterState::default(), Topology::default());
+    let mut state = ClusterState::default();
+    let mut topology = Topology::default();
     for (n, host) in [(1, "a"), (2, "a"), (3, "b")] {
         let beat = Heartbeat { url: format!("{host}:{n}"), ..heartbeat(n, Vec::new()) };
         topology.receive(beat, BootTime::default()).unwrap();
@@ -233,7 +237,8 @@ fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten(
     let placement = "001".parse().unwrap();
     let place = |state: &ClusterState| {
         let mut capacities = capacities(&topology, state, &DiskType::default()).unwrap();
-        let (location, mut rng) = (LocationFilter::default(), SmallRng::seed_from_u64(1));
+        let location = LocationFilter::default();
+        let mut rng = SmallRng::seed_from_u64(1);
         let new = place_volumes(placement, &location, capacities.clone(), 1, &mut rng).map(drop);
         let first = [topology.server(server(1)).unwrap()];
         (

@@ -154,7 +154,8 @@ mod tests {
     /// Servers with disks of 100 GB and unreplicated volumes of these sizes in GB. One of 70 GB
     /// cannot be moved.
     fn moves(servers: &[&[u64]]) -> Vec<(u128, u128, u64)> {
-        let (mut state, mut topology) = (ClusterState::default(), Topology::default());
+        let mut state = ClusterState::default();
+        let mut topology = Topology::default();
         let mut sizes = Vec::new();
         for (n, volumes) in (1..).zip(servers) {
             let key = plain_layout();

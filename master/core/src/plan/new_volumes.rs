@@ -72,9 +72,10 @@ impl Growth<'_> {
         let all = all_capacities(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
         let worst_disk = self.needed_among(&all).unwrap_or(DiskStatus::Hung);
         let working = self.usable(&all, worst_disk);
-        let servers = match location.is_none() {
-            true => working.iter().filter(|capacity| capacity.free_slots > 0).count(),
-            false => 1,
+        let servers = if location.is_none() {
+            working.iter().filter(|capacity| capacity.free_slots > 0).count()
+        } else {
+            1
         };
         let members = place_volumes(key.placement, location, working, count(servers), rng)
             .map_err(|error| self.diagnose(error, all))?;
@@ -154,9 +155,10 @@ impl Growth<'_> {
             return GrowthError::NoSlots(listed(at_limit));
         }
         capacities.iter_mut().for_each(|capacity| capacity.free_slots = 1);
-        match can_place(self.key.placement, &capacities) {
-            true => GrowthError::NoSpace(error),
-            false => GrowthError::NoServers(error),
+        if can_place(self.key.placement, &capacities) {
+            GrowthError::NoSpace(error)
+        } else {
+            GrowthError::NoServers(error)
         }
     }
 }

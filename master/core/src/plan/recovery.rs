@@ -48,7 +48,8 @@ pub fn plan_recovery(
     let mut left_out = Vec::new();
     let found = highest_epochs(&servers, &mut left_out);
     let absent = absent_members(&found, &servers);
-    let (mut known, mut volumes) = (0, Vec::new());
+    let mut known = 0;
+    let mut volumes = Vec::new();
     for config in found.into_values() {
         match compare(state, &config) {
             Comparison::New => volumes.push(Arc::new(config)),
@@ -392,7 +393,9 @@ mod tests {
             codes_by_default: true,
             ..ClusterState::default()
         };
-        let (empty, other, same) = (ClusterState::default(), founded(9.into()), founded(cluster()));
+        let empty = ClusterState::default();
+        let other = founded(9.into());
+        let same = founded(cluster());
         for (state, level, stored, expected) in [
             (&empty, 3, [None, Some(true)], Restored),
             (&empty, 3, [Some(false), Some(true)], Restored),

@@ -340,7 +340,8 @@ mod tests {
         /// Plans the next epoch and begins it: what it is for, and the servers in it.
         fn next(&mut self) -> Option<(NextEpoch, Vec<u128>)> {
             let Self { copies, room, .. } = self;
-            let (copies, room) = (copies.clone(), *room);
+            let copies = copies.clone();
+            let room = *room;
             let view = VolumeView { config: self.config(), copies, room, is_stuck: false };
             let change = plan_epoch(&view)?;
             let next = change.members.iter().map(|member| member.server.as_u128()).collect();

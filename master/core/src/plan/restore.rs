@@ -30,7 +30,8 @@ pub fn plan_restore(
     rng: &mut impl Rng,
 ) -> Result<RestorePlan, Problem> {
     let mut volume = request.volume.clone();
-    let (id, known) = (volume.id, state.volume(volume.id));
+    let id = volume.id;
+    let known = state.volume(volume.id);
     if known.is_some_and(|known| (&known.collection, known.ttl) != (&volume.collection, volume.ttl))
     {
         return Err(conflict(format!(

@@ -191,7 +191,8 @@ fn disagreement(
     if !is_member && config.placement.copies() == 1 {
         Some(Disagreement::NotAMember)
     } else if report.epoch.0 > config.epoch.0 {
-        let (reported, agreed) = (report.epoch, config.epoch);
+        let reported = report.epoch;
+        let agreed = config.epoch;
         Some(Disagreement::EpochAhead { reported, agreed })
     } else {
         let is_same = kind == (&report.collection, report.placement, report.ttl);
@@ -234,7 +235,8 @@ pub(super) fn capacity_adds_up(
     layouts: &Layouts,
     limit_bytes: u64,
 ) -> Checked {
-    let (name, capacity) = ("capacity_adds_up", &layouts.capacity);
+    let name = "capacity_adds_up";
+    let capacity = &layouts.capacity;
     let takes_writes = |server: &&VolumeServer| server.is_alive && !server.stopping;
     let dirs = topology.servers().filter(takes_writes).flat_map(|server| &server.dirs);
     let with_space = dirs.filter(|dir| !dir.is_low);

@@ -158,7 +158,8 @@ impl World {
 
     /// Begins the next epoch of replicated volumes.
     fn replicate(&mut self) -> Result<usize, Violation> {
-        let (state, topology) = (self.state(), &self.topologies[LEADER]);
+        let state = self.state();
+        let topology = &self.topologies[LEADER];
         let is_made = |config: &&VolumeConfig| !state.unmade.contains(&config.id);
         let several = state.configs().filter(|config| config.is_shared());
         let views = several.filter(is_made).map(|config| view_of(config, topology));
@@ -249,7 +250,9 @@ fn view_of<'a>(config: &'a VolumeConfig, topology: &Topology) -> VolumeView<'a> 
         let (server, report) = topology.live_report(member.server, config.id)?;
         let run = server.incarnation;
         let report = LogReport { run, epoch: report.epoch, tip: Some(LogTip::default()) };
-        let (is_present, is_leaving, may_have_lease) = (true, false, false);
+        let is_present = true;
+        let is_leaving = false;
+        let may_have_lease = false;
         let report = Some(report);
         Some((server.id, CopyView { run, is_present, is_leaving, may_have_lease, report }))
     });

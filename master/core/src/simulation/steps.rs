@@ -64,7 +64,8 @@ impl World {
 
     fn write(&mut self) {
         let server = self.random_server();
-        let (bytes, fails) = (self.rng.random_range(0..LIMIT), self.rng.random_bool(0.05));
+        let bytes = self.rng.random_range(0..LIMIT);
+        let fails = self.rng.random_bool(0.05);
         let Some(id) = self.random_volume_of(server) else {
             return;
         };
@@ -86,7 +87,8 @@ impl World {
         let server = self.random_server();
         let wanted = &self.servers[server];
         let url = format!("host{}:{}", wanted.host, 8080 + wanted.number);
-        let (center, rack) = (wanted.data_center.clone(), wanted.rack.clone());
+        let center = wanted.data_center.clone();
+        let rack = wanted.rack.clone();
         let mut some = |name: String| self.rng.random_bool(0.15).then_some(name);
         let location =
             LocationFilter { data_center: some(center), rack: some(rack), data_node: some(url) };
@@ -95,7 +97,8 @@ impl World {
 
     fn restart_or_stop(&mut self) {
         let server = self.random_server();
-        let (stops, moves) = (self.rng.random_bool(0.4), self.rng.random_bool(0.2));
+        let stops = self.rng.random_bool(0.4);
+        let moves = self.rng.random_bool(0.2);
         let rack = format!("r{}", self.rng.random_range(0..4));
         let server = &mut self.servers[server];
         match (server.is_up, server.is_stopping) {
@@ -112,7 +115,8 @@ impl World {
 
     fn change_a_dir(&mut self) {
         let server = self.random_server();
-        let (is_low, is_lost) = (self.rng.random_bool(0.3), self.rng.random_bool(0.2));
+        let is_low = self.rng.random_bool(0.3);
+        let is_lost = self.rng.random_bool(0.2);
         let index = self.rng.random_range(0..self.servers[server].dirs.len());
         let dir = &mut self.servers[server].dirs[index];
         (dir.is_low, dir.is_lost) = (is_low, is_lost);

@@ -91,7 +91,8 @@ impl SimServer {
         let volumes: Vec<VolumeReport> = view.values().filter(is_new).cloned().collect();
         let gone = base.into_iter().flat_map(View::keys).filter(|id| !view.contains_key(id));
         let gone = gone.copied().collect();
-        let (seq, since) = (link.seq, if base.is_some() { link.acknowledged } else { 0 });
+        let seq = link.seq;
+        let since = if base.is_some() { link.acknowledged } else { 0 };
         link.sent.insert(seq, view);
         Heartbeat {
             incarnation: self.incarnation,

@@ -211,7 +211,8 @@ impl World {
                 let _ = self.echo.receive(report.clone(), self.now);
             }
             if self.flawed(Flaw::RepeatsCount) {
-                let (seq, since) = (report.seq + 1, report.seq);
+                let seq = report.seq + 1;
+                let since = report.seq;
                 let gone =
                     self.echo.server(report.server).map(|s| s.volumes.keys().copied().collect());
                 let repeat = Heartbeat { seq, since, gone: gone.unwrap_or_default(), ..report };
@@ -246,10 +247,8 @@ impl World {
         let Some(known) = self.topologies[master].server(id) else {
             return;
         };
-        let (newer, deleted) = (
-            newer_configs(&self.machines[0], known),
-            deleted_volumes(&self.machines[0], &Default::default(), known),
-        );
+        let newer = newer_configs(&self.machines[0], known);
+        let deleted = deleted_volumes(&self.machines[0], &Default::default(), known);
         for config in newer {
             self.servers[index].take_over(&config);
         }
@@ -312,7 +311,8 @@ impl World {
 
     /// What has to hold at any moment.
     pub(super) fn check(&self) -> Checked {
-        let (state, topology) = (self.state(), &self.topologies[LEADER]);
+        let state = self.state();
+        let topology = &self.topologies[LEADER];
         invariants::machines_agree(&self.machines)?;
         invariants::replicas_are_on_different_servers(state)?;
         invariants::repeats_change_nothing(topology, &self.echo)?;

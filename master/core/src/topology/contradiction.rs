@@ -44,7 +44,8 @@ pub(crate) enum Disagreement {
 
 impl fmt::Display for Contradiction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (volume, url) = (self.volume, &self.url);
+        let volume = self.volume;
+        let url = &self.url;
         match self.what {
             Disagreement::UnknownVolume => write!(
                 f,

@@ -44,7 +44,8 @@ pub struct FoundReplica<'a> {
 
 impl<'a> FoundReplica<'a> {
     fn of_set_aside(server: &'a VolumeServer, replica: &'a SetAsideReplica) -> Self {
-        let (standing, contents) = (Standing::SetAside(replica), replica.contents);
+        let standing = Standing::SetAside(replica);
+        let contents = replica.contents;
         Self { server, standing, contents, has_sidecar: true, lacks_mark: false }
     }
 
@@ -254,11 +255,9 @@ mod tests {
 
     #[test]
     fn only_a_member_of_the_last_open_epoch_is_called_stale() {
-        let (mut state, key, run) = (
-            ClusterState { cluster: Some(cluster()), ..ClusterState::default() },
-            plain_layout(),
-            Incarnation(1),
-        );
+        let mut state = ClusterState { cluster: Some(cluster()), ..ClusterState::default() };
+        let key = plain_layout();
+        let run = Incarnation(1);
         state.apply(&Command::CreateVolumes {
             collection: key.collection,
             placement: "001".parse().unwrap(),

@@ -150,9 +150,10 @@ impl<'a> MemberView<'a> {
             return VolumeStatus::Stale;
         }
         let Some(report) = self.report else {
-            return match is_to_be_created(state, config, server) {
-                true => VolumeStatus::Creating,
-                false => VolumeStatus::NotThere,
+            return if is_to_be_created(state, config, server) {
+                VolumeStatus::Creating
+            } else {
+                VolumeStatus::NotThere
             };
         };
         if config.is_shared() && self.disk == DiskStatus::Hung {
@@ -209,7 +210,8 @@ impl<'a> Builder<'a> {
     fn finish(self, topology: &Topology) -> Layouts {
         let Self { mut built, layouts, limit_bytes, .. } = self;
         let finished = layouts.into_iter().map(|((collection, placement, ttl, disk), draft)| {
-            let (collection, disk) = (collection.clone(), disk.clone());
+            let collection = collection.clone();
+            let disk = disk.clone();
             (LayoutKey { collection, placement, ttl, disk }, draft.finish(limit_bytes))
         });
         built.layouts = finished.collect();
@@ -250,7 +252,8 @@ fn writable_volume(
     let device = first.report?.device;
     let reports: Option<Vec<(&ServerEntry<'_>, &VolumeReport)>> =
         members.iter().map(|member| Some((member.seen?, member.report?))).collect();
-    let (mut remaining_bytes, mut size_bytes) = (u64::MAX, 0);
+    let mut remaining_bytes = u64::MAX;
+    let mut size_bytes = 0;
     for (seen, report) in reports? {
         let on_disk = seen.free_bytes.get(report.disk.0.as_str()).copied().unwrap_or(0);
         remaining_bytes =

@@ -97,9 +97,10 @@ fn replicated_within(free: &[(&VolumeServer, u64)], placement: ReplicaPlacement)
     let replicas = per_center + u64::from(placement.other_data_centers());
     let machines = free_by(free, |server| host_of(&server.url));
     // Replicas share a machine only where there are too few.
-    let separate = match machines.len() as u64 >= replicas {
-        true => machines,
-        false => free_by(free, |server| server.id),
+    let separate = if machines.len() as u64 >= replicas {
+        machines
+    } else {
+        free_by(free, |server| server.id)
     };
     let racks = free_by(free, |server| (&server.data_center, &server.rack));
     let centers = free_by(free, |server| &server.data_center);

@@ -169,7 +169,8 @@ fn takes_writes(config: &VolumeConfig, topology: &Topology) -> bool {
 
 #[test]
 fn exactly_the_volumes_that_take_writes_are_picked() {
-    let (mut picked_any, mut passed_over) = (0, 0);
+    let mut picked_any = 0;
+    let mut passed_over = 0;
     for seed in 0..300 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let state = drawn_state(&mut rng);

@@ -163,9 +163,10 @@ impl Writable {
     /// Counts the volumes whose primary matches `location`. Without a filter the counts are
     /// precomputed.
     pub(crate) fn counts(&self, location: &LocationFilter) -> VolumeCounts {
-        match location.is_none() {
-            true => self.counts,
-            false => total_counts(self.disks.iter().filter(|disk| disk.is_at(location))),
+        if location.is_none() {
+            self.counts
+        } else {
+            total_counts(self.disks.iter().filter(|disk| disk.is_at(location)))
         }
     }
 
@@ -296,7 +297,8 @@ mod tests {
     /// Volumes, each with its remaining space, its server and its disk.
     fn writable(volumes: &[(u32, u64, u128, u64)]) -> Writable {
         Writable::of(volumes.iter().map(|(n, remaining_bytes, of, device)| {
-            let (id, remaining_bytes) = (volume(*n), *remaining_bytes);
+            let id = volume(*n);
+            let remaining_bytes = *remaining_bytes;
             let volume =
                 WritableVolume { id, remaining_bytes, until_nearly_full_bytes: remaining_bytes };
             (volume, DiskId { server: server(*of), device: *device }, place(*of))

@@ -37,8 +37,8 @@ impl ChangedRows {
     }
 
     fn records(&mut self, from: &str, limit: usize) -> io::Result<Vec<KeyedRow>> {
-        let (mut rows, mut records) =
-            (Merge::new(self.changed.clone(), &self.view, from)?, Vec::new());
+        let mut rows = Merge::new(self.changed.clone(), &self.view, from)?;
+        let mut records = Vec::new();
         while records.len() < limit
             && let Some(record) = rows.next()?.filter(|(key, _)| &**key < log::END)
         {

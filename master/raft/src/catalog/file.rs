@@ -68,7 +68,8 @@ impl Header {
             Some(number) => Ok(number.value()),
             None => Err(corrupt(format!("the catalog header has no `{name}` field"))),
         };
-        let (version, applied) = (number("version")?, number("applied")?);
+        let version = number("version")?;
+        let applied = number("applied")?;
         if version == Format::Plain as u64 {
             let rows = transaction.open_table(PLAIN_ROWS).map_err(failed)?.len().map_err(failed)?;
             return Ok(Self { format: Format::Plain, applied, digest: Digest { rows, sum: 0 } });
@@ -219,7 +220,8 @@ impl Writer<'_> {
             (Self::Checksummed(table, digest), row) => {
                 let old = match row {
                     Some(Row { revision, value }) => {
-                        let (key, value) = (key.as_bytes(), value.as_bytes());
+                        let key = key.as_bytes();
+                        let value = value.as_bytes();
                         let checksum = row_checksum(key, *revision, value);
                         digest.add(checksum);
                         let parts = [&revision.to_le_bytes()[..], &checksum.to_le_bytes(), value];
@@ -248,7 +250,8 @@ fn decode(key: &[u8], stored: &[u8]) -> io::Result<StoredRow> {
     let verified = || {
         let (revision, rest) = stored.split_first_chunk()?;
         let (checksum, value) = rest.split_first_chunk()?;
-        let (revision, checksum) = (u64::from_le_bytes(*revision), u32::from_le_bytes(*checksum));
+        let revision = u64::from_le_bytes(*revision);
+        let checksum = u32::from_le_bytes(*checksum);
         (row_checksum(key, revision, value) == checksum).then_some(())?;
         let row = Row { revision, value: str::from_utf8(value).ok()?.into() };
         Some(StoredRow { key: str::from_utf8(key).ok()?.into(), row, checksum })

@@ -54,9 +54,10 @@ impl Catalog {
     pub fn open(dir: &Path, expected: std::ops::RangeInclusive<u64>) -> io::Result<Self> {
         let path = dir.join(CATALOG_FILE);
         remove_staged(&path)?;
-        let opened = match path.try_exists()? {
-            true => CatalogFile::open_verified(&path).and_then(View::of),
-            false => Ok(View::default()),
+        let opened = if path.try_exists()? {
+            CatalogFile::open_verified(&path).and_then(View::of)
+        } else {
+            Ok(View::default())
         };
         let checked = opened.and_then(|view| match view.header.applied {
             applied if expected.contains(&applied) => Ok(view),
@@ -79,7 +80,8 @@ impl Catalog {
     }
 
     pub(super) fn new(path: PathBuf, view: View) -> Self {
-        let (applied, format) = (view.header.applied, view.header.format);
+        let applied = view.header.applied;
+        let format = view.header.format;
         Self(Arc::new(Inner {
             dir: PinnedPath::new(parent(&path)).ok(),
             path,
@@ -137,7 +139,8 @@ impl Catalog {
 
     /// One page of a key range.
     pub fn scan(&self, scan: &Scan) -> io::Result<Page> {
-        let (mut items, mut next) = (Vec::new(), Some(scan.from.clone()));
+        let mut items = Vec::new();
+        let mut next = Some(scan.from.clone());
         while items.len() < scan.limit
             && let Some(from) = next
         {
@@ -185,7 +188,9 @@ impl Catalog {
     ) -> io::Result<T> {
         let state = self.0.state.read();
         state.require_health()?;
-        let (copied, view, generation) = (copy(&state), state.view.clone(), state.generation);
+        let copied = copy(&state);
+        let view = state.view.clone();
+        let generation = state.generation;
         drop(state);
         read(copied, &view).inspect_err(|error| self.report(generation, error))
     }
@@ -221,7 +226,8 @@ fn scan_window(
     items: &mut Vec<Item>,
 ) -> io::Result<Option<String>> {
     let to = end.as_deref().unwrap_or(&scan.to);
-    let (mut rows, mut next) = (Merge::new(changed.clone(), view, from)?, None);
+    let mut rows = Merge::new(changed.clone(), view, from)?;
+    let mut next = None;
     while items.len() < scan.limit {
         let Some((key, mut row)) = rows.next()?.filter(|(key, _)| &**key < to) else {
             // The last prefix may reach beyond the window.

@@ -58,7 +58,8 @@ impl Catalog {
                  was running",
             ));
         }
-        let (source, flushed) = (self.source(&state.view)?, state.view.header.applied);
+        let source = self.source(&state.view)?;
+        let flushed = state.view.header.applied;
         let mut extracted = Extracted::default();
         state.view = self.stage(entry, |writer| {
             let Some(table) = &source.table else { return Ok(()) };

@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn the_file_shrinks_after_a_mass_delete_and_keeps_the_other_rows() {
-        let (dir, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let dir = tempfile::tempdir().unwrap();
+        let stop = CancellationToken::new();
         let file = || fs::metadata(dir.path().join(CATALOG_FILE)).unwrap();
         let catalog = Catalog::open(dir.path(), 0..=0).unwrap();
         catalog.raise_level(FeatureLevel::HIGHEST);

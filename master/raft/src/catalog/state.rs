@@ -70,7 +70,8 @@ impl State {
         entry: u64,
         commits: &[Commit],
     ) -> io::Result<(Vec<bool>, Changes)> {
-        let (mut held, mut pending) = (Vec::with_capacity(commits.len()), Changes::new());
+        let mut held = Vec::with_capacity(commits.len());
+        let mut pending = Changes::new();
         for commit in commits {
             let holds = self.holds(commit, &pending)?;
             if holds {

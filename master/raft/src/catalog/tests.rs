@@ -144,7 +144,8 @@ impl Life {
             .remove(0)
             .map(|row| (row.revision, row.value));
         assert_eq!(row.as_ref(), self.rows.get(&key), "seed {}", self.seed);
-        let (from, limit) = (self.key(), self.random.random_range(1..6));
+        let from = self.key();
+        let limit = self.random.random_range(1..6);
         let fold = Fold { behind: self.random.random_range(0..3), delimiter: "/".to_owned() };
         let fold = self.random.random_bool(0.5).then_some(fold);
         let mut scan = Scan {
@@ -154,7 +155,8 @@ impl Life {
             fold,
             only_heads: self.random.random_bool(0.5),
         };
-        let (whole, mut items) = (found(&self.rows, &scan), Vec::new());
+        let whole = found(&self.rows, &scan);
+        let mut items = Vec::new();
         loop {
             let page = self.catalog.scan(&scan).unwrap();
             assert!(page.items.len() <= limit);
@@ -181,9 +183,10 @@ impl Life {
 
     /// The process ends, or power; what the file lacks is in the log.
     fn restart(&mut self) {
-        match self.random.random_bool(0.5) {
-            true => self.file.power_cut(),
-            false => self.file.kill(),
+        if self.random.random_bool(0.5) {
+            self.file.power_cut();
+        } else {
+            self.file.kill();
         }
         self.catalog = open(&self.file, self.seed);
         let applied = self.catalog.applied();

@@ -153,7 +153,8 @@ struct Chunk {
 }
 
 async fn read_chunk(reader: &mut RowReader) -> io::Result<Chunk> {
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while bytes < CHUNK_BYTES {
         let Some((key, row)) = reader.next_row().await? else {
             return Ok(Chunk { rows, is_last: true });

@@ -120,9 +120,11 @@ impl Cursor {
     pub(super) fn next(&mut self) -> io::Result<Option<KeyedRow>> {
         let Some(range) = &mut self.range else { return Ok(None) };
         let Some(StoredRow { key, row, checksum }) = range.forward()?.transpose()? else {
-            let (expected, found) = (self.view.header.digest, self.seen);
+            let expected = self.view.header.digest;
+            let found = self.seen;
             if self.is_from_start && expected != found {
-                let (expected, found) = (expected.rows, found.rows);
+                let expected = expected.rows;
+                let found = found.rows;
                 return Err(corrupt(format!("digest mismatch, with {found} of {expected} rows")));
             }
             return Ok(None);

@@ -123,7 +123,8 @@ mod tests {
     fn it_is_the_set_of_what_was_added_and_its_ranges_never_touch() {
         let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..200 {
-            let (mut ids, mut reference) = (DeletedIds::default(), BTreeSet::new());
+            let mut ids = DeletedIds::default();
+            let mut reference = BTreeSet::new();
             for _ in 0..40 {
                 let added = rng.random_range(1..60);
                 ids.insert(id(added));

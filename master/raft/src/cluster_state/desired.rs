@@ -480,7 +480,8 @@ mod tests {
         record(&mut state, default("000", true));
         create(&mut state, "");
         create(&mut state, "pinned");
-        let (collection, placement) = ("pinned".parse().unwrap(), ReplicaPlacement::default());
+        let collection = "pinned".parse().unwrap();
+        let placement = ReplicaPlacement::default();
         state.cluster.apply(&Command::PlaceCollection { collection, placement });
         record(&mut state, default("001", true));
         // Its upload asked for one replica.
@@ -511,7 +512,8 @@ mod tests {
 
     #[test]
     fn a_default_that_an_operator_lowered_stays_until_the_flags_agree_with_it() {
-        let (mut state, with_peers) = (ReplicatedState::default(), default("001", true));
+        let mut state = ReplicatedState::default();
+        let with_peers = default("001", true);
         let placement = ReplicaPlacement::default();
         let change = DesiredChange::SetReplication { collection: None, placement, volumes: vec![] };
         state.apply(&change.into());

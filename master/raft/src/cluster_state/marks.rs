@@ -124,7 +124,8 @@ impl Marks {
 
     fn raise(&mut self, state: &ClusterState, commits: &[CommitReport]) {
         for commit in commits {
-            let (id, mark) = (commit.volume, self.of(commit.volume));
+            let id = commit.volume;
+            let mark = self.of(commit.volume);
             if state.volume(id).is_some_and(|config| commit.raises(&mark, config.epoch)) {
                 self.positions.insert(id, commit.position);
             }

@@ -103,7 +103,8 @@ mod tests {
 
     fn config(id: u32) -> VolumeConfig {
         let (collection, placement, ttl) = Default::default();
-        let (disk, members) = (Default::default(), [(server(1), Incarnation(3))]);
+        let disk = Default::default();
+        let members = [(server(1), Incarnation(3))];
         writable_config(volume(id), &collection, placement, ttl, &disk, &members)
     }
 

@@ -123,7 +123,8 @@ mod tests {
     fn of_two_directories_with_one_history_the_first_to_enroll_is_the_server() {
         let mut roster = Roster::default();
         enroll(&mut roster, &claim(0, &[10]), None);
-        let (original, copy) = (claim(1, &[10, 11]), claim(1, &[10, 12]));
+        let original = claim(1, &[10, 11]);
+        let copy = claim(1, &[10, 12]);
         assert!(accepts(&roster, &original) && accepts(&roster, &copy));
         enroll(&mut roster, &original, Some(1));
         enroll(&mut roster, &copy, Some(1));

@@ -168,10 +168,11 @@ impl ClusterState {
             }
             Command::MoveCopies { volumes } => Ok(self.move_replicas(volumes)),
             Command::DrainServer { server, is_leaving } => {
-                match is_leaving {
-                    true => self.leaving.insert(*server),
-                    false => self.leaving.remove(server),
-                };
+                if *is_leaving {
+                    self.leaving.insert(*server);
+                } else {
+                    self.leaving.remove(server);
+                }
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
             Command::ForgetServer { server, run } => {

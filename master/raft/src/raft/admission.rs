@@ -140,9 +140,10 @@ struct Listed<'a> {
 impl<'a> Listed<'a> {
     fn of(peer: &'a Peer, me: &'a Introduction, responses: &'a Responses) -> Self {
         let address = peer.address.to_string();
-        let introduction = match *peer == me.address {
-            true => Some(me),
-            false => responses.get(&address).and_then(Option::as_ref),
+        let introduction = if *peer == me.address {
+            Some(me)
+        } else {
+            responses.get(&address).and_then(Option::as_ref)
         };
         Self { peer, address, introduction }
     }
@@ -163,7 +164,8 @@ impl<'a> Listed<'a> {
     }
 
     fn obstacle(&self, me: &Introduction, current: &Current) -> Option<Obstacle> {
-        let (master, is_voter) = (self.address.clone(), self.is_voter(current));
+        let master = self.address.clone();
+        let is_voter = self.is_voter(current);
         if !is_voter && current.removed.contains(&master) {
             return Some(Obstacle::Removed(master));
         }
@@ -178,13 +180,15 @@ impl<'a> Listed<'a> {
             && current.membership.get_node(&introduction.node).is_none()
             && !was_being_added(introduction, current)
         {
-            return Some(match *cluster == current.cluster {
-                true => Obstacle::FormerMember(master),
-                false => Obstacle::OtherCluster(master),
+            return Some(if *cluster == current.cluster {
+                Obstacle::FormerMember(master)
+            } else {
+                Obstacle::OtherCluster(master)
             });
         }
         if introduction.peers != me.peers {
-            let (theirs, ours) = (list(&introduction.peers), list(&me.peers));
+            let theirs = list(&introduction.peers);
+            let ours = list(&me.peers);
             return Some(Obstacle::OtherList { master, theirs, ours });
         }
         if is_voter && !current.membership.voter_ids().any(|voter| voter == introduction.node) {

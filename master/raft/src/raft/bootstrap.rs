@@ -267,8 +267,8 @@ pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
 }
 
 fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String> {
-    let (timeouts, heartbeats) =
-        (MasterOptions::ELECTION_TIMEOUTS, MasterOptions::HEARTBEAT_INTERVALS);
+    let timeouts = MasterOptions::ELECTION_TIMEOUTS;
+    let heartbeats = MasterOptions::HEARTBEAT_INTERVALS;
     if !timeouts.contains(&timing.election_timeout) || !heartbeats.contains(&timing.heartbeat) {
         return Err(format!(
             "the election timeout must be in {timeouts:?} and the heartbeat interval in \

@@ -320,7 +320,8 @@ fn put<T: serde::Serialize>(
 /// redb copies a whole page to change one of its values, so the snapshot must not share its page with the
 /// positions. A large value that is inserted before all others keeps a page to itself.
 fn put_snapshot(write: &WriteTransaction, snapshot: &[u8]) -> Result<(), redb::Error> {
-    let (meta, mut others) = (write.open_table(META)?, Vec::new());
+    let meta = write.open_table(META)?;
+    let mut others = Vec::new();
     for item in meta.range(..SNAPSHOT)?.chain(meta.range::<&str>((Excluded(SNAPSHOT), Unbounded))?)
     {
         let (key, value) = item?;

@@ -82,7 +82,8 @@ pub(super) fn finding(raft: &Raft) -> Option<Finding> {
 }
 
 fn missing_from_list(raft: &Raft) -> Option<String> {
-    let (listed, voters) = (raft.peers.listed(), settled_voters(raft));
+    let listed = raft.peers.listed();
+    let voters = settled_voters(raft);
     let missing = missing(&listed, &voters, &raft.applied.desired().removed_masters);
     let cause = match &*raft.joining.plan.lock() {
         Some(Plan::Undecided) if voters.len() > 1 => return None,
@@ -106,7 +107,8 @@ fn unlisted_applicant(raft: &Raft) -> Option<String> {
     let (applicant, heard) = raft.joining.applicant.lock().clone()?;
     let is_waiting = Clock::default().since(heard) < REMEMBER_APPLICANT;
     (is_waiting && raft.status.is_sole_voter()).then(|| {
-        let (new, here) = (&applicant.address.address, &raft.status.address);
+        let new = &applicant.address.address;
+        let here = &raft.status.address;
         format!(
             "the cluster has a single master, and {new} is waiting to join it: restart {here} with \
              --peers {}, or run `dulse cluster masters add {new}`",
@@ -120,9 +122,12 @@ fn unlisted_applicant(raft: &Raft) -> Option<String> {
 fn settled_voters(raft: &Raft) -> BTreeSet<String> {
     let memberships = [raft.status.membership(), raft.applied.membership().membership().clone()];
     let addresses = |membership: &Membership| -> Vec<BTreeSet<String>> {
-        let address = |node| match node == raft.status.id {
-            true => Some(raft.status.address.to_string()),
-            false => Some(membership.get_node(&node)?.address.to_string()),
+        let address = |node| {
+            if node == raft.status.id {
+                Some(raft.status.address.to_string())
+            } else {
+                Some(membership.get_node(&node)?.address.to_string())
+            }
         };
         let configs = membership.get_joint_config().iter();
         configs.map(|voters| voters.iter().copied().filter_map(address).collect()).collect()

@@ -109,7 +109,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let (mirror, mut bytes) = (self.mirror.read(), 0);
+        let mirror = self.mirror.read();
+        let mut bytes = 0;
         let mut entries = mirror.log.range(start..end.max(start));
         let last = entries.find(|(_, entry)| {
             bytes += entry_bytes(entry);

@@ -91,9 +91,10 @@ impl Members {
         self.record(DesiredChange::RemoveMaster { address: address.to_string() }).await?;
         let nodes = BTreeSet::from([node]);
         let is_voter = membership.voter_ids().any(|voter| voter == node);
-        self.change(match is_voter {
-            true => ChangeMembers::RemoveVoters(nodes),
-            false => ChangeMembers::RemoveNodes(nodes),
+        self.change(if is_voter {
+            ChangeMembers::RemoveVoters(nodes)
+        } else {
+            ChangeMembers::RemoveNodes(nodes)
         })
         .await?;
         tracing::info!("removed master {address} from the cluster");
@@ -343,7 +344,8 @@ impl Members {
         let responds = |id: &&NodeId| {
             **id == self.status.id || more.contains(id) || self.status.was_heard(**id)
         };
-        let (masters, heard) = (voters.len(), voters.iter().filter(responds).count());
+        let masters = voters.len();
+        let heard = voters.iter().filter(responds).count();
         let needed = masters / 2 + 1;
         if heard < needed {
             let message = format!(

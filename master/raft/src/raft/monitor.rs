@@ -171,7 +171,8 @@ impl Raft {
 
 /// The masters whose disks are known to have stalled, each with its own message.
 fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
-    let (status, observations) = (&raft.status, raft.observations.lock());
+    let status = &raft.status;
+    let observations = raft.observations.lock();
     let others = observations.reports.iter().filter_map(|(node, report)| {
         let stall = bounded_sentence(report.disk_stall.as_ref()?);
         Some((status.address_of(*node)?, stall))
@@ -182,7 +183,8 @@ fn stalled_masters(raft: &Raft) -> Vec<(ServerAddress, String)> {
 
 /// The addresses of the masters that are known to wait for disk space.
 fn full_masters(raft: &Raft) -> Vec<String> {
-    let (status, observations) = (&raft.status, raft.observations.lock());
+    let status = &raft.status;
+    let observations = raft.observations.lock();
     let others = observations.reports.iter().filter(|(_, report)| report.is_disk_full);
     let others = others.filter_map(|(node, _)| status.address_of(*node));
     let own = status.full_disk.is_full().then(|| status.address.clone());
@@ -202,7 +204,8 @@ pub(super) fn full_disks(raft: &Raft) -> Option<String> {
 }
 
 fn follower_findings(raft: &Raft) -> Vec<Finding> {
-    let (status, observations) = (&raft.status, raft.observations.lock());
+    let status = &raft.status;
+    let observations = raft.observations.lock();
     let overdue = observations.log_ends.front().copied();
     let mut findings = Vec::new();
     for (node, address) in status.others().into_iter().filter(|(node, _)| status.was_heard(*node)) {

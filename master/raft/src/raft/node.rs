@@ -123,7 +123,8 @@ impl Raft {
     /// returns, within milliseconds. One with peers must find them first. A later failure of the
     /// node stops `tasks`. A full disk is no failure: the node waits for space.
     pub async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
-        let (is_lone, scrub_interval) = (config.peers.is_empty(), config.options.scrub_interval);
+        let is_lone = config.peers.is_empty();
+        let scrub_interval = config.options.scrub_interval;
         let raft = bootstrap::open(config).await?;
         if is_lone && let Err(error) = bootstrap::lead_alone(&raft).await {
             raft.stop().await;
@@ -201,7 +202,8 @@ impl Raft {
         let raft = self.clone();
         // It fails only with the node, which the watch reports.
         self.spawn("raft ticker", tasks, async move { ticker::run(&raft).await });
-        let (raft, inner) = (self.clone(), tasks.clone());
+        let raft = self.clone();
+        let inner = tasks.clone();
         tasks.spawn("raft watch", async move {
             tokio::select! {
                 biased;
@@ -215,7 +217,8 @@ impl Raft {
 
     /// Finds the other masters, if there are any, for as long as the node runs.
     fn spawn_discovery(&self, tasks: &Tasks) {
-        let (raft, inner) = (self.clone(), tasks.clone());
+        let raft = self.clone();
+        let inner = tasks.clone();
         tasks.on(self.runtime().clone()).spawn("master discovery", async move {
             tokio::select! {
                 () = inner.stopped() => {}
@@ -241,7 +244,8 @@ impl Raft {
 
     /// Runs `work` on Raft's threads until it ends or the node stops.
     fn spawn(&self, name: &'static str, tasks: &Tasks, work: impl Future + Send + 'static) {
-        let (stopping, inner) = (self.stopping.clone(), tasks.clone());
+        let stopping = self.stopping.clone();
+        let inner = tasks.clone();
         tasks.on(self.runtime().clone()).spawn(name, async move {
             tokio::select! {
                 () = inner.stopped() => {}
@@ -255,7 +259,8 @@ impl Raft {
     async fn watch(&self) -> String {
         let path = self.path.display();
         // Unlike the other metrics, these change only with the role, the vote and the membership.
-        let (mut metrics, mut role) = (self.status.metrics.clone(), self.core.server_metrics());
+        let mut metrics = self.status.metrics.clone();
+        let mut role = self.core.server_metrics();
         let mut has_ended = false;
         loop {
             let running = metrics.borrow_watched().running_state.clone();

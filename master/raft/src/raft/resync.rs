@@ -42,7 +42,8 @@ pub(super) struct Resync {
 
 /// Keeps the catalog usable for as long as the node runs.
 pub(super) async fn run(raft: &Raft) {
-    let (resync, mut pause) = (&raft.resync, FIRST_RETRY_PAUSE);
+    let resync = &raft.resync;
+    let mut pause = FIRST_RETRY_PAUSE;
     loop {
         let wanted = resync.wanted.load(Ordering::Relaxed);
         if includes(raft, wanted) {
@@ -96,7 +97,8 @@ async fn fetch_from_any(raft: &Raft, wanted: u64) -> bool {
 
 /// The leader, then the other members.
 async fn sources(raft: &Raft) -> Vec<(NodeId, ServerAddress)> {
-    let (status, leader) = (&raft.status, raft.status.followed());
+    let status = &raft.status;
+    let leader = raft.status.followed();
     // A master that lacks the log may know no membership that names its leader.
     if leader.is_some_and(|leader| status.address_of(leader).is_none())
         && let Ok(me) = raft.peers.introduction().await
@@ -109,7 +111,8 @@ async fn sources(raft: &Raft) -> Vec<(NodeId, ServerAddress)> {
 }
 
 async fn fetch(raft: &Raft, node: NodeId, address: &ServerAddress, wanted: u64) -> io::Result<()> {
-    let (begin, path) = (Instant::now(), format!("{}?node={node}", rpc::CATALOG));
+    let begin = Instant::now();
+    let path = format!("{}?node={node}", rpc::CATALOG);
     let body =
         timeout(RESPONSE_LIMIT, raft.peers.client.download(&address.cluster(), &path)).await?;
     let body = body.map_err(io::Error::other)?;

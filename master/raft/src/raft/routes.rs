@@ -123,7 +123,8 @@ fn require_participation(raft: &Raft) -> Result<(), Problem> {
 /// Refuses a term that is implausibly far ahead. Terms rise by one per election, and after the
 /// highest no leader could ever be elected.
 fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
-    let (term, known) = (vote.leader_id.term, raft.status.leadership().term);
+    let term = vote.leader_id.term;
+    let known = raft.status.leadership().term;
     if term <= known.saturating_add(MAX_LEAP) {
         return Ok(());
     }

@@ -318,8 +318,8 @@ mod tests {
     async fn a_transfer_that_begins_while_a_snapshot_is_built_keeps_the_log() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::spawn(Database::open(dir.path()).unwrap()).unwrap();
-        let (catalog, retention) =
-            (Catalog::open(dir.path(), 0..=0).unwrap(), Retention::default());
+        let catalog = Catalog::open(dir.path(), 0..=0).unwrap();
+        let retention = Retention::default();
         let mut machine =
             StateMachine::new(Applied::new(None), catalog, storage, retention.clone());
         let (mut meta, snapshot) = machine.applied.snapshot();

@@ -104,9 +104,8 @@ impl Status {
         if let Some(leader) = self.newer_leader(&metrics) {
             return self.heard_leader_lately().then_some(leader.voted_for);
         }
-        metrics.current_leader.filter(|node| match *node == self.id {
-            true => self.is_confirmed(&metrics),
-            false => self.heard_leader_lately(),
+        metrics.current_leader.filter(|node| {
+            if *node == self.id { self.is_confirmed(&metrics) } else { self.heard_leader_lately() }
         })
     }
 
@@ -290,7 +289,8 @@ impl Status {
 
     /// All masters as this one knows them. Only the leader knows their progress.
     pub fn masters(&self) -> Vec<MasterReport> {
-        let (leader, membership) = (self.leader(), self.membership());
+        let leader = self.leader();
+        let membership = self.membership();
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let metrics = self.metrics.borrow_watched();
         let last = metrics.last_log_index.unwrap_or(0);

@@ -59,7 +59,8 @@ impl Storage {
         let (queue, requests) = mpsc::channel(QUEUE);
         let full_disk = FullDisk::on(DiskProgress::of(parent(database.path())));
         database.retries.enable(&full_disk);
-        let (worker, unsent) = (Worker::new(database), Arc::default());
+        let worker = Worker::new(database);
+        let unsent = Arc::default();
         let left_over = Arc::clone(&unsent);
         thread::Builder::new()
             .name("raft-storage".to_owned())

@@ -48,7 +48,8 @@ pub(super) fn check_responses(raft: &Raft, me: &Introduction, responses: &Respon
 
 /// Takes in another master's introduction, and declares this master a stray if that settles it.
 pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
-    let (mut foreign, address) = (raft.strays.foreign.lock(), other.address.address.to_string());
+    let mut foreign = raft.strays.foreign.lock();
+    let address = other.address.address.to_string();
     // A master that has moved is still one witness.
     foreign.retain(|at, known| *at != address && known.node != other.node);
     let Some(theirs) = foreign_cluster(me, other) else { return };
@@ -123,7 +124,8 @@ fn own_finding(raft: &Raft, witnesses: &[&Introduction]) -> Finding {
 
 /// For a master that its own cluster no longer has as a member.
 pub(super) fn removal_finding(raft: &Raft) -> Finding {
-    let (here, dir) = (&raft.status.address, raft.naming.dir());
+    let here = &raft.status.address;
+    let dir = raft.naming.dir();
     let command = command_for(&std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()));
     let sentence = format!(
         "master {here} was removed from its cluster, or replaced: stop it. To add it again, run `{command}` \

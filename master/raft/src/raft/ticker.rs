@@ -31,13 +31,15 @@ pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
 /// Calls an election whenever the leader is silent, until this master leads.
 async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     let status = &raft.status;
-    let (mut since, mut attempts) = (Instant::now(), 0);
+    let mut since = Instant::now();
+    let mut attempts = 0;
     let mut wait = election_delay(raft, attempts);
     let mut role = raft.core.server_metrics();
     let mut last_vote = role.borrow_watched().vote;
     let mut was_suspended = false;
     while !is_leader(raft) {
-        let (now, vote) = (Instant::now(), role.borrow_watched().vote);
+        let now = Instant::now();
+        let vote = role.borrow_watched().vote;
         let has_voted = std::mem::replace(&mut last_vote, vote) != vote;
         let heard = status.leader_silence().and_then(|silence| now.checked_sub(silence));
         if has_voted && vote.leader_id.voted_for == status.id {

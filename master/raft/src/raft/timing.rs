@@ -86,7 +86,8 @@ impl Timing {
 
 /// Times TCP handshakes. A refusal takes a round trip too, so the peer need not be running.
 async fn round_trip(peer: &ServerAddress) -> Option<Duration> {
-    let (clock, mut times) = (Clock::default(), Vec::new());
+    let clock = Clock::default();
+    let mut times = Vec::new();
     let probing = async {
         let address = lookup_host(peer.cluster()).await.ok()?.next()?;
         for _ in 0..CONNECTIONS {

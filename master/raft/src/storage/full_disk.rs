@@ -253,8 +253,10 @@ mod tests {
     fn commits_that_met_a_full_disk_survive_a_power_cut() {
         let failures = Arc::new(AtomicUsize::new(0));
         for seed in 0..10 {
-            let (disk, mut random) = (SimulatedFile::new(seed), SmallRng::seed_from_u64(seed));
-            let (full_disk, retries) = (FullDisk::default(), Retries::default());
+            let disk = SimulatedFile::new(seed);
+            let mut random = SmallRng::seed_from_u64(seed);
+            let full_disk = FullDisk::default();
+            let retries = Retries::default();
             let file = Filling { file: disk.open(), failures: failures.clone() };
             let file = RetryingFile::new(file, retries.clone());
             let database = redb::Builder::new().create_with_backend(file).unwrap();

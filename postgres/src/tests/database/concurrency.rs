@@ -128,7 +128,8 @@ async fn each_increment_is_one_state_while_gateways_commit() {
         };
         put(&backup, "+objects", "0").await.unwrap();
         let follow = async {
-            let (mut copy, mut position) = (BTreeMap::new(), None);
+            let mut copy = BTreeMap::new();
+            let mut position = None;
             for run in 0..30 {
                 let cut = reader.cut(position, 0).await.unwrap();
                 assert_eq!(cut.is_incremental(), run > 0);

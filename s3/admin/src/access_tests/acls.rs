@@ -18,7 +18,8 @@ async fn block(cluster: &Cluster, setting: &str) {
 #[tokio::test]
 async fn a_grant_gives_one_user_one_permission() {
     let cluster = Cluster::new().await;
-    let (bob, eve) = (cluster.user("bob", &[]).await, cluster.user("eve", &[]).await);
+    let bob = cluster.user("bob", &[]).await;
+    let eve = cluster.user("eve", &[]).await;
     cluster.as_root("PUT /bucket/a", "text").await;
     for (path, permission, allowed) in [
         ("/bucket", "read", "GET /bucket"),
@@ -27,7 +28,8 @@ async fn a_grant_gives_one_user_one_permission() {
         ("/bucket/a", "read", "GET /bucket/a"),
         ("/bucket/a", "read-acp", "GET /bucket/a?acl"),
     ] {
-        let (header, put) = (format!("x-amz-grant-{permission}"), format!("PUT {path}?acl"));
+        let header = format!("x-amz-grant-{permission}");
+        let put = format!("PUT {path}?acl");
         cluster.send(&cluster.root, &put, &[(&header, "id=\"bob\"")], "").await.ok();
         // What was read can be written back.
         let document = cluster.as_root(&format!("GET {path}?acl"), "").await.text;
@@ -102,8 +104,8 @@ async fn enforced_ownership_disables_existing_acls() {
 #[tokio::test]
 async fn each_setting_of_a_public_access_block_closes_one_way_in() {
     let cluster = Cluster::new().await;
-    let (public, open) =
-        ([("x-amz-acl", "public-read")], policy(&["Allow to * s3:ListBucket bucket"]));
+    let public = [("x-amz-acl", "public-read")];
+    let open = policy(&["Allow to * s3:ListBucket bucket"]);
     cluster.send(&cluster.root, "PUT /bucket/a", &public, "text").await.ok();
     cluster.as_root("PUT /bucket?policy", &open).await;
     let settings =

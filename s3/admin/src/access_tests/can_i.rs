@@ -128,7 +128,8 @@ async fn can_i_knows_that_a_session_changes_no_user() {
 
 #[tokio::test]
 async fn a_session_policy_is_refused_for_a_token() {
-    let (cluster, session_policy) = (Cluster::new().await, Some(policy(&["Allow * *"])));
+    let cluster = Cluster::new().await;
+    let session_policy = Some(policy(&["Allow * *"]));
     let asked = question("https://id.invalid", "sts:AssumeRoleWithWebIdentity", "web", &[]);
     let refusal = cluster.admin.can_i(&Question { session_policy, ..asked }).await.err().unwrap();
     assert!(refusal.message.contains("session policy"), "{refusal}");

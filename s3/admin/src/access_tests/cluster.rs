@@ -148,7 +148,8 @@ impl Cluster {
     }
 
     pub(super) fn empty() -> Self {
-        let (catalog, servers) = (Arc::new(MemoryCatalog::default()), Arc::new(Servers::default()));
+        let catalog = Arc::new(MemoryCatalog::default());
+        let servers = Arc::new(Servers::default());
         let clock = Clock::manual(Clock::default().wall_ns());
         Self::open(catalog.clone(), catalog, servers, clock)
     }
@@ -167,11 +168,10 @@ impl Cluster {
         let mut config = GatewayConfig::new(route, servers.clone(), servers.clone());
         config.keys = Some(Keys { access_key: "root".to_owned(), secret_key: "secret".to_owned() });
         config.clock = clock.clone();
-        let (gateway, admin) = (Gateway::open(config), AccessAdmin::new(catalog.clone()));
-        let (port, root) = (
-            GatewayPort::new(gateway.clone(), &ADMIN_API, Default::default()),
-            caller("root", "secret", None),
-        );
+        let gateway = Gateway::open(config);
+        let admin = AccessAdmin::new(catalog.clone());
+        let port = GatewayPort::new(gateway.clone(), &ADMIN_API, Default::default());
+        let root = caller("root", "secret", None);
         Self { catalog, gateway, admin, clock, root, servers, port }
     }
 
@@ -383,9 +383,12 @@ pub(super) fn policy(statements: &[&str]) -> String {
         }
         let mut words = rest.splitn(3, ' ');
         statement["Action"] = words.next().unwrap().split(',').collect();
-        let arn = |name: &str| match name == "*" || name.starts_with("arn:") {
-            true => name.to_owned(),
-            false => format!("arn:aws:s3:::{name}"),
+        let arn = |name: &str| {
+            if name == "*" || name.starts_with("arn:") {
+                name.to_owned()
+            } else {
+                format!("arn:aws:s3:::{name}")
+            }
         };
         statement["Resource"] = words.next().unwrap().split(',').map(arn).collect();
         if let Some(condition) = words.next() {

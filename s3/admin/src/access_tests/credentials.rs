@@ -17,7 +17,8 @@ async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
     let cluster = Cluster::empty();
     let old = cluster.own_key(&[]).await;
     cluster.plain(&old, "PUT /mine").await.ok();
-    let (id, grace) = (old.as_ref().unwrap().access_key_id(), Duration::from_secs(600));
+    let id = old.as_ref().unwrap().access_key_id();
+    let grace = Duration::from_secs(600);
     let key = cluster.admin.rotate_key(id, grace, None).await.unwrap();
     let new = caller(&key.access_key, key.secret_key.as_ref().unwrap(), None);
     cluster.clock.advance(Duration::from_secs(10));
@@ -76,7 +77,8 @@ async fn a_token_cannot_be_altered_omitted_or_used_after_its_key() {
     let narrow = policy(&["Allow s3:ListBucket bucket"]);
     let session = cluster.session(&parent, &[("Policy", &narrow)]).await;
     let credentials = session.as_ref().unwrap();
-    let (id, secret) = (credentials.access_key_id(), credentials.secret_access_key());
+    let id = credentials.access_key_id();
+    let secret = credentials.secret_access_key();
     let claims = String::from_utf8(BASE64.decode(credentials.session_token().unwrap()).unwrap());
     let wider = BASE64.encode(claims.unwrap().replace("s3:ListBucket", "s3:*"));
     let forged = caller(id, secret, Some(wider));
@@ -111,7 +113,8 @@ async fn the_signature_of_an_iam_request_covers_its_body() {
 async fn a_user_may_manage_its_own_keys_and_no_others() {
     let cluster = Cluster::new().await;
     let own = "Allow iam:*AccessKey* arn:aws:iam::*:user/${aws:username}";
-    let (bob, eve) = (cluster.user("bob", &[own]).await, cluster.user("eve", &[own]).await);
+    let bob = cluster.user("bob", &[own]).await;
+    let eve = cluster.user("eve", &[own]).await;
     cluster.call(&eve, "CreateAccessKey", &[]).await.ok();
     cluster.call(&eve, "CreateAccessKey", &[("UserName", "bob")]).await.denied();
     let key = ("AccessKeyId", bob.as_ref().unwrap().access_key_id());

@@ -172,7 +172,8 @@ async fn can_i_knows_a_user_after_the_key_with_its_name_has_expired() {
     let cluster = Cluster::new().await;
     let name = cluster.own_key(&[]).await.unwrap().access_key_id().to_owned();
     cluster.admin.rotate_key(&name, Duration::ZERO, None).await.unwrap();
-    let (action, target) = ("CreateBucket".to_owned(), "new".to_owned());
+    let action = "CreateBucket".to_owned();
+    let target = "new".to_owned();
     let question = Question { caller: Some(name), action, target, ..Question::default() };
     assert!(cluster.admin.can_i(&question).await.unwrap().is_allowed);
 }

@@ -367,15 +367,16 @@ async fn a_listener_sees_only_what_it_may_and_ends_with_its_permission() {
 #[tokio::test]
 async fn listeners_are_limited_and_one_that_has_missed_events_is_broken_off() {
     let cluster = Cluster::new().await;
-    let (store, reader) =
-        (cluster.gateway.store(), cluster.own_key(&[("bucket", Permission::Read)]).await);
+    let store = cluster.gateway.store();
+    let reader = cluster.own_key(&[("bucket", Permission::Read)]).await;
     let mut open = Vec::new();
     for _ in 0..4 {
         open.push(cluster.listen(&reader, LISTEN).await);
     }
     cluster.plain(&reader, LISTEN).await.refused(503, "SlowDown");
 
-    let (mut txn, bucket) = (store.begin(), buckets::find(store, "bucket").await.unwrap());
+    let mut txn = store.begin();
+    let bucket = buckets::find(store, "bucket").await.unwrap();
     let full = Counts { queued: listeners::MAX_BACKLOG as i64, ..Counts::default() };
     full.record(&mut txn.writes, &bucket.listeners[0].queue);
     txn.commit().await.unwrap();

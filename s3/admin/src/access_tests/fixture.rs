@@ -35,9 +35,10 @@ pub(super) async fn cluster_with(rows: BTreeMap<String, Arc<str>>, written_ns: u
 async fn the_stored_fixture_allows_and_denies_as_it_did() {
     let fixture: Fixture = serde_json::from_slice(&fs::read(FILE).unwrap()).unwrap();
     let cluster = cluster_with(fixture.rows, fixture.written_ns).await;
-    let ([id, secret], [session_id, session_secret, token]) = (fixture.key, fixture.session);
-    let (bob, session) =
-        (caller(&id, &secret, None), caller(&session_id, &session_secret, Some(token)));
+    let [id, secret] = fixture.key;
+    let [session_id, session_secret, token] = fixture.session;
+    let bob = caller(&id, &secret, None);
+    let session = caller(&session_id, &session_secret, Some(token));
     for bob in [&bob, &session] {
         cluster.plain(bob, "GET /bucket").await.ok();
         assert_eq!(cluster.plain(bob, "GET /bucket/own?acl").await.ok().element("ID"), "bob");
@@ -72,7 +73,8 @@ async fn write_the_fixture() {
     let headers = [("x-amz-tagging", "a=b"), ("x-amz-acl", "public-read")];
     cluster.send(&bob, "PUT /bucket/own", &headers, "text").await.ok();
     let upload = cluster.begin_upload(&bob, "/bucket/parts", &headers).await;
-    let (session, key) = (cluster.session(&bob, &[]).await.unwrap(), bob.unwrap());
+    let session = cluster.session(&bob, &[]).await.unwrap();
+    let key = bob.unwrap();
     let mut rows = cluster.catalog.snapshot();
     rows.retain(|key, _| !Table::OpenBatches.contains(key));
     let fixture = Fixture {

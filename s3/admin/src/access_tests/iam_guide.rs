@@ -31,7 +31,8 @@ async fn creating_a_bucket_gives_a_user_nothing_beyond_its_policies() {
 async fn a_key_for_its_own_buckets_keeps_them_when_it_gets_a_policy() {
     let cluster = Cluster::empty();
     let key = cluster.own_key(&[]).await;
-    let (name, text) = (key.as_ref().unwrap().access_key_id(), policy(&["Allow s3:* other/*"]));
+    let name = key.as_ref().unwrap().access_key_id();
+    let text = policy(&["Allow s3:* other/*"]);
     cluster.admin.put_policy(name, "p", &text).await.unwrap();
     for request in ["PUT /bucket", "PUT /bucket/a", "GET /bucket/a", "DELETE /bucket/a"] {
         cluster.plain(&key, request).await.ok();
@@ -184,7 +185,8 @@ async fn a_condition_key_exists_only_for_the_actions_that_it_describes() {
     assert!(!listing.ok().text.contains("UserMetadata"));
 
     let by_acl = r#"Allow s3:* bucket/* {"StringEquals":{"s3:x-amz-acl":"public-read"}}"#;
-    let (copier, public) = (cluster.user("copier", &[by_acl]).await, ("x-amz-acl", "public-read"));
+    let copier = cluster.user("copier", &[by_acl]).await;
+    let public = ("x-amz-acl", "public-read");
     cluster.send(&copier, "PUT /bucket/b", &[public], "").await.ok();
     let copy = [public, ("x-amz-copy-source", "bucket/a")];
     cluster.send(&copier, "PUT /bucket/b", &copy, "").await.denied();

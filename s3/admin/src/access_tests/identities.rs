@@ -39,7 +39,9 @@ async fn what_is_in_use_is_not_deleted_and_what_is_missing_is_not_attached() {
     cluster.iam("CreateUser", &[("UserName", "bob")]).await;
     cluster.group("staff", &["Allow s3:* *"], &["bob"]).await;
     let arn = cluster.managed("list", &["Allow s3:ListBucket bucket"]).await;
-    let (bob, staff, list) = (("UserName", "bob"), ("GroupName", "staff"), ("PolicyArn", &*arn));
+    let bob = ("UserName", "bob");
+    let staff = ("GroupName", "staff");
+    let list = ("PolicyArn", &*arn);
     cluster.iam("AttachUserPolicy", &[bob, list]).await;
     let built_in = ("PolicyArn", "arn:aws:iam::aws:policy/AdministratorAccess");
     for (action, parameters, status, code) in [
@@ -87,7 +89,8 @@ async fn what_is_in_use_is_not_deleted_and_what_is_missing_is_not_attached() {
 
 #[tokio::test]
 async fn a_forced_deletion_takes_keys_policies_and_sessions_with_it() {
-    let (cluster, force) = (Cluster::new().await, ("Force", "true"));
+    let cluster = Cluster::new().await;
+    let force = ("Force", "true");
     let bob = cluster.user("bob", &["Allow s3:* *"]).await;
     cluster.group("staff", &["Deny s3:PutObject *"], &["bob"]).await;
     let role = cluster.role("app", &trusting("bob"), &["Allow s3:* *"]).await;
@@ -106,7 +109,8 @@ async fn a_policy_that_is_attached_during_its_deletion_stays() {
     let cluster = Cluster::new().await;
     cluster.user("bob", &[]).await;
     let arn = cluster.managed("fence", &["Deny s3:* *"]).await;
-    let (catalog, is_first) = (cluster.catalog.clone(), AtomicBool::new(true));
+    let catalog = cluster.catalog.clone();
+    let is_first = AtomicBool::new(true);
     let route = Interposed::new(&cluster.catalog, move |call| {
         let is_due = matches!(call, Call::Commit(_)) && is_first.swap(false, Ordering::Relaxed);
         let admin = AccessAdmin::new(Arc::clone(&catalog) as Arc<dyn Catalog>);
@@ -157,7 +161,8 @@ async fn managing_the_cluster_needs_its_own_action_or_everything() {
         ("s3", "Allow * arn:aws:s3:::*", false),
     ] {
         cluster.user(name, &[statement]).await;
-        let (caller, action) = (Some(name.to_owned()), "admin:ManageCluster".to_owned());
+        let caller = Some(name.to_owned());
+        let action = "admin:ManageCluster".to_owned();
         let verdict = cluster
             .admin
             .can_i(&crate::access_admin::Question { caller, action, ..Default::default() })
@@ -181,8 +186,8 @@ async fn a_declaration_says_that_its_key_has_expired() {
     let cluster = Cluster::new().await;
     let key = Keys { access_key: "app-key".to_owned(), secret_key: "password".to_owned() };
     let user = DeclaredUser { name: "app".to_owned(), key: Some(key), ..DeclaredUser::default() };
-    let (declaration, mut report) =
-        (Declaration { users: vec![user], ..Declaration::default() }, String::new());
+    let declaration = Declaration { users: vec![user], ..Declaration::default() };
+    let mut report = String::new();
     cluster.admin.apply(&declaration, false, drop).await.unwrap();
     cluster.admin.rotate_key("app-key", std::time::Duration::ZERO, None).await.unwrap();
     cluster.admin.apply(&declaration, false, |line| report += &line).await.unwrap();

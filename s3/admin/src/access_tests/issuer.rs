@@ -93,7 +93,8 @@ impl Cluster {
 
     /// With a provider, and the role [`ROLE`] for the subjects that begin with `a`.
     pub(super) async fn with_issuer(statements: &[&str]) -> (Self, Issuer) {
-        let (cluster, issuer) = (Self::new().await, Issuer::new(URL, "ES256", "first"));
+        let cluster = Self::new().await;
+        let issuer = Issuer::new(URL, "ES256", "first");
         cluster.register(URL, Some(vec![issuer.jwk()])).await;
         cluster.role("web", &federated(URL, r#"{"StringLike":{"@sub":"a*"}}"#), statements).await;
         (cluster, issuer)

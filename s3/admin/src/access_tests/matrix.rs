@@ -174,7 +174,8 @@ impl Scene {
 
     /// Of each kind, `target` has what can be read and removed, and `bare` can be deleted.
     async fn add_identities(cluster: &Cluster) {
-        let (trust, statements) = (trusting("nobody"), ["Allow s3:GetObject other/*"]);
+        let trust = trusting("nobody");
+        let statements = ["Allow s3:GetObject other/*"];
         let arn = cluster.managed("target", &statements).await;
         cluster.managed("bare", &statements).await;
         cluster.group("target", &statements, &[]).await;
@@ -189,7 +190,8 @@ impl Scene {
     }
 
     async fn caller(cluster: &Cluster, who: Who, barred: Caller) -> Caller {
-        let (everything, brief) = ("Allow * *", ("DurationSeconds", "60"));
+        let everything = "Allow * *";
+        let brief = ("DurationSeconds", "60");
         let caller = match who {
             Who::Administrator => cluster.user("admin", &[everything]).await,
             Who::Anonymous => None,
@@ -243,7 +245,8 @@ impl Scene {
             "DeleteUser" | "DeleteGroup" | "DeleteRole" | "DeletePolicy" => "bare",
             _ => "target",
         };
-        let (trust, key) = (trusting("nobody"), self.target_key.as_ref().unwrap());
+        let trust = trusting("nobody");
+        let key = self.target_key.as_ref().unwrap();
         let document =
             if name == "UpdateAssumeRolePolicy" { trust.clone() } else { policy(&["Allow * *"]) };
         let values = [
@@ -313,7 +316,8 @@ async fn every_operation_is_allowed_or_denied_for_every_principal() {
     for who in EVERYONE {
         let mut scene = Scene::new(who).await;
         for subject in Subject::all() {
-            let (before, case) = (scene.cluster.catalog.snapshot(), (who, subject.name()));
+            let before = scene.cluster.catalog.snapshot();
+            let case = (who, subject.name());
             let answer = scene.send(subject).await;
             let is_unchanged = scene.cluster.catalog.snapshot() == before;
             counts[usize::from(is_allowed(who, subject))] += 1;

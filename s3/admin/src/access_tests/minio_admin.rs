@@ -14,15 +14,14 @@ pub(super) const ENCRYPTED: [&str; 4] =
 impl Cluster {
     /// The status and the body of the response to `METHOD ROUTE`.
     pub(super) async fn mc(&self, by: &Caller, request: &str, body: &Value) -> (u16, Value) {
-        let ((method, route), credentials) =
-            (request.split_once(' ').unwrap(), by.as_ref().unwrap());
-        let (secret, text) = (
-            credentials.secret_access_key(),
-            if body.is_null() { String::new() } else { body.to_string() },
-        );
-        let body = match ENCRYPTED.iter().any(|start| route.starts_with(start)) {
-            true => cipher::seal(secret, text.as_bytes()).unwrap(),
-            false => text.into_bytes(),
+        let (method, route) = request.split_once(' ').unwrap();
+        let credentials = by.as_ref().unwrap();
+        let secret = credentials.secret_access_key();
+        let text = if body.is_null() { String::new() } else { body.to_string() };
+        let body = if ENCRYPTED.iter().any(|start| route.starts_with(start)) {
+            cipher::seal(secret, text.as_bytes()).unwrap()
+        } else {
+            text.into_bytes()
         };
         let request = Request::builder()
             .method(method)

@@ -77,7 +77,8 @@ async fn a_header_without_effect_meets_no_condition() {
     let tagged = r#"Allow s3:* bucket/* {"StringEquals":{"s3:RequestObjectTag/team":"blue"}}"#;
     let app = cluster.user("app", &[tagged, "Allow s3:GetObject bucket/source"]).await;
     cluster.as_root("PUT /bucket/source", "text").await;
-    let (tag, source) = (("x-amz-tagging", "team=blue"), ("x-amz-copy-source", "bucket/source"));
+    let tag = ("x-amz-tagging", "team=blue");
+    let source = ("x-amz-copy-source", "bucket/source");
     cluster.send(&app, "PUT /bucket/a", &[tag], "").await.ok();
     cluster.send(&app, "PUT /bucket/b", &[tag, source], "").await.denied();
     cluster.send(&app, "DELETE /bucket/a", &[tag], "").await.denied();
@@ -101,10 +102,8 @@ async fn a_denied_copy_source_has_no_other_spelling() {
 #[tokio::test]
 async fn a_multipart_upload_is_judged_by_the_headers_of_its_first_request() {
     let cluster = Cluster::new().await;
-    let (older, handover) = (
-        cluster.begin_upload(&cluster.root, "/bucket/a", &[]).await,
-        [("x-amz-acl", "bucket-owner-full-control")],
-    );
+    let older = cluster.begin_upload(&cluster.root, "/bucket/a", &[]).await;
+    let handover = [("x-amz-acl", "bucket-owner-full-control")];
     let rule = r#"Deny to * s3:PutObject bucket/* {"StringNotEquals":{"s3:x-amz-acl":"bucket-owner-full-control"}}"#;
     cluster.set_policy(&[rule]).await;
     cluster.plain(&cluster.root, "POST /bucket/a?uploads").await.denied();

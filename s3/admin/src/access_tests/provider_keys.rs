@@ -26,7 +26,8 @@ struct Site {
 async fn start() -> (Cluster, Issuer, Arc<Mutex<Site>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let (cluster, issuer) = (Cluster::new().await, Issuer::new(&url, "ES256", "first"));
+    let cluster = Cluster::new().await;
+    let issuer = Issuer::new(&url, "ES256", "first");
     let configuration = json!({"issuer": url, "jwks_uri": format!("{url}/keys")});
     let site =
         Arc::new(Mutex::new(Site { configuration, keys: vec![issuer.jwk()], ..Site::default() }));

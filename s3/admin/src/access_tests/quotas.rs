@@ -17,8 +17,8 @@ async fn usage(cluster: &Cluster) -> [String; 3] {
 #[tokio::test]
 async fn a_quota_refuses_growth_by_any_operation_and_never_a_delete() {
     let cluster = Cluster::new().await;
-    let (root, quota) =
-        (&cluster.root, "<Quota><MaxBytes>10</MaxBytes><MaxVersions>3</MaxVersions></Quota>");
+    let root = &cluster.root;
+    let quota = "<Quota><MaxBytes>10</MaxBytes><MaxVersions>3</MaxVersions></Quota>";
     let upload = cluster.begin_upload(root, "/bucket/parts", &[]).await;
     cluster.as_root("PUT /bucket?quota", quota).await;
     cluster.as_root(&format!("PUT {upload}&partNumber=1"), "123").await;

@@ -126,7 +126,8 @@ impl Scene {
         let cluster = Cluster::empty();
         cluster.gateway.store().keyring.use_keys(&[("default", 1)]);
         cluster.user("barred", &[]).await;
-        let (owner, successor) = (cluster.own_key(&[]).await, cluster.own_key(&[]).await);
+        let owner = cluster.own_key(&[]).await;
+        let successor = cluster.own_key(&[]).await;
         cluster.plain(&owner, "PUT /other").await.ok();
         let first =
             Stages::record(&cluster, &owner, "text", "Allow to * s3:PutObject bucket/*").await;
@@ -151,7 +152,8 @@ impl Scene {
             // What an earlier request has spawned must not run during this one.
             tokio::task::yield_now().await;
             install(&self.cluster.catalog, before).await;
-            let (catalog, rows) = (self.cluster.catalog.clone(), after.clone());
+            let catalog = self.cluster.catalog.clone();
+            let rows = after.clone();
             let replacement = Arc::new(Replacement { catalog, rows, installed: Mutex::default() });
             let answer = self.send(case, moment, replacement.clone()).await;
             let Some(installed) = replacement.installed.lock().take() else {
@@ -172,14 +174,15 @@ impl Scene {
     }
 
     async fn send(&self, case: &Case<'_>, moment: Moment, replacement: Arc<Replacement>) -> Answer {
-        let (calls, at_call) = (AtomicUsize::new(0), replacement.clone());
+        let calls = AtomicUsize::new(0);
+        let at_call = replacement.clone();
         let route = Interposed::new(&self.cluster.catalog, move |call| {
             let is_counted = calls.load(Ordering::Relaxed) > 0
                 || matches!(call, Call::Get(keys) if keys.iter().any(|key| key == "bbucket"));
-            match is_counted && Moment::BeforeCall(calls.fetch_add(1, Ordering::Relaxed)) == moment
-            {
-                true => at_call.clone().apply().boxed(),
-                false => async {}.boxed(),
+            if is_counted && Moment::BeforeCall(calls.fetch_add(1, Ordering::Relaxed)) == moment {
+                at_call.clone().apply().boxed()
+            } else {
+                async {}.boxed()
             }
         });
         let cluster = self.cluster.gateway_through(route);
@@ -266,8 +269,8 @@ async fn a_post_upload_does_not_reach_a_recreated_bucket() {
 async fn a_copy_does_not_read_a_recreated_source_bucket() {
     let scene = Scene::new().await;
     for source in ["bucket/app/key", "bucket/app/key?versionId=null"] {
-        let (request, headers) =
-            ("PUT /other/copy".to_owned(), vec![("x-amz-copy-source", source)]);
+        let request = "PUT /other/copy".to_owned();
+        let headers = vec![("x-amz-copy-source", source)];
         let case = Case { caller: &scene.owner, request, headers, body: String::new() };
         assert!(scene.check(&case, &scene.first.configured, &scene.second.configured).await > 1);
     }
@@ -279,7 +282,8 @@ async fn a_new_owners_policy_does_not_open_the_previous_bucket() {
     let public = "Allow to * s3:GetObject bucket/*";
     let open = Stages::record(&scene.cluster, &scene.owner, "text", public).await;
     install(&scene.cluster.catalog, &scene.second.configured).await;
-    let (catalog, rows) = (scene.cluster.catalog.clone(), open.configured);
+    let catalog = scene.cluster.catalog.clone();
+    let rows = open.configured;
     let replacement = Arc::new(Replacement { catalog, rows, installed: Mutex::default() });
     let request = "GET /bucket/app/key".to_owned();
     let case = Case { caller: &None, request, headers: Vec::new(), body: String::new() };
@@ -289,7 +293,8 @@ async fn a_new_owners_policy_does_not_open_the_previous_bucket() {
 #[tokio::test]
 async fn a_slow_request_fails_if_its_bucket_is_recreated_but_not_if_it_is_changed() {
     let cluster = Arc::new(Cluster::empty());
-    let (first, second) = (cluster.own_key(&[]).await, cluster.own_key(&[]).await);
+    let first = cluster.own_key(&[]).await;
+    let second = cluster.own_key(&[]).await;
     let xml = "<Delete><Object><Key>a</Key></Object></Delete>";
     let delete_during = async |steps: Vec<(Caller, &'static str)>| {
         let mut request = cluster.request(&first, "POST /bucket?delete", &[], xml);

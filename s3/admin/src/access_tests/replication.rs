@@ -179,7 +179,8 @@ async fn no_other_bucket_can_use_a_target_even_under_the_same_name() {
 
 #[tokio::test]
 async fn rules_select_versions_and_none_follows_a_newer_one() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
+    let cluster = Cluster::with_s3_target().await;
+    let copies = MemoryBucket::default();
     cluster.as_root("PUT /bucket/a", "1").await;
     let wide = format!("<Filter><Prefix>a</Prefix></Filter>{ONLY_NEW}");
     let narrow = format!("<Priority>1</Priority><Filter><Prefix>ab</Prefix></Filter>{MARKERS}");
@@ -197,7 +198,8 @@ async fn rules_select_versions_and_none_follows_a_newer_one() {
 
 #[tokio::test]
 async fn the_same_target_continues_after_a_gap_and_a_new_one_starts_over() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
+    let cluster = Cluster::with_s3_target().await;
+    let copies = MemoryBucket::default();
     cluster.as_root(CONFIGURE, &everything()).await;
     cluster.as_root("PUT /bucket/a", "1").await;
     assert_eq!(cluster.replicate_all(&copies).await, "a1");
@@ -233,7 +235,8 @@ async fn neither_a_customers_key_nor_a_lost_copy_blocks_a_key() {
 
 #[tokio::test]
 async fn lifecycle_rules_keep_pending_versions_and_their_markers_are_not_copied() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
+    let cluster = Cluster::with_s3_target().await;
+    let copies = MemoryBucket::default();
     cluster.as_root("PUT /bucket/a", "1").await;
     cluster.as_root(CONFIGURE, &everything()).await;
     cluster.as_root("PUT /bucket/a", "22").await;
@@ -249,7 +252,8 @@ async fn lifecycle_rules_keep_pending_versions_and_their_markers_are_not_copied(
 
 #[tokio::test]
 async fn the_scan_and_its_acknowledgements_fit_commits_with_the_longest_names() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
+    let cluster = Cluster::with_s3_target().await;
+    let copies = MemoryBucket::default();
     for number in 0..=PAGE_ENTRIES {
         let padding = if number % 8 == 0 { "%01".repeat(1_021) } else { String::new() };
         cluster.as_root(&format!("PUT /bucket/{padding}{number}"), "").await;
@@ -272,7 +276,8 @@ async fn the_scan_and_its_acknowledgements_fit_commits_with_the_longest_names() 
 async fn the_stored_fixture_goes_on() {
     let rows: BTreeMap<String, Arc<str>> =
         serde_json::from_slice(&fs::read(FIXTURE).unwrap()).unwrap();
-    let (cluster, copies) = (Cluster::empty(), MemoryBucket::default());
+    let cluster = Cluster::empty();
+    let copies = MemoryBucket::default();
     let rows = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
     let _ = cluster.catalog.commit(&Commit { rows, ..Commit::default() }).await.unwrap();
     for (key, status) in [("done", "COMPLETED"), ("edited", "PENDING"), ("old", "PENDING")] {
@@ -290,7 +295,8 @@ async fn the_stored_fixture_goes_on() {
 #[tokio::test]
 #[ignore = "writes the fixture of a new format, and never replaces one"]
 async fn write_the_fixture() {
-    let (cluster, copies) = (Cluster::with_s3_target().await, MemoryBucket::default());
+    let cluster = Cluster::with_s3_target().await;
+    let copies = MemoryBucket::default();
     cluster.as_root("PUT /bucket/old", "1").await;
     cluster.as_root(CONFIGURE, &rules(&[ONLY_NEW])).await;
     cluster.as_root("PUT /bucket/edited", "").await;

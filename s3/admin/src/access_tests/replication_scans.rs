@@ -176,7 +176,8 @@ async fn a_key_that_the_destination_cannot_have_is_queued_once_and_leaves_with_i
 fn the_rows_of_level_4_keep_their_format() {
     let text = include_str!("../../../../tests/fixtures/s3-rows-4.json");
     let rows: BTreeMap<String, String> = serde_json::from_str(text).unwrap();
-    let (target_key, bucket_key) = (Table::Targets.key("offsite"), keys::bucket("bucket"));
+    let target_key = Table::Targets.key("offsite");
+    let bucket_key = keys::bucket("bucket");
     let target: Target = codec::decode(&target_key, &rows[&target_key]).unwrap();
     let bucket: Bucket = codec::decode(&bucket_key, &rows[&bucket_key]).unwrap();
     assert!(target.scans().unwrap().ended_ms.is_some() && bucket.accepted_source_ms.is_some());

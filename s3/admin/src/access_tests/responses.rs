@@ -59,7 +59,8 @@ async fn a_failed_precondition_is_named_and_has_the_standard_message() {
     cluster.as_root("PUT /bucket/a", "text").await;
     let upload = cluster.begin_upload(&cluster.root, "/bucket/a", &[]).await;
     cluster.as_root(&format!("PUT {upload}&partNumber=1"), "part").await;
-    let (past, future) = ("Tue, 01 Jan 2019 00:00:00 GMT", "Tue, 01 Jan 2199 00:00:00 GMT");
+    let past = "Tue, 01 Jan 2019 00:00:00 GMT";
+    let future = "Tue, 01 Jan 2199 00:00:00 GMT";
     for (request, body, condition, value) in [
         ("PUT /bucket/a", "new", "If-None-Match", "*"),
         ("PUT /bucket/a", "new", "If-Match", "other"),
@@ -128,7 +129,8 @@ async fn an_explanation_follows_the_standard_message() {
 #[tokio::test]
 async fn listings_of_what_cannot_exist_are_empty_so_that_a_user_can_be_destroyed() {
     let cluster = Cluster::new().await;
-    let (stranger, user) = (cluster.user("stranger", &[]).await, [("UserName", "bob")]);
+    let stranger = cluster.user("stranger", &[]).await;
+    let user = [("UserName", "bob")];
     cluster.call(&cluster.root, "CreateUser", &user).await.ok();
     for (action, parameters, list) in [
         ("ListGroupsForUser", user, "Groups"),
@@ -152,9 +154,12 @@ async fn listings_of_what_cannot_exist_are_empty_so_that_a_user_can_be_destroyed
 
 /// The names of an element's children, and in brackets of theirs.
 fn outline(element: &Element) -> String {
-    let children = element.children.iter().map(|child| match child.children.is_empty() {
-        true => child.name.clone(),
-        false => format!("{}({})", child.name, outline(child)),
+    let children = element.children.iter().map(|child| {
+        if child.children.is_empty() {
+            child.name.clone()
+        } else {
+            format!("{}({})", child.name, outline(child))
+        }
     });
     children.collect::<Vec<_>>().join(" ")
 }
@@ -225,7 +230,8 @@ async fn settings_that_cannot_be_set_read_as_those_of_a_new_bucket() {
 #[tokio::test]
 async fn an_error_names_the_input_that_caused_it() {
     let cluster = Cluster::new().await;
-    let (long_key, large) = (format!("PUT /bucket/{}", "k".repeat(1_025)), "v".repeat(2_048));
+    let long_key = format!("PUT /bucket/{}", "k".repeat(1_025));
+    let large = "v".repeat(2_048);
     let none = ("accept", "*/*");
     for (request, header, element, text) in [
         ("PUT /bucket/a", ("x-amz-copy-source", "bucket/source"), "Key", "source"),

@@ -92,8 +92,8 @@ async fn revoke(cluster: &Cluster, way: Way, key: &Caller) {
 #[tokio::test]
 async fn every_revocation_reaches_a_second_gateway_within_five_seconds() {
     use Who::{Key, OwnSession, RoleSession, WebSession};
-    let (by_key, by_group) =
-        (&[Key, OwnSession, RoleSession][..], &[Key, OwnSession, WebSession][..]);
+    let by_key = &[Key, OwnSession, RoleSession][..];
+    let by_group = &[Key, OwnSession, WebSession][..];
     for (way, affected) in [
         (Way::Disable(User, "bob"), by_key),
         (Way::Delete(User, "bob"), by_key),

@@ -33,8 +33,8 @@ async fn a_named_user_needs_no_permission_but_one_of_the_account_does() {
 #[tokio::test]
 async fn a_bucket_policy_can_name_a_role_and_a_user_of_the_same_name_is_another() {
     let cluster = Cluster::new().await;
-    let (arn, user) =
-        (cluster.role("app", &trusting("root"), &[]).await, cluster.user("app", &[]).await);
+    let arn = cluster.role("app", &trusting("root"), &[]).await;
+    let user = cluster.user("app", &[]).await;
     cluster.set_policy(&[&format!("Allow to {arn} s3:ListBucket bucket")]).await;
     cluster
         .plain(&cluster.session(&cluster.root, &[("RoleArn", &arn)]).await, "GET /bucket")
@@ -52,7 +52,8 @@ async fn a_bucket_policy_can_name_a_role_and_a_user_of_the_same_name_is_another(
 async fn a_roles_session_may_administer_within_its_session_policy_but_a_users_may_not() {
     let cluster = Cluster::new().await;
     let arn = cluster.role("admin", &trusting("root"), &["Allow * *"]).await;
-    let (role, narrow) = (("RoleArn", &*arn), policy(&["Allow s3:* *"]));
+    let role = ("RoleArn", &*arn);
+    let narrow = policy(&["Allow s3:* *"]);
     let create = async |parameters: &[(&str, &str)]| {
         cluster
             .call(

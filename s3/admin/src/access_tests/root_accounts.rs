@@ -45,7 +45,8 @@ async fn it_gets_no_second_key() {
 async fn a_second_key_from_an_earlier_release_has_its_limits() {
     let (cluster, _) = with_reader().await;
     let account = access_keys::find(&*cluster.catalog, "job").await.unwrap().unwrap();
-    let (mut txn, user) = (cluster.gateway.store().begin(), Some("job".to_owned()));
+    let mut txn = cluster.gateway.store().begin();
+    let user = Some("job".to_owned());
     let second =
         AccessKey { secret_key: "password".to_owned(), user: user.clone(), ..AccessKey::default() };
     let entity = Entity { rights: Some(account.rights.clone()), ..Entity::default() };

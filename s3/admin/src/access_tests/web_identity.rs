@@ -26,7 +26,8 @@ async fn assert_invalid(cluster: &Cluster, token: &str, rule: &str) {
 #[tokio::test]
 async fn the_five_algorithms_are_accepted_but_no_short_rsa_key() {
     let (cluster, p256) = Cluster::with_issuer(&[]).await;
-    let (p384, rsa) = (Issuer::new(URL, "ES384", "second"), include_str!("rsa_tokens.json"));
+    let p384 = Issuer::new(URL, "ES384", "second");
+    let rsa = include_str!("rsa_tokens.json");
     let rsa: Value = serde_json::from_str(rsa).unwrap();
     let keys = [p256.jwk(), p384.jwk()].into_iter().chain(rsa["keys"].as_array().unwrap().clone());
     cluster.register(URL, Some(keys.collect())).await;
@@ -42,8 +43,8 @@ async fn the_five_algorithms_are_accepted_but_no_short_rsa_key() {
 #[tokio::test]
 async fn a_header_cannot_choose_the_algorithm_or_the_key() {
     let (cluster, issuer) = Cluster::with_issuer(&[]).await;
-    let (claims, stranger) =
-        (issuer.claims(&cluster, Value::Null), Issuer::new(URL, "ES256", "first"));
+    let claims = issuer.claims(&cluster, Value::Null);
+    let stranger = Issuer::new(URL, "ES256", "first");
     for algorithm in [
         json!("none"),
         json!("HS256"),

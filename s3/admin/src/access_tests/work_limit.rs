@@ -51,7 +51,8 @@ async fn a_session_cannot_multiply_its_work_with_a_variable() {
     let resources = format!("arn:aws:s3:::{}", resources.join(",arn:aws:s3:::"));
     let text = policy(&[&format!("Allow s3:PutObject {resources}")]);
     let session = cluster.session(&cluster.user("nobody", &[]).await, &[("Policy", &text)]).await;
-    let (put, tags) = (format!("PUT /bucket/{}", "a".repeat(1_000)), "a=a".to_owned());
+    let put = format!("PUT /bucket/{}", "a".repeat(1_000));
+    let tags = "a=a".to_owned();
     let tags = tags + &"&b".repeat(10_000);
     let answer = cluster.send(&session, &put, &[("x-amz-tagging", &tags)], "").await.denied();
     assert!(answer.text.contains("session policy") || answer.text.contains("work limit"));

@@ -88,12 +88,13 @@ impl Call<'_> {
         };
         let members: Vec<_> = (1..).map_while(member).collect();
         let given = self.parameters.keys().filter(|name| name.starts_with(&prefix)).count();
-        match given == members.len() * N && self.optional(list).is_none_or(str::is_empty) {
-            true => Ok(members),
-            false => Err(invalid(format!(
+        if given == members.len() * N && self.optional(list).is_none_or(str::is_empty) {
+            Ok(members)
+        } else {
+            Err(invalid(format!(
                 "{list} must consist of {prefix}N{}, where N counts from 1",
                 fields.join(" and ")
-            ))),
+            )))
         }
     }
 

@@ -55,7 +55,8 @@ pub(super) fn cut<T>(
     let marker = call.optional("Marker").unwrap_or_default();
     let mut members = members.skip_while(|(name, _)| **name < *marker);
     let page = members.by_ref().take(page_size(call)?).map(|(_, member)| member).collect();
-    let (next, mut end) = (members.next().map(|(name, _)| name), Xml::default());
+    let next = members.next().map(|(name, _)| name);
+    let mut end = Xml::default();
     end.value("IsTruncated", next.is_some()).optional("Marker", next);
     Ok((page, end))
 }

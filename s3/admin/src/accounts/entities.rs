@@ -27,7 +27,8 @@ pub(super) async fn perform(
     action: Action,
     holder: (IdentityKind, &str),
 ) -> S3Result<Xml> {
-    let (store, (kind, name)) = (call.store(), holder);
+    let store = call.store();
+    let (kind, name) = holder;
     match action {
         ListUserPolicies | ListGroupPolicies | ListRolePolicies => {
             let names = call.entity(kind, name).await?.policies.into_keys();
@@ -37,7 +38,8 @@ pub(super) async fn perform(
             return inline_policy(call, kind, name).await;
         }
         PutUserPolicy | PutGroupPolicy | PutRolePolicy => {
-            let (policy, text) = (call.required("PolicyName")?, call.required("PolicyDocument")?);
+            let policy = call.required("PolicyName")?;
+            let text = call.required("PolicyDocument")?;
             entities::put_policy(store, holder, policy, text).await?;
         }
         DeleteUserPolicy | DeleteGroupPolicy | DeleteRolePolicy => {

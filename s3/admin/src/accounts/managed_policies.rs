@@ -67,8 +67,8 @@ pub(super) async fn perform(call: &Call<'_>, action: Action, name: &str) -> S3Re
             Ok(wrapped("PolicyVersion", &describe_version(&policy)))
         }
         Action::GetPolicyVersion => {
-            let (policy, wanted) =
-                (managed_policies::require(store, name).await?, call.required("VersionId")?);
+            let policy = managed_policies::require(store, name).await?;
+            let wanted = call.required("VersionId")?;
             if wanted != version_id(&policy) {
                 let message = format!(
                     "only the current version of a policy is kept: {}",
@@ -117,7 +117,8 @@ async fn list_holders(call: &Call<'_>, policy: &str) -> S3Result<Xml> {
     });
     let marked =
         holders.iter().map(|holder| (format!("{}/{}", holder.kind as u8, holder.name), holder));
-    let ((holders, end), mut xml) = (cut(call, marked)?, Xml::default());
+    let (holders, end) = cut(call, marked)?;
+    let mut xml = Xml::default();
     for kind in IdentityKind::ENTITIES {
         let members = holders.iter().filter(|holder| holder.kind == kind).map(|holder| {
             let mut xml = Xml::default();

@@ -19,7 +19,8 @@ use super::{
 const KIND: IdentityKind = IdentityKind::Provider;
 
 pub(super) async fn perform(call: &Call<'_>, action: Action, name: &str) -> S3Result<Xml> {
-    let (store, mut xml) = (call.store(), Xml::default());
+    let store = call.store();
+    let mut xml = Xml::default();
     match action {
         Action::ListOpenIDConnectProviders => {
             let members =

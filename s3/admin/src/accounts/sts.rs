@@ -91,7 +91,8 @@ async fn parent_id(call: &Call<'_>, parent: &Credential) -> Result<Option<Parent
 /// Such a session gains nothing, so every key may ask for one unless a policy denies it.
 async fn assume_own_permissions(call: &Call<'_>, parent: &Credential) -> S3Result<Xml> {
     call.require_unless_unmentioned(Action::AssumeRole, Resource::user(call.caller()))?;
-    let (expires_ms, policy) = (expires_ms(call, MAX_DURATION_SECS)?, call.optional("Policy"));
+    let expires_ms = expires_ms(call, MAX_DURATION_SECS)?;
+    let policy = call.optional("Policy");
     let salt = session_salt::ensure(call.store()).await?;
     let parent_id = parent_id(call, parent).await?;
     let (session, token) =
@@ -285,7 +286,8 @@ fn as_role(credential: &Credential) -> Option<(String, &str)> {
 }
 
 pub(super) fn caller_identity(call: &Call<'_>) -> Xml {
-    let (name, mut xml) = (call.caller(), Xml::default());
+    let name = call.caller();
+    let mut xml = Xml::default();
     let (arn, id) = call.principal.credential().and_then(as_role).unwrap_or((user_arn(name), name));
     xml.text("Arn", &arn).text("UserId", id).text("Account", ACCOUNT);
     xml

@@ -33,7 +33,8 @@ pub(super) async fn perform(
         return page(call, "Tags", tags.iter().map(|tag| (tag.0.clone(), member(tag))));
     }
     // An operation has only one of the two parameters.
-    let (added, removed) = (call.tags()?, call.list::<Vec<_>>("TagKeys")?);
+    let added = call.tags()?;
+    let removed = call.list::<Vec<_>>("TagKeys")?;
     let change = |tags: &mut Tags| {
         tags.extend(added.clone());
         tags.retain(|key, _| !removed.contains(key));

@@ -121,7 +121,8 @@ pub(crate) async fn apply(
     if !entries.iter().all(|entry| matches!(entry, Entry::Bucket(it) if bucket::is_bare(it))) {
         require_access_control(store.catalog()).await?;
     }
-    let (identities, mut plans) = (Identities::new(declaration.root_key.clone()), Vec::new());
+    let identities = Identities::new(declaration.root_key.clone());
+    let mut plans = Vec::new();
     for entry in &entries {
         let (kind, name) = entry.subject();
         plans.push(entry.plan(store, &identities, declaration).await.map_err(about(kind, name))?);

@@ -111,7 +111,8 @@ pub(super) async fn apply(
 ) -> Result<()> {
     let name = &declared.name;
     if buckets::find(store, name).await == Err(Error::NoSuchBucket) {
-        let (now, owner) = (store.now().await?, identities.administrator(store).await?);
+        let now = store.now().await?;
+        let owner = identities.administrator(store).await?;
         let mut bucket = Bucket { created_ms: now.latest_ms(), owner, ..Bucket::default() };
         set_versioning_and_lock(&mut bucket, declared)?;
         match buckets::create(store, name, &bucket).await {

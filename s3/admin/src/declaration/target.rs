@@ -111,11 +111,10 @@ async fn has_outlived(
 async fn check_count(store: &Store, all: &Declaration) -> Result<()> {
     let mut others = targets::all(store).await?;
     others.retain(|row| all.targets.iter().all(|it| it.name != keys::name_of(&row.key)));
-    match others.len() + all.targets.len() <= MAX_TARGETS {
-        true => Ok(()),
-        false => {
-            Err(Error::EventSetting(format!("a cluster can have at most {MAX_TARGETS} targets")))
-        }
+    if others.len() + all.targets.len() <= MAX_TARGETS {
+        Ok(())
+    } else {
+        Err(Error::EventSetting(format!("a cluster can have at most {MAX_TARGETS} targets")))
     }
 }
 

@@ -153,13 +153,14 @@ async fn stage_key(
 
 fn check_form(Keys { access_key, secret_key }: &Keys) -> Result<()> {
     check_plain_access_key(access_key)?;
-    match SECRET_KEY_BYTES.contains(&secret_key.len())
+    if SECRET_KEY_BYTES.contains(&secret_key.len())
         && secret_key.bytes().all(|byte| byte.is_ascii_graphic())
     {
-        true => Ok(()),
-        false => Err(invalid(
+        Ok(())
+    } else {
+        Err(invalid(
             "the secret key must have 8 to 128 printable ASCII characters, without spaces"
                 .to_owned(),
-        )),
+        ))
     }
 }

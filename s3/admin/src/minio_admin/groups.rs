@@ -36,7 +36,8 @@ struct Update {
 /// Adding members creates the group, and removing none deletes it.
 pub(super) async fn update(request: &Request<'_>) -> S3Result<Reply> {
     let Update { group, members, group_status, is_remove } = parse(&request.body)?;
-    let (store, members) = (request.store(), members.unwrap_or_default());
+    let store = request.store();
+    let members = members.unwrap_or_default();
     if !["", "enabled"].contains(&&*group_status) {
         return Err(registry::invalid(
             "groupStatus is not implemented: use `mc admin group disable`".to_owned(),
@@ -98,7 +99,8 @@ pub(super) async fn info(request: &Request<'_>) -> S3Result<Reply> {
 }
 
 pub(super) async fn set_status(request: &Request<'_>) -> S3Result<Reply> {
-    let (name, is_disabled) = (request.one("group")?, request.status()? == Status::Disabled);
+    let name = request.one("group")?;
+    let is_disabled = request.status()? == Status::Disabled;
     request.require(Action::UpdateGroup, Group, name)?;
     entities::set_disabled(request.store(), Group, name, is_disabled).await?;
     Ok(Reply::Empty)

@@ -75,8 +75,8 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
     let holder = new.target_user.as_deref().unwrap_or(caller);
     request.require(Action::CreateAccessKey, User, holder)?;
     let random = Keys::random();
-    let (access_key, secret_key) =
-        (new.access_key.unwrap_or(random.access_key), new.secret_key.unwrap_or(random.secret_key));
+    let access_key = new.access_key.unwrap_or(random.access_key);
+    let secret_key = new.secret_key.unwrap_or(random.secret_key);
     let identities = &request.call.gateway.identities;
     if identities.is_configured(&access_key) {
         return Err(registry::invalid(format!("the root key is named {access_key}")).into());
@@ -107,9 +107,10 @@ pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
 /// The service account that the request names, if the caller may do this to its holder's keys.
 async fn named<'a>(request: &'a Request<'_>, action: Action) -> S3Result<(&'a str, AccessKey)> {
     let access_key = request.one("accessKey")?;
-    let key = match access_key.len() <= MAX_NAME_BYTES {
-        true => access_keys::find(request.store().catalog(), access_key).await?,
-        false => None,
+    let key = if access_key.len() <= MAX_NAME_BYTES {
+        access_keys::find(request.store().catalog(), access_key).await?
+    } else {
+        None
     };
     // A denial must not reveal whether the key exists, or whose it is.
     let holder = key.as_ref().map_or("*", |key| key.holder(access_key));
@@ -132,7 +133,8 @@ async fn named<'a>(request: &'a Request<'_>, action: Action) -> S3Result<(&'a st
 
 pub(super) async fn update(request: &Request<'_>) -> S3Result<Reply> {
     let (access_key, key) = named(request, Action::UpdateAccessKey).await?;
-    let (holder, update) = (key.holder(access_key), request.decrypted::<Update>().await?);
+    let holder = key.holder(access_key);
+    let update = request.decrypted::<Update>().await?;
     // These could give the caller a key that it did not have, or a wider or longer one.
     if update.secret_key.is_some() || update.policy.is_some() || update.expiration.is_some() {
         request.require(Action::CreateAccessKey, User, holder)?;
@@ -191,7 +193,8 @@ pub(super) async fn list(request: &Request<'_>) -> S3Result<Reply> {
 
 /// Sessions have no rows, so none is ever listed.
 pub(super) async fn list_in_bulk(request: &Request<'_>) -> S3Result<Reply> {
-    let (kind, store) = (request.one("listType")?, request.store());
+    let kind = request.one("listType")?;
+    let store = request.store();
     if !["all", "svcacc-only", "users-only"].contains(&kind) {
         return Err(s3_error!(
             NotImplemented,
@@ -200,7 +203,8 @@ pub(super) async fn list_in_bulk(request: &Request<'_>) -> S3Result<Reply> {
     }
     let keys = access_keys::all(store.catalog()).await?;
     let mut users: Vec<String> = request.all("users").into_iter().map(str::to_owned).collect();
-    let (lists_all, caller) = (request.all("all") == ["true"], request.call.caller());
+    let lists_all = request.all("all") == ["true"];
+    let caller = request.call.caller();
     let is_root = |name: &str| request.call.gateway.identities.is_configured(name);
     if lists_all {
         // `mc` asks for the caller's own keys only after exactly this message.

@@ -31,7 +31,8 @@ pub(super) fn split(names: &str) -> BTreeSet<String> {
 
 /// It replaces a policy of the same name.
 pub(super) async fn add(request: &Request<'_>) -> S3Result<Reply> {
-    let (store, name) = (request.store(), request.one("name")?);
+    let store = request.store();
+    let name = request.one("name")?;
     let text = str::from_utf8(&request.body)
         .map_err(|_| Error::MalformedPolicy("it is not UTF-8".to_owned()))?;
     if name.contains(',') {
@@ -168,7 +169,8 @@ async fn refuse_former_names(
 
 /// `mc admin policy set` of earlier clients, which replaces all attachments.
 pub(super) async fn set(request: &Request<'_>) -> S3Result<Reply> {
-    let (name, policies) = (request.one("userOrGroup")?, split(request.one("policyName")?));
+    let name = request.one("userOrGroup")?;
+    let policies = split(request.one("policyName")?);
     let (kind, actions) = match request.one("isGroup")? {
         "true" => (Group, [Action::AttachGroupPolicy, Action::DetachGroupPolicy]),
         "false" => (User, [Action::AttachUserPolicy, Action::DetachUserPolicy]),
@@ -199,8 +201,9 @@ async fn edit_attachments<T>(
 /// `mc admin policy entities`. Without a filter, it lists every policy that is attached.
 pub(super) async fn holders(request: &Request<'_>) -> S3Result<Reply> {
     request.require(Action::ListEntitiesForPolicy, Policy, "*")?;
-    let (users, groups, policies) =
-        (request.all("user"), request.all("group"), request.all("policy"));
+    let users = request.all("user");
+    let groups = request.all("group");
+    let policies = request.all("policy");
     let holders = managed_policies::holders(request.store()).await?;
     let of_group = |name: &str| {
         let group = holders.iter().find(|holder| holder.kind == Group && holder.name == name)?;

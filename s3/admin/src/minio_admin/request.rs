@@ -98,9 +98,10 @@ impl Request<'_> {
     /// Before a body is decrypted that names the subject: refuses a caller who may do this to nobody.
     pub(super) fn require_for_some(&self, action: Action, kind: IdentityKind) -> S3Result<()> {
         let mut policies = self.call.principal.user().into_iter().flat_map(|user| &user.policies);
-        match policies.any(|held| held.may_grant && held.policy.may_allow(action)) {
-            true => Ok(()),
-            false => self.require(action, kind, "*"),
+        if policies.any(|held| held.may_grant && held.policy.may_allow(action)) {
+            Ok(())
+        } else {
+            self.require(action, kind, "*")
         }
     }
 
@@ -128,7 +129,8 @@ impl Request<'_> {
 
     /// Like [`Self::decrypted`], for a body that is not JSON.
     pub(super) async fn plaintext(&self) -> S3Result<Vec<u8>> {
-        let (password, body) = (self.secret_key().to_owned(), self.body.clone());
+        let password = self.secret_key().to_owned();
+        let body = self.body.clone();
         let permit = DECRYPTION.acquire().await.map_err(Error::internal)?;
         let opening = spawn_blocking(move || {
             // It goes on if the client leaves.
@@ -146,13 +148,14 @@ impl Request<'_> {
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> S3Result<T> {
     serde_json::from_slice(json).map_err(|error| {
         let message = error.to_string();
-        match message.starts_with("unknown field") || message.starts_with("missing field") {
-            true => s3_error!(ValidationError, "invalid request: {message}"),
-            false => s3_error!(
+        if message.starts_with("unknown field") || message.starts_with("missing field") {
+            s3_error!(ValidationError, "invalid request: {message}")
+        } else {
+            s3_error!(
                 ValidationError,
                 "invalid request: unexpected JSON at column {}",
                 error.column()
-            ),
+            )
         }
     })
 }

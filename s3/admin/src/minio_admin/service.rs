@@ -52,7 +52,9 @@ pub(crate) async fn serve(
     if let Some((name, _)) = head.query.pairs().find(is_unknown) {
         return Err(s3_error!(NotImplemented, "the parameter {name:?} is not implemented"));
     }
-    let (principal, parameters, work) = (caller.principal, BTreeMap::new(), Work::default());
+    let principal = caller.principal;
+    let parameters = BTreeMap::new();
+    let work = Work::default();
     let request =
         Request { call: Call { gateway, head: &head, origin, principal, parameters, work }, body };
     let reply = (route.handler)(&request).await;

@@ -84,7 +84,8 @@ pub(super) async fn info(request: &Request<'_>) -> S3Result<Reply> {
 }
 
 pub(super) async fn set_status(request: &Request<'_>) -> S3Result<Reply> {
-    let (name, is_disabled) = (request.one("accessKey")?, request.status()? == Status::Disabled);
+    let name = request.one("accessKey")?;
+    let is_disabled = request.status()? == Status::Disabled;
     request.require(Action::UpdateUser, User, name)?;
     if name == request.call.caller() {
         return Err(registry::invalid("a user cannot change its own status".to_owned()).into());

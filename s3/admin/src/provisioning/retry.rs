@@ -13,7 +13,8 @@ pub(super) async fn persist<F>(max_refusals: usize, step: impl Fn() -> F) -> Res
 where
     F: Future<Output = Result<(), Problem>>,
 {
-    let (mut last, mut refusals) = (String::new(), 0);
+    let mut last = String::new();
+    let mut refusals = 0;
     while let Err(Problem { code, message }) = step().await {
         refusals = if message == last { refusals + 1 } else { 1 };
         match code.status() {

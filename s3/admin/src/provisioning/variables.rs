@@ -107,7 +107,8 @@ async fn exists(store: &Store, entry: &Created) -> Result<bool> {
 }
 
 async fn apply(store: &Store, part: &Declaration) -> Result<(), Problem> {
-    let (record, wanted) = (from_variables::read(store.catalog()).await?, entries(part));
+    let record = from_variables::read(store.catalog()).await?;
+    let wanted = entries(part);
     for entry in wanted.difference(&record.created) {
         if exists(store, entry).await? {
             let message = format!(

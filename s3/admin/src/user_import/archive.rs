@@ -87,7 +87,8 @@ fn extract(zip: &[u8], path: &str) -> Result<Vec<u8>, Box<dyn std::error::Error>
         if entry.file_path().as_ref() != path.as_bytes() {
             continue;
         }
-        let (file, mut bytes) = (archive.get_entry(entry.wayfinder())?, Vec::new());
+        let file = archive.get_entry(entry.wayfinder())?;
+        let mut bytes = Vec::new();
         let data: Box<dyn Read> = match entry.compression_method() {
             CompressionMethod::DEFLATE => Box::new(DeflateDecoder::new(file.data())),
             CompressionMethod::STORE => Box::new(file.data()),

@@ -70,9 +70,10 @@ async fn read_rules(cx: &Context, name: &str) -> Result<BucketRules> {
 async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     let bucket = buckets::find(cx.store(), &cx.head.bucket).await?;
     // Whoever may replace the policy can do so even if it is unreadable.
-    cx.grounds.rules = match is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
-        true => BucketRules { bucket, policy: None },
-        false => cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?,
+    cx.grounds.rules = if is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
+        BucketRules { bucket, policy: None }
+    } else {
+        cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?
     };
     // Tools describe a bucket with the permission of HeadBucket, and an empty configuration shows no more.
     let reads_nothing = match action {
@@ -252,14 +253,16 @@ fn require_deleting(
     version_id: Option<&str>,
     if_match: Option<&str>,
 ) -> S3Result<()> {
-    let (resource, mut keys) = (cx.resource().with_key(key), RequestKeys::of(cx));
+    let resource = cx.resource().with_key(key);
+    let mut keys = RequestKeys::of(cx);
     (keys.version_id, keys.if_match) = (version_id, if_match);
     require_with(cx, Action::DeleteObject.on_version(version_id), resource, &keys)?;
     // MinIO asks only where a lock is in the way.
     let resource = version_id.map_or(resource.where_minio_asks(Action::DeleteObject), |_| resource);
-    match is_on(cx, BYPASS) {
-        true => require_with(cx, Action::BypassGovernanceRetention, resource, &keys),
-        false => Ok(()),
+    if is_on(cx, BYPASS) {
+        require_with(cx, Action::BypassGovernanceRetention, resource, &keys)
+    } else {
+        Ok(())
     }
 }
 
@@ -269,13 +272,14 @@ fn is_on(cx: &Context, header: &str) -> bool {
 
 pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &str) -> S3Result<()> {
     let is_owner = |id: &str| id == bucket.owner || id == ACCOUNT;
-    match cx.head.header(header).is_none_or(is_owner) {
-        true => Ok(()),
-        false => Err(s3_error!(
+    if cx.head.header(header).is_none_or(is_owner) {
+        Ok(())
+    } else {
+        Err(s3_error!(
             AccessDenied,
             "access denied: the account ID in the {header} header does not match the owner of \
              bucket {name}"
-        )),
+        ))
     }
 }
 
@@ -297,7 +301,8 @@ pub(super) async fn find_readable(
     let resource = Resource::bucket(path.bucket, &rules)
         .with_key(path.key)
         .with_object(&version.value.metadata);
-    let (mut keys, operation) = (RequestKeys::of(cx), cx.operation.name);
+    let mut keys = RequestKeys::of(cx);
+    let operation = cx.operation.name;
     keys.version_id = version_id;
     let action = match operation {
         "GetObjectAttributes" => Action::GetObjectAttributes.on_version(version_id),
@@ -353,7 +358,8 @@ async fn disclose(
         Ok(rules) => rules,
         Err(error) => return error.into(),
     };
-    let (resource, mut keys) = (Resource::bucket(path.bucket, &rules), RequestKeys::of(cx));
+    let resource = Resource::bucket(path.bucket, &rules);
+    let mut keys = RequestKeys::of(cx);
     (keys.prefix, keys.version_id) = (Some(path.key), version_id);
     let on_minio: &[Action] = match cx.operation.name {
         "GetObjectAttributes" => {
@@ -368,8 +374,8 @@ async fn disclose(
     if on_minio.iter().all(may_list) {
         return error.into();
     }
-    let (action, resource) =
-        (Action::GetObject.on_version(version_id), resource.with_key(path.key));
+    let action = Action::GetObject.on_version(version_id);
+    let resource = resource.with_key(path.key);
     require_with(cx, action, resource, &keys).err().unwrap_or_else(|| {
         s3_error!(
             AccessDenied,
@@ -465,9 +471,10 @@ pub fn enforce(
         Decision::NotForSessions => NOT_FOR_SESSIONS.to_owned(),
         Decision::Aborted(cause) => return Err(aborted(cause)),
         Decision::NotAllowed => {
-            let scope = match resource.rules.is_some() && action.is_s3() {
-                true => format!("bucket {}", resource.bucket),
-                false => "every bucket".to_owned(),
+            let scope = if resource.rules.is_some() && action.is_s3() {
+                format!("bucket {}", resource.bucket)
+            } else {
+                "every bucket".to_owned()
             };
             let permission = action.permission();
             format!(

@@ -60,13 +60,15 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn object_acl(cx: &Context) -> S3Result<Response> {
-    let (bucket, metadata) = (&cx.grounds.rules.bucket, &cx.version()?.metadata);
+    let bucket = &cx.grounds.rules.bucket;
+    let metadata = &cx.version()?.metadata;
     shown(cx, &metadata.acl, bucket.owner_of(metadata)).await
 }
 
 /// The grants that are in force.
 async fn shown(cx: &Context, acl: &Acl, owner: &str) -> S3Result<Response> {
-    let (bucket, mut grants) = (&cx.grounds.rules.bucket, Vec::new());
+    let bucket = &cx.grounds.rules.bucket;
+    let mut grants = Vec::new();
     for (grantee, permission) in if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner) {
         let is_in_force = match grantee.user() {
             None => !bucket.blocks().ignore_public_acls,

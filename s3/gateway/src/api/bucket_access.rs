@@ -73,7 +73,8 @@ pub(super) async fn delete_policy(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn policy_status(cx: &Context) -> S3Result<Response> {
-    let (bucket, policy) = (&cx.grounds.rules.bucket, &cx.grounds.rules.policy);
+    let bucket = &cx.grounds.rules.bucket;
+    let policy = &cx.grounds.rules.policy;
     let by_acl = bucket.acl.is_public() && !bucket.blocks().ignore_public_acls;
     Ok(respond("PolicyStatus", |xml| {
         xml.value("IsPublic", by_acl || policy.as_ref().is_some_and(|policy| policy.is_public()));

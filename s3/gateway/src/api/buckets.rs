@@ -163,9 +163,11 @@ pub(super) async fn list(cx: &Context) -> S3Result<Response> {
     let from = cx.head.query.get("continuation-token").map(|last| keys::bucket(last) + "\0");
     let walk = cx.store().walk(keys::bucket(prefix.unwrap_or_default()));
     let mut walk = walk.starting_at(from.unwrap_or_default());
-    let (mut buckets, mut continuation_token) = (Vec::<(String, u64)>::new(), None);
+    let mut buckets = Vec::<(String, u64)>::new();
+    let mut continuation_token = None;
     while let Some(row) = walk.next::<Bucket>().await? {
-        let (name, created_ms) = (keys::name_of(&row.key), row.value.created_ms);
+        let name = keys::name_of(&row.key);
+        let created_ms = row.value.created_ms;
         if !lists_all && !is_listed(cx, name, row.value)? {
             continue;
         }

@@ -174,12 +174,13 @@ pub(super) async fn preflight(
         )
     })?;
     let mut headers = HeaderMap::new();
-    match allow(gateway, defaults, &asked, &mut headers).await {
-        true => Ok(headers.into_response()),
-        false => Err(s3_error!(
+    if allow(gateway, defaults, &asked, &mut headers).await {
+        Ok(headers.into_response())
+    } else {
+        Err(s3_error!(
             AccessForbidden,
             "no CORS rule of the bucket allows this origin, method and headers"
-        )),
+        ))
     }
 }
 

@@ -15,7 +15,8 @@ use super::{
 };
 
 pub(super) async fn delete_object(cx: &Context) -> S3Result<Response> {
-    let (conditions, governance) = (preconditions(&cx.head), governance(cx)?);
+    let conditions = preconditions(&cx.head);
+    let governance = governance(cx)?;
     let marker_id = delete(cx.store(), cx.path(), cx.version_id(), &conditions, governance).await?;
     let mut response = StatusCode::NO_CONTENT.into_response();
     if marker_id.is_some() {

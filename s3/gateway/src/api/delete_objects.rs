@@ -80,7 +80,8 @@ fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
     if root.name != "Delete" || !root.text.trim().is_empty() {
         return Err("it must be a Delete with Object elements".to_owned());
     }
-    let (mut objects, mut quiet) = (Vec::new(), None);
+    let mut objects = Vec::new();
+    let mut quiet = None;
     for child in &root.children {
         match &*child.name {
             "Object" => objects.push(read_object(child)?),

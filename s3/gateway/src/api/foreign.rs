@@ -65,9 +65,10 @@ pub(crate) fn admit_notifications(store: &Store, document: &Element) -> Result<V
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), String> {
-    match (1..=MAX_KEY_BYTES).contains(&key.len()) && !key.contains('\0') {
-        true => Ok(()),
-        false => Err(format!("a key must have 1 to {MAX_KEY_BYTES} bytes, and no NUL")),
+    if (1..=MAX_KEY_BYTES).contains(&key.len()) && !key.contains('\0') {
+        Ok(())
+    } else {
+        Err(format!("a key must have 1 to {MAX_KEY_BYTES} bytes, and no NUL"))
     }
 }
 

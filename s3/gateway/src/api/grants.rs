@@ -178,11 +178,12 @@ pub(super) fn check_permitted(acl: &Acl, bucket: &Bucket) -> Result<()> {
     if !bucket.has_acls() {
         return Err(Error::AclsDisabled);
     }
-    match acl.is_public() && bucket.blocks().block_public_acls {
-        true => Err(Error::BlockedPublicAccess(
+    if acl.is_public() && bucket.blocks().block_public_acls {
+        Err(Error::BlockedPublicAccess(
             "access denied: the bucket's public access block forbids public ACLs",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -126,7 +126,8 @@ pub(super) fn expiration(
     let matching = rules.iter().filter(|rule| rule.matches(key, object));
     let (at_ms, id) =
         matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min()?;
-    let (date, id) = (http_date(at_ms.div_ceil(1_000))?, utf8_percent_encode(id, COMPONENT));
+    let date = http_date(at_ms.div_ceil(1_000))?;
+    let id = utf8_percent_encode(id, COMPONENT);
     Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
 }
 

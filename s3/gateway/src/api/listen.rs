@@ -77,9 +77,12 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
     let (rule, ping_interval) = read_request(&cx)?;
     let cluster = cx.store().cluster_name().await;
     listeners::register(cx.store(), &cx.head.bucket, &rule).await?;
-    let ((lines, receiver), (fail, failure)) = (mpsc::channel(1), oneshot::channel());
-    let (now, inner) = (cx.store().clock.boot(), tasks.clone());
-    let (bucket, queue) = (cx.head.bucket.clone(), rule.queue.clone());
+    let (lines, receiver) = mpsc::channel(1);
+    let (fail, failure) = oneshot::channel();
+    let now = cx.store().clock.boot();
+    let inner = tasks.clone();
+    let bucket = cx.head.bucket.clone();
+    let queue = rule.queue.clone();
     let connection = Connection {
         cx,
         rule,
@@ -164,7 +167,8 @@ impl Connection {
         if clock.since(self.renewed_at) >= RENEW_INTERVAL {
             self.renew().await?;
         }
-        let (store, name) = (self.cx.store(), &self.rule.queue);
+        let store = self.cx.store();
+        let name = &self.rule.queue;
         queue::acknowledge(store, name, &self.unacknowledged).await?;
         self.unacknowledged.clear();
         // Even the scan of an empty queue passes over its recently deleted rows.
@@ -193,7 +197,8 @@ impl Connection {
         cx.origin.now_secs = cx.store().clock.wall_secs();
         cx.grounds.work = Work::default();
         access::check(cx).await?;
-        let (store, name) = (cx.store(), &self.rule.queue);
+        let store = cx.store();
+        let name = &self.rule.queue;
         let is_complete = cx.grounds.rules.bucket.listeners.contains(&self.rule)
             && Counts::read(store, name).await?.dropped == 0
             && listeners::renew(store, name).await?;

@@ -132,7 +132,8 @@ pub(super) async fn upload_part(cx: &Context, mut payload: Payload) -> S3Result<
 }
 
 pub(super) async fn copy_part(cx: &Context) -> S3Result<Response> {
-    let (named, number) = (named_source(cx)?, cx.integer("partNumber")?.unwrap_or(0));
+    let named = named_source(cx)?;
+    let number = cx.integer("partNumber")?.unwrap_or(0);
     let (source, key) = read_source(cx, &named).await?;
     let range = match cx.member(SOURCE_RANGE) {
         Some(header) => parse_range(header, source.size)?,
@@ -228,8 +229,10 @@ pub(super) async fn parts_page(
 }
 
 pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
-    let (after, max) = (cx.integer("part-number-marker")?.unwrap_or(0), cx.integer("max-parts")?);
-    let (store, customer_key) = (cx.store(), encryption::key_for_read(&cx.head)?);
+    let after = cx.integer("part-number-marker")?.unwrap_or(0);
+    let max = cx.integer("max-parts")?;
+    let store = cx.store();
+    let customer_key = encryption::key_for_read(&cx.head)?;
     let upload = uploads::find(store, cx.path(), cx.upload_id()).await?.value;
     let key = match unlock(store, cx.path(), upload.encryption.as_deref(), customer_key.as_ref()) {
         // Like every listing, it works without the master key.

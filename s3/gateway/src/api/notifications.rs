@@ -148,7 +148,8 @@ fn read_filter(filter: Option<&Element>) -> S3Result<[String; 2]> {
     if !key.text.trim().is_empty() || key.children.iter().any(|it| it.name != "FilterRule") {
         return Err(malformed("S3Key can only contain FilterRule elements"));
     }
-    let (mut prefix, mut suffix) = (None, None);
+    let mut prefix = None;
+    let mut suffix = None;
     for rule in &key.children {
         rule.check_children(&["Name", "Value"]).map_err(malformed)?;
         let value = text_of(Some(

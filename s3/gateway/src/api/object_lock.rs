@@ -67,7 +67,8 @@ pub(super) fn governance(cx: &Context) -> S3Result<Governance> {
 }
 
 pub(super) async fn put_retention(cx: &Context) -> S3Result<Response> {
-    let (governance, requested) = (governance(cx)?, document(cx, &RETENTION)?);
+    let governance = governance(cx)?;
+    let requested = document(cx, &RETENTION)?;
     let until = requested.text_of("RetainUntilDate").and_then(Timestamp::parse);
     let retention = match (requested.text_of("Mode"), until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),

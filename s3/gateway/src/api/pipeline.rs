@@ -257,8 +257,8 @@ impl Pipeline {
             let name = context.operation.name;
             return Err(s3_error!(UnexpectedContent, "{name} takes no request body"));
         }
-        let (additions, silence) =
-            (context.additions.clone(), keep_alive::silence_for(&context.head));
+        let additions = context.additions.clone();
+        let silence = keep_alive::silence_for(&context.head);
         let work = async move { Ok(context.additions.apply(handler(&context).await?)) };
         keep_alive::respond(Box::pin(audit::inherited(work)), silence, &additions, &self.tasks)
             .await

@@ -183,8 +183,10 @@ impl GatewayPort {
     }
 
     async fn respond(&self, request: Request) -> Response {
-        let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
-        let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
+        let gateway = &self.pipeline.gateway;
+        let (mut parts, body) = request.into_parts();
+        let connection = std::mem::take(&mut parts.extensions);
+        let body = RequestBody::new(body);
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let client = self.client(&connection, &parts.headers);
         let line = RequestLine::of(&parts);

@@ -75,9 +75,10 @@ pub(super) async fn respond(
         "/readyz"
         | "/minio/health/ready"
         | "/minio/health/cluster"
-        | "/minio/health/cluster/read" => Some(match gateway.is_starting() {
-            true => (StatusCode::SERVICE_UNAVAILABLE, STARTING).into_response(),
-            false => readiness(gateway).await,
+        | "/minio/health/cluster/read" => Some(if gateway.is_starting() {
+            (StatusCode::SERVICE_UNAVAILABLE, STARTING).into_response()
+        } else {
+            readiness(gateway).await
         }),
         "/metrics" => metrics.map(Metrics::response),
         _ => None,

@@ -56,7 +56,8 @@ pub(super) async fn put_object(cx: &Context, payload: Payload) -> S3Result<Respo
 pub(super) async fn copy_object(cx: &Context) -> S3Result<Response> {
     let named = named_source(cx)?;
     let mut metadata = metadata_of(cx).await?;
-    let (from, (source, key)) = (named.path(), read_source(cx, &named).await?);
+    let from = named.path();
+    let (source, key) = read_source(cx, &named).await?;
     let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
     let replaces_tags = cx.replaces_tags();
     let has_effect = from != cx.path()
@@ -95,9 +96,10 @@ pub(super) async fn copy_object(cx: &Context) -> S3Result<Response> {
         metadata.user_defined.clone_from(&source.metadata.user_defined);
     }
     let may_amend = from == cx.path() && (replaces_metadata || replaces_tags);
-    let amended = match may_amend && source.size > MAX_REWRITTEN_BYTES {
-        true => Box::pin(amend(cx, &source, &metadata)).await?,
-        false => None,
+    let amended = if may_amend && source.size > MAX_REWRITTEN_BYTES {
+        Box::pin(amend(cx, &source, &metadata)).await?
+    } else {
+        None
     };
     let object = match amended {
         Some(object) => object,
@@ -164,7 +166,8 @@ fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
 
 /// Sets the response's version id, expiration and encryption.
 fn response_headers(cx: &Context) -> VersionHook {
-    let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
+    let additions = cx.additions.clone();
+    let key = cx.head.key.clone();
     let rules = cx.gateway.lifecycle_rules.clone();
     let sse_headers = ResponseHeaders::new(&cx.head);
     Box::new(move |bucket, version| {
@@ -226,7 +229,8 @@ pub(super) async fn read_source(
     cx: &Context,
     source: &CopySource,
 ) -> S3Result<(Object, Option<DataKey>)> {
-    let (CopySource { bucket, key, version_id }, path) = (source, source.path());
+    let CopySource { bucket, key, version_id } = source;
+    let path = source.path();
     let naming_source = |error: S3Error| {
         let error = error.with_element("Key", key).with_element("BucketName", bucket);
         match version_id.as_ref().filter(|_| error.code() == ErrorCode::NoSuchVersion) {

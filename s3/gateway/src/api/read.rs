@@ -56,7 +56,8 @@ pub(super) async fn send(
         Ok(key) => key,
         Err(error) => return Err(Box::pin(locked(cx, &version.value, part, error)).await),
     };
-    let (object, key) = (&version.value, key.as_ref());
+    let object = &version.value;
+    let key = key.as_ref();
     let mut headers = object_headers::describe(object)?;
     if let Some(envelope) = &object.encryption {
         for (name, value) in ResponseHeaders::new(&cx.head).of(envelope) {
@@ -140,8 +141,8 @@ async fn select(
         let checksums = Some(checksums);
         return Ok(Selection { has_content_range: !range.is_empty(), range, checksums });
     }
-    let (header, size) =
-        (header.filter(|_| conditions::range_applies(&cx.head, object)), object.size);
+    let header = header.filter(|_| conditions::range_applies(&cx.head, object));
+    let size = object.size;
     match header.map(|header| range::select(header, size)) {
         Some(range::Selection::Unsatisfiable) => {
             let error = s3_error!(InvalidRange)

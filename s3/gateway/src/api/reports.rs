@@ -168,8 +168,8 @@ impl Reporter {
         let Some(credential) = credential.filter(|it| it.access_key == check.access_key) else {
             return Ok(false);
         };
-        let (key, now_ms) =
-            (AdminKey::derive(&credential.secret_key), store.clock.wall_ns() / 1_000_000);
+        let key = AdminKey::derive(&credential.secret_key);
+        let now_ms = store.clock.wall_ns() / 1_000_000;
         if !key.verifies(&check.string_to_sign, &check.signature)
             || credential.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
         {

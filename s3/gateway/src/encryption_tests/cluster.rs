@@ -159,7 +159,8 @@ impl Cluster {
         clock: Clock,
         sizes: Sizes,
     ) -> Self {
-        let (grace, random) = (Duration::from_secs(900), StdRng::from_seed(rand::random()));
+        let grace = Duration::from_secs(900);
+        let random = StdRng::from_seed(rand::random());
         let store = Store::new(catalog.clone(), clock, String::new(), grace, random);
         let storage = Arc::new(Storage::new(store, needles.clone(), "gateway".to_owned(), sizes));
         Self { catalog, needles, storage }
@@ -179,7 +180,8 @@ impl Cluster {
     }
 
     pub(super) async fn put(&self, key: &str, payload: Payload) -> Result<Object> {
-        let (metadata, conditions) = (ObjectMetadata::default(), Preconditions::default());
+        let metadata = ObjectMetadata::default();
+        let conditions = Preconditions::default();
         write::put_object(&self.storage, path(key), payload, &metadata, &conditions).await
     }
 
@@ -214,15 +216,17 @@ impl Cluster {
         parts: Vec<ListedPart>,
         customer_key: Option<Secret>,
     ) -> Result<Object> {
-        let (path, preconditions, expected) =
-            (path(key), Preconditions::default(), Expected::default());
+        let path = path(key);
+        let preconditions = Preconditions::default();
+        let expected = Expected::default();
         let request = Completion { path, upload_id, parts, preconditions, expected, customer_key };
         completion::complete(&self.storage, &request).await
     }
 
     /// The parts have odd numbers, and the completion has no customer's key.
     pub(super) async fn put_parts(&self, key: &str, bodies: &[&[u8]], sse: &Sse) -> Object {
-        let (id, mut listed) = (self.begin(key, Some(sse)).await, Vec::new());
+        let id = self.begin(key, Some(sse)).await;
+        let mut listed = Vec::new();
         for (number, body) in (1..).step_by(2).zip(bodies) {
             let etag = Some(self.put_part(key, &id, number, payload(body, Some(sse))).await.etag);
             listed.push(ListedPart { number, etag, ..ListedPart::default() });
@@ -248,7 +252,8 @@ impl Cluster {
         range: Option<Range<u64>>,
     ) -> Result<(Object, Vec<u8>)> {
         let mut object = self.row(key).await;
-        let (keyring, envelope) = (&self.store().keyring, object.encryption.as_deref());
+        let keyring = &self.store().keyring;
+        let envelope = object.encryption.as_deref();
         let data_key = envelope::unlock(keyring, path(key), envelope, sse.customer_key())?;
         digests::reveal_object(&mut object, data_key.as_ref())?;
         let range = range.unwrap_or(0..object.size);

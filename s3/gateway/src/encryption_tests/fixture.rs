@@ -100,12 +100,14 @@ async fn write_the_fixture_of_amendments() {
 }
 
 async fn write(file: &str, objects: Vec<(String, Sse, usize)>, amends: bool) {
-    let (cluster, mut etags) = (Cluster::new().await, BTreeMap::new());
+    let cluster = Cluster::new().await;
+    let mut etags = BTreeMap::new();
     for (key, sse, len) in objects {
         let body = plaintext(len);
-        let object = match key.starts_with("single") {
-            true => cluster.put(&key, payload(&body, Some(&sse))).await.unwrap(),
-            false => cluster.put_parts(&key, &[&body[..20], &body[20..]], &sse).await,
+        let object = if key.starts_with("single") {
+            cluster.put(&key, payload(&body, Some(&sse))).await.unwrap()
+        } else {
+            cluster.put_parts(&key, &[&body[..20], &body[20..]], &sse).await
         };
         if amends {
             cluster.amend(&key, &sse, Some(&sse)).await.unwrap();

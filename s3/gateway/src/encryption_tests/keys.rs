@@ -22,7 +22,8 @@ use crate::workers::master_keys::{KeyWatcher, findings};
 
 #[tokio::test]
 async fn a_read_needs_the_version_or_the_customer_key_that_was_used() {
-    let (cluster, customer) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await;
+    let customer = Sse::Customer(CUSTOMER_KEY);
     cluster.put("old", payload(b"old", Some(&Sse::S3))).await.unwrap();
     cluster.put("theirs", payload(b"theirs", Some(&customer))).await.unwrap();
     cluster.use_keys(&[("default", 9), ("renamed", 1)]);
@@ -40,7 +41,8 @@ async fn a_read_needs_the_version_or_the_customer_key_that_was_used() {
 
 #[tokio::test]
 async fn nothing_is_encrypted_before_the_gateway_has_seen_feature_level_2() {
-    let (cluster, sse) = (Cluster::new().await.without_catalog(), Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await.without_catalog();
+    let sse = Sse::Customer(CUSTOMER_KEY);
     let envelope = || new_envelope(cluster.store(), path("a"), &Bucket::default(), Some(&sse));
     assert!(envelope().unwrap_err().to_string().contains("finalize-upgrade"));
     cluster.store().synchronize().await.unwrap();
@@ -68,8 +70,10 @@ async fn a_conditional_delete_takes_the_etag_that_a_listing_shows() {
 
 #[tokio::test]
 async fn a_gateway_without_the_key_file_delays_a_key_until_its_registration_expires() {
-    let (dir, clock) = (tempfile::tempdir().unwrap(), Clock::manual(1_800_000_000_000_000_000));
-    let (file, catalog) = (dir.path().join("keys"), Arc::default());
+    let dir = tempfile::tempdir().unwrap();
+    let clock = Clock::manual(1_800_000_000_000_000_000);
+    let file = dir.path().join("keys");
+    let catalog = Arc::default();
     let version = KeyFile::add_version(&file, "default").unwrap();
     let [ours, keyless] = [(); 2].map(|()| {
         Cluster::gateway(Arc::clone(&catalog), Arc::default(), clock.clone(), Sizes::STANDARD)
@@ -99,9 +103,10 @@ async fn a_gateway_without_the_key_file_delays_a_key_until_its_registration_expi
 
 #[tokio::test]
 async fn a_key_that_leaves_the_file_still_reads_until_a_restart_and_is_reported() {
-    let (cluster, dir) = (Cluster::new().await, tempfile::tempdir().unwrap());
-    let (file, mut watcher) =
-        (dir.path().join("keys"), KeyWatcher::new(cluster.storage.clone(), false));
+    let cluster = Cluster::new().await;
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("keys");
+    let mut watcher = KeyWatcher::new(cluster.storage.clone(), false);
     KeyFile::add_version(&file, "default").unwrap();
     cluster.store().keyring.set_file(Some(KeyFile::read(&file).unwrap()));
     watcher.poll().await.unwrap();

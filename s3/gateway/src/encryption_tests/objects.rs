@@ -53,8 +53,10 @@ async fn an_object_of_any_size_is_read_as_it_was_written_and_has_no_extra_needle
 
 #[tokio::test]
 async fn every_range_across_segments_needles_parts_and_manifests_is_exact() {
-    let (cluster, body) = (Cluster::new().await, plaintext(8 * SEGMENT));
-    let (first, second) = (SEGMENT + 7, 7 * SEGMENT + 7);
+    let cluster = Cluster::new().await;
+    let body = plaintext(8 * SEGMENT);
+    let first = SEGMENT + 7;
+    let second = 7 * SEGMENT + 7;
     let parts = [&body[..first], &body[first..second], &body[second..], &[]];
     cluster.put("single", payload(&body, Some(&Sse::S3))).await.unwrap();
     assert_eq!(cluster.put_parts("multipart", &parts, &Sse::S3).await.data.len(), 2);
@@ -82,7 +84,8 @@ async fn a_body_of_the_wrong_length_stores_no_object() {
 
 #[tokio::test]
 async fn no_row_or_needle_has_the_plaintext_or_one_of_its_digests() {
-    let (cluster, body) = (Cluster::new().await, b"a confidential text".as_slice());
+    let cluster = Cluster::new().await;
+    let body = b"a confidential text".as_slice();
     let mut secrets = vec![String::from_utf8(body.into()).unwrap(), md5(body)];
     for (index, sse) in modes().iter().enumerate() {
         let summed = || Payload { algorithms: vec!["SHA256".into()], ..payload(body, Some(sse)) };
@@ -104,13 +107,15 @@ async fn no_row_or_needle_has_the_plaintext_or_one_of_its_digests() {
 
 #[tokio::test]
 async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
-    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await;
+    let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let put = async |number, body: [u8; 32]| {
         let part = cluster.put_part("a", &id, number, payload(&body, Some(&sse))).await;
         (part.etag, cluster.needles.stored.lock()[&part.data[0].fid].1[..32].to_vec())
     };
-    let (first, again) = (put(1, [0; 32]).await, put(1, [0; 32]).await);
+    let first = put(1, [0; 32]).await;
+    let again = put(1, [0; 32]).await;
     assert_eq!(first.0, again.0);
     assert_ne!(first.1, again.1);
     assert_ne!(first.0, put(1, [1; 32]).await.0);
@@ -119,7 +124,8 @@ async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
 
 #[tokio::test]
 async fn an_upload_with_checksums_is_completed_only_with_its_customer_key() {
-    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await;
+    let sse = Sse::Customer(CUSTOMER_KEY);
     let upload = Upload { checksum: Some(("CRC32".into(), true)), ..Upload::default() };
     let (id, _) = uploads::create(cluster.store(), path("a"), upload, Some(&sse)).await.unwrap();
     cluster.put_part("a", &id, 1, payload(b"part", Some(&sse))).await;
@@ -133,7 +139,8 @@ async fn an_upload_with_checksums_is_completed_only_with_its_customer_key() {
 /// boto3 sends a checksum with every part, whether or not the upload has named an algorithm.
 #[tokio::test]
 async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_listed_checksums() {
-    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await;
+    let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
     let Part { etag, checksums, .. } = cluster.put_part("a", &id, 1, summed).await;
@@ -147,7 +154,8 @@ async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_li
 
 #[tokio::test]
 async fn an_upload_in_which_only_some_parts_have_checksums_needs_its_customer_key() {
-    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let cluster = Cluster::new().await;
+    let sse = Sse::Customer(CUSTOMER_KEY);
     let id = cluster.begin("a", Some(&sse)).await;
     let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
     cluster.put_part("a", &id, 1, summed).await;
@@ -210,7 +218,8 @@ async fn a_rebuild_restores_encrypted_objects_with_or_without_the_master_keys() 
         let lost = Cluster::new().await;
         let single = lost.put("single", payload(&body, Some(sse))).await.unwrap();
         let multipart = lost.put_parts("multipart", &[&body[..9], &body[9..]], sse).await;
-        let (cluster, keys) = (lost.without_catalog(), [("default", 1), ("named", 2)]);
+        let cluster = lost.without_catalog();
+        let keys = [("default", 1), ("named", 2)];
         cluster.use_keys(if has_keys { &keys } else { &[] });
         let report = cluster.rebuild().await;
         assert_eq!(report.adopted, 2, "{report:?}");

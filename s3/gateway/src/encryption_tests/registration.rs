@@ -42,7 +42,8 @@ impl Gateway {
 async fn the_only_gateway_writes_just_the_time_and_keeps_its_lease_when_another_starts() {
     let clock = Clock::manual(1_795_305_600_000_000_000);
     let mut first = Gateway::new("first", Arc::default(), &clock);
-    let (catalog, mut written) = (first.cluster.catalog.clone(), Vec::new());
+    let catalog = first.cluster.catalog.clone();
+    let mut written = Vec::new();
     first.tick().await;
     for _ in 0..150 {
         let before = catalog.snapshot();

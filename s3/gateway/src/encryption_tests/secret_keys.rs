@@ -95,10 +95,8 @@ async fn a_sealed_secret_is_valid_only_for_its_own_access_key() {
 #[tokio::test]
 async fn a_roles_sessions_survive_the_sealing_of_its_secret_and_a_rotation() {
     let cluster = Cluster::new().await;
-    let (store, trust) = (
-        cluster.store(),
-        r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole"}}"#,
-    );
+    let store = cluster.store();
+    let trust = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole"}}"#;
     let settings = RoleChange { trust: Some(trust), ..RoleChange::default() };
     let role = roles::create(store, "app", entities::blank(store), settings).await.unwrap();
     let claims = RoleClaims { role: "app".to_owned(), role_id: role.id, ..RoleClaims::default() };

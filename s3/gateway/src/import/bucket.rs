@@ -33,7 +33,8 @@ pub(super) async fn import(job: &Job<'_>) -> Outcome<()> {
 }
 
 async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
-    let (mut source, mut local) = (SourceKeys::new(job), LocalKeys::new(job));
+    let mut source = SourceKeys::new(job);
+    let mut local = LocalKeys::new(job);
     let mut greatest = String::new();
     let mut has_work = false;
     while let Some((key, history)) = source.next().await? {
@@ -42,9 +43,10 @@ async fn join(job: &Job<'_>, queue: mpsc::Sender<Pair>) -> Outcome<()> {
         let mut found = (key > greatest).then(Vec::new);
         greatest = greatest.max(key.clone());
         while let Some((local_key, versions)) = local.next_up_to(Some(&key)).await? {
-            match local_key == key {
-                true => found = Some(versions),
-                false => enqueue(&queue, Pair::unlisted(local_key, versions)).await,
+            if local_key == key {
+                found = Some(versions);
+            } else {
+                enqueue(&queue, Pair::unlisted(local_key, versions)).await
             }
         }
         enqueue(&queue, Pair { key, history, local: found }).await;

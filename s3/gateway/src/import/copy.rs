@@ -40,7 +40,8 @@ pub(super) async fn copy(
     plan: &mut Plan<'_>,
     index: usize,
 ) -> Outcome<Local> {
-    let (version, slot) = (&plan.listed[index], plan.slot(index));
+    let version = &plan.listed[index];
+    let slot = plan.slot(index);
     if slot.is_empty() {
         let text = "it does not fit between the key's imported versions: delete them here, and repeat the import";
         return Err(Failure::Refused(text.to_owned()));
@@ -131,7 +132,8 @@ async fn write(
     }
     found.checksums.retain(|_, checksum| part_count(checksum).is_none());
     let md5 = hex_simd::decode_to_vec(&found.etag).ok().filter(|md5| has_md5 && md5.len() == 16);
-    let (md5, checksums) = (md5.map(|md5| BASE64.encode(md5)), found.checksums);
+    let md5 = md5.map(|md5| BASE64.encode(md5));
+    let checksums = found.checksums;
     let preconditions = Preconditions::default();
     let upload = Arrival::Upload { metadata: &found.metadata, preconditions: &preconditions };
     let arrival = imported.as_ref().map_or(upload, Arrival::Import);
@@ -153,7 +155,8 @@ fn keeps_encryption(job: &Job<'_>, sse: &Sse) -> bool {
 }
 
 async fn add_marker(job: &Job<'_>, key: &str, imported: &Imported) -> Result<Object> {
-    let (store, arrival) = (job.store(), Arrival::Import(imported));
+    let store = job.store();
+    let arrival = Arrival::Import(imported);
     let mut txn = store.begin();
     loop {
         let history = read_history(&mut txn, job.path(key), arrival.purpose()).await?;

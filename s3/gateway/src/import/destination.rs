@@ -108,11 +108,12 @@ async fn check_owner(job: &Job<'_>, owner: &str) -> Outcome<()> {
         // A gateway's configured key has no user row.
         None => find_user(job.store(), owner).await?.is_none_or(|user| user.is_administrator()),
     };
-    match is_meant {
-        true => Ok(()),
-        false => Err(Failure::Refused(format!(
+    if is_meant {
+        Ok(())
+    } else {
+        Err(Failure::Refused(format!(
             "the bucket exists here and belongs to {owner:?}: name that user with --owner to import into it, or another bucket with --to"
-        ))),
+        )))
     }
 }
 

@@ -184,7 +184,8 @@ impl Job<'_> {
         write: impl AsyncFnOnce(Payload) -> Result<T>,
     ) -> Outcome<T> {
         let broken = Arc::new(OnceLock::new());
-        let (counts, cause) = (self.report.counts.clone(), broken.clone());
+        let counts = self.report.counts.clone();
+        let cause = broken.clone();
         let body = body
             .inspect_ok(move |bytes| counts.lock().read_bytes += bytes.len() as u64)
             .map_err(move |error| io::Error::other(cause.get_or_init(|| error).clone()));

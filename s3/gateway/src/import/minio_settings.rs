@@ -159,11 +159,10 @@ pub(super) async fn cut_over(job: &Job<'_>) -> Outcome<()> {
     };
     copy_quota(job).await?;
     let Ok(Some(xml)) = lifecycle_xml(job, drop).await else { return Ok(()) };
-    match bucket.settings.contains_key(lifecycle::SETTING) {
-        true => keep(job, "lifecycle"),
-        false => {
-            buckets::configure(job.store(), job.bucket, lifecycle::SETTING, Some(&xml)).await?
-        }
+    if bucket.settings.contains_key(lifecycle::SETTING) {
+        keep(job, "lifecycle");
+    } else {
+        buckets::configure(job.store(), job.bucket, lifecycle::SETTING, Some(&xml)).await?
     }
     Ok(())
 }

@@ -51,7 +51,8 @@ pub(super) async fn copy(
     imported: Option<&Imported>,
 ) -> Outcome<Object> {
     let version = source.listed();
-    let (transfer, path) = (Transfer { job, source, found }, job.path(&version.key));
+    let transfer = Transfer { job, source, found };
+    let path = job.path(&version.key);
     let sizes = transfer.original_sizes().await?;
     let is_original = sizes.is_some();
     let sizes = sizes.map_or_else(|| even_sizes(found.size), Ok)?;
@@ -141,7 +142,8 @@ impl Transfer<'_> {
     }
 
     async fn copy_part(&self, upload_id: &str, number: u32, range: &Range<u64>) -> Outcome<Part> {
-        let (job, key) = (self.job, &self.source.listed().key);
+        let job = self.job;
+        let key = &self.source.listed().key;
         let body = self.source.read(self.found, range).await?;
         let write =
             async |payload| put_part(&job.storage, job.path(key), upload_id, number, payload).await;

@@ -94,7 +94,8 @@ impl<'a> Plan<'a> {
         let newest = local.last().map(|version| version.stamp);
         let mut positions: HashMap<&str, usize> =
             listed.iter().map(|it| it.version_id.as_str()).zip(0..).collect();
-        let (mut copies, mut unlisted) = (vec![None; listed.len()], Vec::new());
+        let mut copies = vec![None; listed.len()];
+        let mut unlisted = Vec::new();
         for version in local {
             match positions.remove(version.source_id()) {
                 Some(index) if !version.is_outdated_by(&listed[index]) => {
@@ -138,11 +139,12 @@ impl<'a> Plan<'a> {
         let version = &self.listed[index];
         let modified = version.modified_ms.min(MAX_MODIFIED_MS) * 1_000_000;
         let older = self.copies[..index].iter().flatten().next_back();
-        let newer = match older.map(|it| it.stamp) == self.newest {
-            true => None,
-            false => (1_u64..)
+        let newer = if older.map(|it| it.stamp) == self.newest {
+            None
+        } else {
+            (1_u64..)
                 .zip(&self.copies[index + 1..])
-                .find_map(|(missing, it)| Some((missing, it.as_ref()?.stamp))),
+                .find_map(|(missing, it)| Some((missing, it.as_ref()?.stamp)))
         };
         // What the source has dropped must not hide a successor with the same time.
         let is_predecessor = |local: &&Local| {
@@ -187,7 +189,9 @@ mod tests {
     use super::*;
 
     fn listed(id: impl ToString, modified_ms: u64) -> Listed {
-        let (key, version_id, etag) = ("k".to_owned(), id.to_string(), "e".to_owned());
+        let key = "k".to_owned();
+        let version_id = id.to_string();
+        let etag = "e".to_owned();
         Listed { key, version_id, is_marker: false, is_latest: false, modified_ms, size: 0, etag }
     }
 

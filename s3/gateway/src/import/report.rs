@@ -80,16 +80,18 @@ impl Report {
         subject: Subject<'_>,
         message: impl ToString,
     ) {
-        match is_failure {
-            true => self.counts.lock().failures += 1,
-            false => self.counts.lock().warnings += 1,
+        if is_failure {
+            self.counts.lock().failures += 1;
+        } else {
+            self.counts.lock().warnings += 1;
         }
         let (key, version_id) = match subject {
             Subject::Bucket => (None, None),
             Subject::Key(key) => (Some(key.to_owned()), None),
             Subject::Version(key, id) => (Some(key.to_owned()), Some(id.to_owned())),
         };
-        let (bucket, message) = (bucket.to_owned(), message.to_string());
+        let bucket = bucket.to_owned();
+        let message = message.to_string();
         (self.on_finding)(&ImportFinding { is_failure, bucket, key, version_id, message });
     }
 }

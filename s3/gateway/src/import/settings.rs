@@ -217,9 +217,10 @@ impl SourceSettings {
             object_lock::enable(bucket);
         }
         let is_enabled = bucket.versioning == Some(Versioning::Enabled);
-        bucket.versioning = match is_enabled || object_lock::is_enabled(bucket) {
-            true => Some(Versioning::Enabled),
-            false => self.versioning.or(bucket.versioning),
+        bucket.versioning = if is_enabled || object_lock::is_enabled(bucket) {
+            Some(Versioning::Enabled)
+        } else {
+            self.versioning.or(bucket.versioning)
         };
     }
 

@@ -78,7 +78,8 @@ pub(super) async fn has_same_bytes(
         ours => ours?,
     };
     let mut ours = ours.into_data_stream();
-    let (mut pending, mut compared) = (Bytes::new(), 0);
+    let mut pending = Bytes::new();
+    let mut compared = 0;
     while let Some(mut expected) = theirs.try_next().await? {
         job.report.counts.lock().read_bytes += expected.len() as u64;
         while !expected.is_empty() {
@@ -104,7 +105,9 @@ pub(super) async fn has_same_bytes(
 
 /// One edit for each aspect, so that each has its event.
 async fn update(job: &Job<'_>, key: &str, mut copy: Object, found: &Description) -> Result<()> {
-    let (store, wanted, mut is_updated) = (job.store(), &found.metadata, false);
+    let store = job.store();
+    let wanted = &found.metadata;
+    let mut is_updated = false;
     for difference in Description::of_object(&copy).differences(found) {
         let kind = match difference {
             Difference::Metadata => Kind::Copy,

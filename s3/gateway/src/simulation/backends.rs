@@ -127,7 +127,8 @@ impl Catalog for Network {
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
         Box::pin(self.call(|world| {
-            let (actor, commit) = (world.actor, with_flaws(commit.clone()));
+            let actor = world.actor;
+            let commit = with_flaws(commit.clone());
             if !world.fails() {
                 return Ok(world.commit(actor, &commit));
             }

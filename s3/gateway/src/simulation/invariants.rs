@@ -38,7 +38,9 @@ pub(super) fn bytes(needles: &Needles, fids: &[Fid], visited: &mut HashSet<Fid>)
 
 /// What clients would see, and the needles that it needs. All of them exist, and none is queued as garbage.
 pub(super) fn contents(catalog: &MemoryCatalog, needles: &Needles) -> (Contents, HashSet<Fid>) {
-    let (rows, mut contents, mut live) = (catalog.snapshot(), Contents::default(), HashSet::new());
+    let rows = catalog.snapshot();
+    let mut contents = Contents::default();
+    let mut live = HashSet::new();
     let index_of =
         |key: &str| KEYS.iter().position(|name| *name == ObjectPath::of_row(key).key).unwrap();
     for (key, row) in &rows {
@@ -113,7 +115,8 @@ pub(super) fn assert_no_garbage(
     excused: &HashSet<Fid>,
 ) {
     let (_, mut known) = contents(catalog, needles);
-    let (mut rows, mut retained_uploads) = (catalog.snapshot(), HashSet::new());
+    let mut rows = catalog.snapshot();
+    let mut retained_uploads = HashSet::new();
     for (key, row) in rows.extract_if(.., |key, _| key.starts_with(&keys::retained_garbage())) {
         let garbage: Garbage = decode(&key, &row.value).unwrap();
         known.extend(garbage.needles);

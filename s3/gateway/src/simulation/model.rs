@@ -166,8 +166,8 @@ impl Model {
             Operation::Tag(_, tag) => attributes.tag = tag,
             Operation::LegalHold(_, is_on) => attributes.legal_hold = is_on,
             Operation::Retain { retention, bypass, .. } => {
-                let (old, new) =
-                    (attributes.retention.unwrap_or_default(), retention.unwrap_or_default());
+                let old = attributes.retention.unwrap_or_default();
+                let new = retention.unwrap_or_default();
                 if attributes.is_retained(now_ms, bypass) && !(new.0 >= old.0 && new.1 == old.1) {
                     return Response::Locked;
                 }

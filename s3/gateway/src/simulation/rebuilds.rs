@@ -112,7 +112,8 @@ impl Rebuilds {
         let mut tasks = Vec::new();
         self.ledger.begin_step();
         for _ in 0..=self.below(MAX_CONCURRENT_REQUESTS) {
-            let (process, request) = (self.gateway(), self.random_request());
+            let process = self.gateway();
+            let request = self.random_request();
             self.ledger.note_sent(&request);
             let future = async move {
                 let response = execute(&process.storage, request.clone()).await;
@@ -159,7 +160,8 @@ impl Rebuilds {
     fn random_request(&mut self) -> Request {
         self.bodies += 1;
         let body = format!("<{}{}>", self.bodies, "-".repeat(self.below(8)));
-        let (mut key, choice) = (self.below(KEYS.len()), self.below(100));
+        let mut key = self.below(KEYS.len());
+        let choice = self.below(100);
         let version =
             self.ledger.timeline.version_ids(key).choose(&mut self.cluster.world().random);
         let operation = match choice {
@@ -193,7 +195,8 @@ impl Rebuilds {
         let rows = world.catalog.snapshot();
         let row =
             rows.keys().filter(|key| Table::Uploads.contains(key)).choose(&mut world.random)?;
-        let (path, id) = (ObjectPath::of_row(row), keys::upload_id_of(row));
+        let path = ObjectPath::of_row(row);
+        let id = keys::upload_id_of(row);
         let parts = rows.iter().filter(|(key, _)| key.starts_with(&keys::parts(id)));
         let parts = parts.filter_map(|(key, row)| {
             let data = codec::decode::<Part>(key, &row.value).unwrap().data;

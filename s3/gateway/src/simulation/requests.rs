@@ -131,12 +131,14 @@ pub(super) async fn change(
     path: ObjectPath<'_>,
     operation: Operation,
 ) -> Result<()> {
-    let (store, mut preconditions) = (&storage.store, Preconditions::default());
+    let store = &storage.store;
+    let mut preconditions = Preconditions::default();
     let payload = |body: String| Payload::new(body.clone().into(), body.len() as u64);
     match operation {
         Operation::Put { body, attributes, if_absent } => {
             preconditions.if_none_match = if_absent.then_some(EtagPattern::Any);
-            let (tags, retention) = (tags(attributes.tag), retention_of(attributes.retention));
+            let tags = tags(attributes.tag);
+            let retention = retention_of(attributes.retention);
             let metadata = ObjectMetadata { tags, retention, ..ObjectMetadata::default() };
             write::put_object(storage, path, payload(body), &metadata, &preconditions)
                 .await
@@ -175,7 +177,8 @@ pub(super) async fn change(
             write::put_part(storage, path, &upload, number, payload(body)).await.map(drop)
         }
         Operation::Complete { upload, parts } => {
-            let (parts, expected) = (parts.into_iter().map(listed).collect(), Default::default());
+            let parts = parts.into_iter().map(listed).collect();
+            let expected = Default::default();
             let request = Completion {
                 path,
                 upload_id: &upload,

@@ -215,7 +215,8 @@ fn undeletable_garbage_backs_off_alone_and_is_reported() {
     cluster.change(A, put("later")).unwrap();
     cluster.change(A, Operation::Delete).unwrap();
     cluster.advance(6 * GRACE);
-    let (storage, collector) = (cluster.storage(), &cluster.gateways[1].collector);
+    let storage = cluster.storage();
+    let collector = &cluster.gateways[1].collector;
     finish(collector.collect(storage)).unwrap_err();
     assert_eq!(cluster.world().needles.len(), 600);
     assert_eq!(finish(collector.collect(storage)), Ok(()), "none is retried at once");

@@ -79,8 +79,8 @@ pub(super) fn finish<T>(future: impl Future<Output = T>) -> T {
 
 impl Process {
     fn start(network: &Arc<Network>, index: usize, clock: Clock) -> Rc<Self> {
-        let (name, random) =
-            (index.to_string(), StdRng::seed_from_u64(network.0.lock().random.random()));
+        let name = index.to_string();
+        let random = StdRng::seed_from_u64(network.0.lock().random.random());
         let store = Store::new(network.clone(), clock, name.clone(), GRACE, random);
         let sizes =
             Sizes { piece_bytes: 8, small_bytes: 7, min_part_bytes: 1, manifest_needles: 2 };
@@ -104,7 +104,8 @@ impl Process {
     }
 
     async fn quarantine_orphans(&self, in_progress: InProgress) -> Result<()> {
-        let (storage, mut suspects) = (&self.storage, Suspects::default());
+        let storage = &self.storage;
+        let mut suspects = Suspects::default();
         for page in self.network.list_needles().chunks(LISTED_NEEDLES) {
             quarantine::add_suspects(storage, &mut suspects, page.to_vec(), in_progress).await?;
         }
@@ -130,8 +131,9 @@ impl Process {
     /// A backup that kept its hold must find every needle that its export references.
     async fn back_up(&self) -> Result<()> {
         let hold = GcHold::acquire_as(self.network.clone(), self.storage.store.random()).await?;
-        let (mut export, mut references, mut needed) =
-            (self.network.export().await?, References::default(), Vec::new());
+        let mut export = self.network.export().await?;
+        let mut references = References::default();
+        let mut needed = Vec::new();
         while let Some((key, row)) = export.try_next().await? {
             needed.extend(references.add(&key, &row.value)?);
         }
@@ -241,7 +243,8 @@ impl Simulation {
 
     /// Workers' errors are injected ones; at rest the same workers must succeed.
     fn spawn(&mut self) {
-        let (gateway, choice) = (self.below(GATEWAYS), self.below(100));
+        let gateway = self.below(GATEWAYS);
+        let choice = self.below(100);
         let process = self.gateways[gateway].clone();
         let (actor, future) = match choice {
             0..60 => {
@@ -280,8 +283,10 @@ impl Simulation {
     }
 
     fn inject_fault(&mut self) {
-        let (gateway, until) = (self.below(GATEWAYS), self.step + self.below(1_500));
-        let (task, delayed) = (self.below(self.tasks.len().max(1)), self.world().delayed.len());
+        let gateway = self.below(GATEWAYS);
+        let until = self.step + self.below(1_500);
+        let task = self.below(self.tasks.len().max(1));
+        let delayed = self.world().delayed.len();
         match self.below(40) {
             0 => self.crash(gateway),
             // Each machine is wrong in its own way: two that agree are trusted.
@@ -299,7 +304,8 @@ impl Simulation {
             // A client disconnects, or an operator interrupts a command.
             18 if !self.tasks.is_empty() => drop(self.tasks.swap_remove(task)),
             19..30 if delayed > 0 => {
-                let (at, mut world) = (self.below(delayed), self.world());
+                let at = self.below(delayed);
+                let mut world = self.world();
                 let message = world.delayed.swap_remove(at);
                 world.deliver(message);
             }
@@ -378,7 +384,8 @@ impl Simulation {
             self.advance(Duration::from_millis(5));
             finish(lifecycle::expire(&self.gateways[0].storage.store)).unwrap();
         }
-        let (mut world, mut model) = (self.world(), model.unwrap());
+        let mut world = self.world();
+        let mut model = model.unwrap();
         world.actor = Actor::Housekeeping;
         let now_ms = world.now_ms() - 1_000;
         for request in model.due_expirations(now_ms) {

@@ -52,7 +52,8 @@ impl BucketUsage {
 
 /// The first `limit` buckets.
 pub async fn list(store: &Store, limit: usize) -> Result<Vec<BucketUsage>> {
-    let (mut walk, mut listed) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    let mut walk = store.walk(Table::Buckets.prefix());
+    let mut listed = Vec::new();
     while listed.len() < limit {
         let buckets = walk.take::<Bucket>(200.min(limit - listed.len())).await?;
         if buckets.is_empty() {

@@ -27,9 +27,11 @@ const PARTS_PER_SCAN: usize = 100_000;
 
 /// Reports each row with a fault, and returns the number of rows.
 pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)) -> Result<u64> {
-    let (mut count, mut parts) = (0, Vec::new());
+    let mut count = 0;
+    let mut parts = Vec::new();
     for table in [Table::Objects, Table::Versions, Table::Parts] {
-        let (mut walk, mut page) = (storage.store.walk(table.prefix()), Vec::new());
+        let mut walk = storage.store.walk(table.prefix());
+        let mut page = Vec::new();
         while let Some(row) = walk.next_row().await? {
             count += 1;
             storage.store.progress.maintenance_rows.inc();
@@ -116,9 +118,10 @@ async fn without_garbage(store: &Store, mut parts: Vec<Finding>) -> Result<Vec<F
 }
 
 async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<Finding>> {
-    let faults = match Table::Parts.contains(&key) {
-        true => part_faults(storage, &key, &row).await,
-        false => object_faults(storage, &key, &row).await,
+    let faults = if Table::Parts.contains(&key) {
+        part_faults(storage, &key, &row).await
+    } else {
+        object_faults(storage, &key, &row).await
     };
     let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
     if faults.is_empty() {
@@ -151,7 +154,8 @@ async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<St
 }
 
 async fn part_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {
-    let (part, (upload_id, number)) = (codec::decode::<Part>(key, &row.value)?, keys::part_of(key));
+    let part = codec::decode::<Part>(key, &row.value)?;
+    let (upload_id, number) = keys::part_of(key);
     let owner = Some((upload_id.to_owned(), number));
     let belongs = |record: &Record, offset| record.part == owner && record.offset == offset;
     Ok(needle_faults(storage, &part.data, belongs).await)
@@ -162,7 +166,8 @@ async fn needle_faults(
     data: &[Piece],
     belongs: impl Fn(&Record, u64) -> bool,
 ) -> Vec<String> {
-    let (mut faults, mut offset) = (Vec::new(), 0);
+    let mut faults = Vec::new();
+    let mut offset = 0;
     for Piece { fid, size } in data {
         match storage.needles.describe(*fid).await {
             Ok(Some(needle)) if belongs(&needle.record, offset) => {}

@@ -78,7 +78,8 @@ impl Collector {
         // An operator may have set the time back since the range was stored.
         let end = keys::garbage(queue, store.now().await?.trusted_ms, "").min(range.end.clone());
         let mut due = Walk::over(store.catalog(), range.start.clone()..end);
-        let (mut page, mut result) = (Vec::new(), Ok(()));
+        let mut page = Vec::new();
+        let mut result = Ok(());
         while let Some((key, row)) = due.next_row().await? {
             page.push((key.clone(), row));
             if page.len() < PAGE_ENTRIES && due.peek().await?.is_some() {
@@ -116,7 +117,8 @@ impl Collector {
             Ok(Some(entry))
         };
         let mut outcomes = stream::iter(page).map(collect).buffer_unordered(CONCURRENT_ENTRIES);
-        let (mut collected, mut result) = (Vec::new(), Ok(()));
+        let mut collected = Vec::new();
+        let mut result = Ok(());
         while let Some(outcome) = outcomes.next().await {
             match outcome {
                 Ok(Some(entry)) => collected.push(entry),
@@ -169,7 +171,8 @@ impl Collector {
             return Ok(vec![Hold::Everything]);
         }
         let read_at = store.clock.boot();
-        let (mut holds, mut seen) = (Vec::new(), BTreeMap::new());
+        let mut holds = Vec::new();
+        let mut seen = BTreeMap::new();
         for hold in store.walk(Table::Holds.prefix()).all::<Hold>().await? {
             let version = (hold.key.clone(), hold.revision);
             let since = self.holds_seen.lock().get(&version).copied().unwrap_or(store.clock.boot());

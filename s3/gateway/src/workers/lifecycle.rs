@@ -209,7 +209,8 @@ impl Pass<'_> {
         if self.find_rule(current, is_due).is_none() {
             return Ok(());
         }
-        let (mut txn, path) = (self.begin(), ObjectPath::of_row(&current.key));
+        let mut txn = self.begin();
+        let path = ObjectPath::of_row(&current.key);
         txn.require(current);
         let history = objects::read_history(&mut txn, path, Purpose::Put).await?;
         match objects::stage_delete(self.store, &mut txn, &history, Deleter::Lifecycle, now).await {
@@ -223,7 +224,8 @@ impl Pass<'_> {
         let Some(mut walk) = self.walk(Table::Versions, Rule::acts_on_noncurrent) else {
             return Ok(());
         };
-        let (mut unfinished, mut result) = (Newer::new(), Ok(()));
+        let mut unfinished = Newer::new();
+        let mut result = Ok(());
         while let rows @ [.., (last, _)] = self.next_chunk(&mut walk).await?.as_slice() {
             let keys: Vec<_> = rows
                 .chunk_by(|one, other| ObjectPath::of_row(&one.0) == ObjectPath::of_row(&other.0))
@@ -236,7 +238,8 @@ impl Pass<'_> {
             result = result.and(concurrently(jobs).await);
             unfinished = newer.pop().unwrap_or_default();
             // The remainder repeats the last key, whose older versions are judged by its newer ones.
-            let (has_advanced, last) = (!newer.is_empty(), ObjectPath::of_row(last));
+            let has_advanced = !newer.is_empty();
+            let last = ObjectPath::of_row(last);
             if has_advanced && self.slice.stops_at(self.store, keys::versions(last)) {
                 break;
             }
@@ -276,7 +279,8 @@ impl Pass<'_> {
         if status == Some(ReplicationStatus::Pending) {
             return Ok(false);
         }
-        let (mut txn, now) = (self.begin(), self.store.now().await?);
+        let mut txn = self.begin();
+        let now = self.store.now().await?;
         if let Some(successor) = newer.front() {
             let since_ms = successor.value.stored_ms();
             let is_due =
@@ -293,7 +297,8 @@ impl Pass<'_> {
                 return Ok(false);
             }
         }
-        let (governance, deleter) = (Governance::Enforce, Deleter::Lifecycle);
+        let governance = Governance::Enforce;
+        let deleter = Deleter::Lifecycle;
         match objects::stage_removal(self.store, &mut txn, version, governance, deleter, now).await
         {
             Ok(()) => self.commit(txn).await,
@@ -327,7 +332,8 @@ impl Pass<'_> {
         expiry: Option<&Stored<Duration>>,
     ) -> Result<()> {
         let upload = &Stored::<Upload>::decode(key, row)?;
-        let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
+        let key = ObjectPath::of_row(&upload.key).key;
+        let now = self.store.now().await?;
         let initiated_ms = upload.value.initiated_ms;
         let by_rule = self.rules.iter().filter_map(|rule| rule.abort_ms(key, initiated_ms)).min();
         let is_due = match (by_rule, expiry) {
@@ -372,7 +378,9 @@ impl Pass<'_> {
 
 /// Runs all jobs, and returns the first error.
 async fn concurrently(jobs: Vec<impl Future<Output = Result<()>>>) -> Result<()> {
-    let (mut jobs, mut running, mut result) = (jobs.into_iter(), FuturesUnordered::new(), Ok(()));
+    let mut jobs = jobs.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut result = Ok(());
     loop {
         running.extend(jobs.by_ref().take(CONCURRENT_KEYS - running.len()));
         match running.next().await {

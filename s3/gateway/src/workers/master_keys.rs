@@ -186,9 +186,10 @@ impl KeyWatcher {
             let knows_all = rows.len() < MAX_GATEWAYS && !is_upgrading;
             let mut live = Vec::new();
             for row in rows {
-                match self.is_dead(&row, store.clock.boot()) {
-                    true => txn.writes.delete(row.key),
-                    false => live.push(row.value),
+                if self.is_dead(&row, store.clock.boot()) {
+                    txn.writes.delete(row.key)
+                } else {
+                    live.push(row.value)
                 }
             }
             let row = txn.get::<Activations>(Table::MasterKeys.prefix()).await?;

@@ -162,8 +162,10 @@ impl<'a> Confirmed<'a> {
 
     /// Returns a walk over the rows that it has examined, if there were any.
     async fn look_ahead(&mut self) -> Result<Option<Walk<'a>>> {
-        let (store, mut suspects) = (&self.storage.store, HashSet::new());
-        let (mut first, mut last) = (None, String::new());
+        let store = &self.storage.store;
+        let mut suspects = HashSet::new();
+        let mut first = None;
+        let mut last = String::new();
         self.examined.clear();
         while self.examined.len() < NEEDLES_PER_SCAN
             && let Some(rows) = next_groups(&mut self.ahead).await?
@@ -240,7 +242,8 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
         Garbage::of_needles(vec![row.value.fid]).enqueue(&mut txn.writes, now.garbage_due_ms)?;
         Ok(txn.commit().await?.then_some(()))
     };
-    let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
+    let mut report = PurgeReport::default();
+    let mut locks = Locks::new(now);
     add_aborted_parts(storage).await?;
     purge_retained(storage, &mut locks, &mut report).await?;
     let mut confirmed = Confirmed::new(storage);

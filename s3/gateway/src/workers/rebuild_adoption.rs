@@ -262,7 +262,9 @@ impl<'a> Candidate<'a> {
             Ok(history) => history,
             Err(outcome) => return Ok(outcome),
         };
-        let (path, object, mut upload_row) = (self.path, &mut self.object, None);
+        let path = self.path;
+        let object = &mut self.object;
+        let mut upload_row = None;
         if let Some(upload) = &object.upload {
             let envelope = object.encryption.clone();
             match MultipartPlan::new(storage, path, &upload.id, envelope, chunks, self.siblings)
@@ -310,12 +312,14 @@ impl<'a> Candidate<'a> {
         if self.needles.is_empty() {
             return Ok(None);
         }
-        let (mut chunks, mut end) = (Vec::new(), 0);
+        let mut chunks = Vec::new();
+        let mut end = 0;
         for (offset, row) in &self.needles {
             if *offset != end {
                 return Ok(None);
             }
-            let (fid, mut size) = (row.value.fid, row.value.size);
+            let fid = row.value.fid;
+            let mut size = row.value.size;
             if row.value.record.is_manifest() {
                 let mut manifest = storage.needles.manifest(fid).await?;
                 size = manifest
@@ -336,9 +340,10 @@ impl<'a> Candidate<'a> {
                     == self.object.size
             }
         };
-        let quarantined: HashSet<_> = match chunks.is_empty() {
-            true => HashSet::new(),
-            false => self.siblings.iter().map(|row| row.value.fid).collect(),
+        let quarantined: HashSet<_> = if chunks.is_empty() {
+            HashSet::new()
+        } else {
+            self.siblings.iter().map(|row| row.value.fid).collect()
         };
         let elsewhere = fids(&chunks).into_iter().filter(|fid| !quarantined.contains(fid));
         let missing = async |fid| Ok((!references::exists(storage, fid).await?).then_some(()));

@@ -50,9 +50,11 @@ pub(super) async fn rescue_garbage(
     prefixes: &[String],
     matches: impl Fn(&Garbage, &[Needle]) -> bool,
 ) -> Result<u64> {
-    let (store, mut rescued) = (&storage.store, 0);
+    let store = &storage.store;
+    let mut rescued = 0;
     for prefix in prefixes {
-        let (mut entries, mut detached) = (store.walk(prefix.clone()), Vec::new());
+        let mut entries = store.walk(prefix.clone());
+        let mut detached = Vec::new();
         while let Some(entry) = entries.next::<Garbage>().await? {
             let needles = retained::readable(storage, entry.value.needles.clone()).await?;
             if !matches(&entry.value, &needles) {
@@ -77,7 +79,8 @@ pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
         lifecycle::disable_rules(bucket);
         Ok(())
     };
-    let (mut walk, mut changed) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    let mut walk = store.walk(Table::Buckets.prefix());
+    let mut changed = Vec::new();
     while let Some(Stored { key, value, .. }) = walk.next::<Bucket>().await? {
         if lifecycle::has_enabled_rules(&value) {
             match buckets::edit(store, keys::name_of(&key), disable).await {

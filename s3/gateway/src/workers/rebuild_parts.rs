@@ -126,7 +126,8 @@ impl<'a> MultipartPlan<'a> {
     }
 
     async fn close(&mut self, store: &Store) -> Result<Stored<Upload>> {
-        let (txn, key) = (&mut self.closing, keys::upload(self.path, self.upload_id));
+        let txn = &mut self.closing;
+        let key = keys::upload(self.path, self.upload_id);
         let upload = match &self.upload {
             Some(upload) => {
                 txn.require(upload);
@@ -134,8 +135,8 @@ impl<'a> MultipartPlan<'a> {
             }
             None => {
                 txn.require_absent(key.clone());
-                let (initiated_ms, encryption) =
-                    (store.now().await?.latest_ms(), self.encryption.clone());
+                let initiated_ms = store.now().await?.latest_ms();
+                let encryption = self.encryption.clone();
                 Upload { initiated_ms, encryption, ..Upload::default() }
             }
         };

@@ -47,7 +47,8 @@ pub async fn mark(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<()> {
 }
 
 async fn names(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<Vec<String>> {
-    let (mut walk, mut names) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    let mut walk = store.walk(Table::Buckets.prefix());
+    let mut names = Vec::new();
     while let Some((key, row)) = walk.next_row().await? {
         // The lifecycle worker reports an invalid bucket.
         let is_listed = codec::decode(&key, &row.value).is_ok_and(|bucket| is_meant(&bucket));
@@ -62,7 +63,8 @@ pub async fn finish(store: &Store) -> Result<()> {
     if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
         return Ok(());
     }
-    let (mut count, mut result) = (Count::default(), Ok(()));
+    let mut count = Count::default();
+    let mut result = Ok(());
     let mut export = store.catalog().export().await?;
     while let Some((key, row)) = export.try_next().await? {
         result = count.add(&key, &row).and(result);
@@ -88,7 +90,8 @@ struct Count {
 impl Count {
     /// Takes the next row of an export: counters sort first, then buckets, then their contents.
     fn add(&mut self, key: &str, row: &Row) -> Result<()> {
-        let (name, is_current) = (keys::name_of(key), Table::Objects.contains(key));
+        let name = keys::name_of(key);
+        let is_current = Table::Objects.contains(key);
         if Table::Usage.contains(key) {
             self.counters.insert(name.to_owned(), Usage::of_counter(Some(row)));
         } else if Table::Buckets.contains(key) {

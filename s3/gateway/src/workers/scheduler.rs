@@ -179,7 +179,9 @@ async fn log_progress(
     counter: &Counter,
     what: &str,
 ) -> Result<()> {
-    let (mut pass, before, mut is_long) = (std::pin::pin!(pass), counter.get(), false);
+    let mut pass = std::pin::pin!(pass);
+    let before = counter.get();
+    let mut is_long = false;
     loop {
         let finished = timeout(PROGRESS_INTERVAL, &mut pass).await.ok();
         is_long |= finished.is_none();
@@ -235,7 +237,8 @@ impl Scheduler {
     }
 
     async fn share(self: Arc<Self>, work: Work, name: &'static str, ticks: u32) {
-        let (mut next_pass_at, mut last_error) = (Instant::now(), None);
+        let mut next_pass_at = Instant::now();
+        let mut last_error = None;
         loop {
             let state = *self.state.lock();
             if !state.has_lease {
@@ -274,7 +277,8 @@ impl Scheduler {
     }
 
     async fn run_shared(&self, work: Work, is_pass_due: bool) -> Result<()> {
-        let (store, state) = (&self.storage.store, *self.state.lock());
+        let store = &self.storage.store;
+        let state = *self.state.lock();
         let (counter, what) = match work {
             Work::Lifecycle => (&store.progress.lifecycle_rows, "rows examined by lifecycle rules"),
             Work::Garbage => {
@@ -308,8 +312,8 @@ impl Scheduler {
     }
 
     async fn deliver_events(self: Arc<Self>, has_unique_name: bool, tasks: Tasks) {
-        let (mut supervisor, mut last_error) =
-            (Supervisor::new(&self.storage, has_unique_name), None);
+        let mut supervisor = Supervisor::new(&self.storage, has_unique_name);
+        let mut last_error = None;
         while tasks.pause(self.storage.store.clock.until_tick(supervisor::POLL_INTERVAL)).await {
             let state = *self.state.lock();
             if state.is_restoring {
@@ -348,7 +352,9 @@ impl Scheduler {
     }
 
     async fn run(&self, worker: Worker) -> Result<()> {
-        let (storage, store, state) = (&*self.storage, &self.storage.store, *self.state.lock());
+        let storage = &*self.storage;
+        let store = &self.storage.store;
+        let state = *self.state.lock();
         match worker {
             Worker::Lease => self.renew_lease().await,
             Worker::RootKey => match &self.root_key {

@@ -42,7 +42,8 @@ async fn seal_where(store: &Store, is_meant: impl Fn(&Batch) -> bool) -> Result<
 
 /// A batch that cannot be examined does not hold up the others.
 pub(crate) async fn examine_sealed(storage: &Storage) -> Result<()> {
-    let (mut sealed, mut result) = (storage.store.walk(Table::SealedBatches.prefix()), Ok(()));
+    let mut sealed = storage.store.walk(Table::SealedBatches.prefix());
+    let mut result = Ok(());
     while let Some(batch) = sealed.next().await? {
         result = examine(storage, &batch).await.and(result);
     }

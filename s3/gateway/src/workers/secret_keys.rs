@@ -19,12 +19,14 @@ use dulse_s3_store::{
 /// A key that changes meanwhile is left to the next pass.
 pub(crate) async fn seal_all(store: &Store) -> Result<()> {
     let Some(active) = sealing_version(&mut store.begin()).await? else { return Ok(()) };
-    let (mut walk, mut result) = (store.walk(Table::AccessKeys.prefix()), Ok(()));
+    let mut walk = store.walk(Table::AccessKeys.prefix());
+    let mut result = Ok(());
     while let Some(row) = walk.next::<AccessKey>().await? {
         if row.value.sealed_secret.as_ref().is_some_and(|sealed| sealed.master_key == active) {
             continue;
         }
-        let (access_key, mut txn) = (keys::name_of(&row.key), store.begin());
+        let access_key = keys::name_of(&row.key);
+        let mut txn = store.begin();
         let secret_key = match row.value.secret(&store.keyring, access_key) {
             // A health finding reports that, and it must not keep the other secrets in plaintext.
             Err(Error::MasterKeyUnavailable(_)) => continue,

@@ -47,7 +47,8 @@ impl SharedWork<'_> {
             }
             Work::Garbage => return self.collector.collect(self.storage).await,
         };
-        let (unfinished, mut result) = (range_leases::all(store, self.work).await?, Ok(()));
+        let unfinished = range_leases::all(store, self.work).await?;
+        let mut result = Ok(());
         for table in tables {
             for gap in range_leases::gaps(table, &unfinished) {
                 let (remainder, outcome) = self.run_slice(&RangeLease::large(gap)).await;
@@ -60,7 +61,8 @@ impl SharedWork<'_> {
 
     /// Works until no range is free. Rows that fail are left to the next pass.
     pub(crate) async fn drain(&self) -> Result<()> {
-        let (store, mut result) = (&self.storage.store, Ok(()));
+        let store = &self.storage.store;
+        let mut result = Ok(());
         if !store.has_level(FeatureLevel::SHARED_WORK) {
             return Ok(());
         }
@@ -103,7 +105,8 @@ impl SharedWork<'_> {
 
 /// Cuts small ranges off the front. A large one follows them if rows may remain.
 async fn divide(store: &Store, mut remainder: Range<String>) -> Result<Vec<RangeLease>> {
-    let (mut ranges, mut boundary_bytes) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut boundary_bytes = 0;
     while ranges.len() < RANGES_PER_DIVISION && boundary_bytes < MAX_BOUNDARY_BYTES {
         let Some(end) = end_of_small_range(store, &remainder).await? else { return Ok(ranges) };
         boundary_bytes += end.len();

@@ -42,7 +42,8 @@ pub(crate) async fn read(store: &Store) -> Result<Published> {
 }
 
 pub(crate) async fn publish(store: &Store) -> Result<()> {
-    let (mut status, began) = (S3Status::default(), store.clock.boot());
+    let mut status = S3Status::default();
+    let began = store.clock.boot();
     let unheld = measure_backlog(store, &mut status).await?;
     let mut quarantine = store.walk(Table::Quarantine.prefix()).heads_only().page_size(usize::MAX);
     while status.quarantined_needles < MAX_COUNTED

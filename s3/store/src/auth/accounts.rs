@@ -38,9 +38,10 @@ pub fn no_such_key(access_key: &str) -> Error {
 }
 
 fn end_ms(store: &Store, lifetime: Duration) -> Result<u64> {
-    match lifetime <= MAX_LIFETIME {
-        true => Ok(now_ms(store) + lifetime.as_millis() as u64),
-        false => fault(AccountFault::InvalidInput, "a key can last at most 36500 days".to_owned()),
+    if lifetime <= MAX_LIFETIME {
+        Ok(now_ms(store) + lifetime.as_millis() as u64)
+    } else {
+        fault(AccountFault::InvalidInput, "a key can last at most 36500 days".to_owned())
     }
 }
 
@@ -75,9 +76,10 @@ pub(super) async fn check_unused(
         let message = format!("a user or access key named {name} already exists");
         return fault(AccountFault::Exists, message);
     }
-    match has_bound_principals(store.catalog()).await? {
-        true => Ok(()),
-        false => refuse_former_owner(store, name).await,
+    if has_bound_principals(store.catalog()).await? {
+        Ok(())
+    } else {
+        refuse_former_owner(store, name).await
     }
 }
 
@@ -101,7 +103,8 @@ pub async fn delete_user(store: &Store, name: &str, dependents: Dependents) -> R
     let mut txn = store.begin();
     loop {
         let user = txn.get::<Entity>(Table::Users.key(name)).await?;
-        let (user, keys) = (user.ok_or_else(|| missing(User, name))?, keys_of(store, name).await?);
+        let user = user.ok_or_else(|| missing(User, name))?;
+        let keys = keys_of(store, name).await?;
         let Entity { policies, attached, groups, .. } = &user.value;
         let is_bare =
             keys.is_empty() && policies.is_empty() && attached.is_empty() && groups.is_empty();

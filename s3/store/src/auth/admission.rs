@@ -33,11 +33,12 @@ pub async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<(Poli
 }
 
 pub fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()> {
-    match policy.is_public() && bucket.blocks().block_public_policy {
-        true => Err(Error::BlockedPublicAccess(
+    if policy.is_public() && bucket.blocks().block_public_policy {
+        Err(Error::BlockedPublicAccess(
             "access denied: the bucket's public access block forbids public policies",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -48,8 +48,8 @@ pub async fn find_role(store: &Store, arn: &str) -> Result<Requested> {
     if let Some(found) = exactly(store, name).await? {
         return Ok(found);
     }
-    let (roles, deleted) =
-        (names(store, Table::Roles).await?, names(store, Table::IdentityChanges).await?);
+    let roles = names(store, Table::Roles).await?;
+    let deleted = names(store, Table::IdentityChanges).await?;
     let is_meant = |known: &&String| known.eq_ignore_ascii_case(name);
     let meant: Vec<_> = roles.iter().filter(is_meant).collect();
     let was_deleted = deleted.iter().filter(is_meant).any(|it| !meant.contains(&it));
@@ -95,7 +95,8 @@ pub fn refusal_of_token(
     request: &dyn Context,
 ) -> Result<Option<String>> {
     let WebIdentity { provider_name, provider, token } = identity;
-    let (arn, caller) = (iam_arn(Role, name), principal_name(Provider, provider_name));
+    let arn = iam_arn(Role, name);
+    let caller = principal_name(Provider, provider_name);
     let request = WithClaims { request, claims: &token.claims };
     let query = Query {
         user: Some(&caller),

@@ -162,7 +162,8 @@ impl<'a> DryRun<'a> {
         let stored = self.read(store, principal, self.target).await?;
         let stored_source = self.read(store, principal, source.unwrap_or_default()).await?;
 
-        let (action, existing) = (self.action, stored.complete(self.target));
+        let action = self.action;
+        let existing = stored.complete(self.target);
         let resource = Resource {
             object: existing.object.filter(|_| action.has_existing_object()),
             ..existing

@@ -30,9 +30,10 @@ use crate::{
 
 /// `target` is an ARN, `role/NAME` or a name.
 async fn requested(store: &Store, target: &str) -> Result<Requested> {
-    match target.starts_with("arn:") {
-        true => find_role(store, target).await,
-        false => find_role(store, &iam_arn(Role, target)).await,
+    if target.starts_with("arn:") {
+        find_role(store, target).await
+    } else {
+        find_role(store, &iam_arn(Role, target)).await
     }
 }
 

@@ -197,9 +197,12 @@ pub async fn detach(
     (kind, holder): (IdentityKind, &str),
     policy: &str,
 ) -> Result<()> {
-    let remove = |entity: &mut Entity| match entity.attached.remove(policy) {
-        true => Ok(()),
-        false => Err(no_such_policy(kind, holder, policy)),
+    let remove = |entity: &mut Entity| {
+        if entity.attached.remove(policy) {
+            Ok(())
+        } else {
+            Err(no_such_policy(kind, holder, policy))
+        }
     };
     edit(store, kind, holder, remove).await
 }

@@ -93,11 +93,12 @@ pub(crate) fn notice(role: &Entity) -> Option<&'static str> {
 }
 
 pub async fn require_level(catalog: &dyn Catalog) -> Result<()> {
-    match has_bound_principals(catalog).await? {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest(
+    if has_bound_principals(catalog).await? {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest(
             "mapping groups needs feature level 5: upgrade every server, then run `dulse cluster finalize-upgrade`",
-        )),
+        ))
     }
 }
 

@@ -17,7 +17,8 @@ pub(super) fn for_denial(
     resource: Resource<'_>,
 ) -> Vec<String> {
     let Some(user) = principal.user() else { return Vec::new() };
-    let (name, mut hints) = (&user.name, Vec::new());
+    let name = &user.name;
+    let mut hints = Vec::new();
     for place in references_to_predecessor(user, resource) {
         hints.push(format!("{place} an earlier {name}, which was deleted"));
     }

@@ -84,9 +84,10 @@ impl Identities {
 
     /// For a name that a new policy denies: a misspelled one would deny nobody.
     pub async fn require_denied_user(&self, store: &Store, name: &str) -> Result<()> {
-        match self.user_exists(store, name).await? {
-            true => Ok(()),
-            false => Err(Error::MalformedPolicy(format!("the user {name:?} does not exist"))),
+        if self.user_exists(store, name).await? {
+            Ok(())
+        } else {
+            Err(Error::MalformedPolicy(format!("the user {name:?} does not exist")))
         }
     }
 
@@ -209,7 +210,8 @@ impl Identities {
         mut claims: RoleClaims,
         token: &str,
     ) -> Result<Option<Arc<Credential>>> {
-        let (mut read_at, mut parent) = (store.clock.boot(), None);
+        let mut read_at = store.clock.boot();
+        let mut parent = None;
         if let Some(name) = &claims.parent {
             let Some((key_read_at, key)) = self.find_with_age(store, name).await? else {
                 return Ok(None);
@@ -242,7 +244,8 @@ fn insert(
     read_at: BootTime,
     credential: Credential,
 ) -> (BootTime, Arc<Credential>) {
-    let (mut cache, entry) = (cache.lock(), (read_at, Arc::new(credential)));
+    let mut cache = cache.lock();
+    let entry = (read_at, Arc::new(credential));
     if cache.len() >= MAX_CACHED {
         cache.clear();
     }

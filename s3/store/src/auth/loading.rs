@@ -126,7 +126,8 @@ impl Snapshot {
                 groups.push((group, row));
             }
         }
-        let (mut documents, mut attached) = (Vec::new(), BTreeMap::<&str, bool>::new());
+        let mut documents = Vec::new();
+        let mut attached = BTreeMap::<&str, bool>::new();
         let of_groups = groups.iter().map(|(name, row)| (Some(*name), row, !row.is_disabled));
         for (group, entity, may_grant) in [(None, &own, true)].into_iter().chain(of_groups) {
             for (policy, text) in &entity.policies {

@@ -38,7 +38,8 @@ pub async fn all(store: &Store) -> Result<Vec<(String, ManagedPolicy)>> {
 
 /// A policy that is not stored yet.
 pub fn draft(store: &Store, document: &str, dialect: Dialect) -> ManagedPolicy {
-    let (now_ms, document) = (registry::now_ms(store), document.to_owned());
+    let now_ms = registry::now_ms(store);
+    let document = document.to_owned();
     let id = store.random().max(1);
     ManagedPolicy {
         created_ms: now_ms,

@@ -39,7 +39,8 @@ pub fn name_of(url: &str) -> Result<&str> {
 
 /// A provider that is not stored yet.
 pub fn draft(store: &Store, url: &str) -> Provider {
-    let (created_ms, id) = (registry::now_ms(store), store.random().max(1));
+    let created_ms = registry::now_ms(store);
+    let id = store.random().max(1);
     Provider { created_ms, id, url: url.to_owned(), ..Provider::default() }
 }
 

@@ -108,11 +108,12 @@ pub(crate) fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()>
     let is_unprintable = |char: char| {
         (char.is_control() && !"\t\n\r".contains(char)) || "\u{fffe}\u{ffff}".contains(char)
     };
-    match text.len() <= max_bytes && !text.contains(is_unprintable) {
-        true => Ok(()),
-        false => Err(invalid(format!(
+    if text.len() <= max_bytes && !text.contains(is_unprintable) {
+        Ok(())
+    } else {
+        Err(invalid(format!(
             "{what} can have at most {max_bytes} bytes, and no control characters"
-        ))),
+        )))
     }
 }
 
@@ -186,11 +187,10 @@ pub(crate) async fn reserve(
     if existing.iter().any(|other| other == name) {
         return Err(taken(kind, name));
     }
-    match existing.len() < limit {
-        true => Ok(()),
-        false => {
-            Err(over_limit(format!("cannot create the {kind}: a cluster can have at most {limit}")))
-        }
+    if existing.len() < limit {
+        Ok(())
+    } else {
+        Err(over_limit(format!("cannot create the {kind}: a cluster can have at most {limit}")))
     }
 }
 
@@ -204,10 +204,8 @@ pub(crate) async fn read<T: RowValue>(
     kind: IdentityKind,
     name: &str,
 ) -> Result<T> {
-    let row = match name.len() <= identity::MAX_NAME_BYTES {
-        true => txn.get(kind.key(name)).await?,
-        false => None,
-    };
+    let row =
+        if name.len() <= identity::MAX_NAME_BYTES { txn.get(kind.key(name)).await? } else { None };
     row.map(|row| row.value).ok_or_else(|| missing(kind, name))
 }
 

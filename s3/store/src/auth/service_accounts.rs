@@ -64,11 +64,12 @@ async fn admit_access_key(store: &Store, access_key: &str) -> Result<()> {
 }
 
 fn check_secret_key(secret_key: &str) -> Result<()> {
-    match SECRET_KEY_BYTES.contains(&secret_key.len()) && !secret_key.contains(char::is_control) {
-        true => Ok(()),
-        false => Err(invalid(
+    if SECRET_KEY_BYTES.contains(&secret_key.len()) && !secret_key.contains(char::is_control) {
+        Ok(())
+    } else {
+        Err(invalid(
             "the secret key must have 8 to 1024 bytes, and no control characters".to_owned(),
-        )),
+        ))
     }
 }
 
@@ -107,10 +108,12 @@ pub fn parse_expiration(text: &str) -> Result<Option<u64>> {
 
 /// A key that is not stored yet, of a user or of the gateways' root key.
 pub fn draft(store: &Store, holder: &str, is_root: bool, secret_key: String) -> AccessKey {
-    let (holder, created_ms) = (Some(holder.to_owned()), Some(registry::now_ms(store)));
-    match is_root {
-        true => AccessKey { root: holder, created_ms, ..Identity::all(secret_key).into() },
-        false => AccessKey { user: holder, created_ms, secret_key, ..AccessKey::default() },
+    let holder = Some(holder.to_owned());
+    let created_ms = Some(registry::now_ms(store));
+    if is_root {
+        AccessKey { root: holder, created_ms, ..Identity::all(secret_key).into() }
+    } else {
+        AccessKey { user: holder, created_ms, secret_key, ..AccessKey::default() }
     }
 }
 
@@ -151,7 +154,8 @@ pub async fn edit(
     change: impl Fn(AccessKey) -> Option<AccessKey>,
 ) -> Result<()> {
     secret_key.map_or(Ok(()), check_secret_key)?;
-    let (mut txn, row_key) = (store.begin(), Table::AccessKeys.key(access_key));
+    let mut txn = store.begin();
+    let row_key = Table::AccessKeys.key(access_key);
     loop {
         registry::serialize(&mut txn).await?;
         let found = txn.get::<AccessKey>(row_key.clone()).await?.map(|row| row.value);
@@ -197,11 +201,12 @@ fn with_secret(store: &Store, name: &str, key: AccessKey, secret_key: &str) -> R
     if is_new {
         return Ok(AccessKey { expires_ms: None, is_inactive: false, ..key });
     }
-    match is_revoked {
-        true => Err(invalid(format!(
+    if is_revoked {
+        Err(invalid(format!(
             "the access key {name} has expired or was deactivated: give it a new secret key"
-        ))),
-        false => Ok(key),
+        )))
+    } else {
+        Ok(key)
     }
 }
 
@@ -218,8 +223,8 @@ pub async fn put_user(
     loop {
         registry::serialize(&mut txn).await?;
         let [user, key] = txn.lookup([User.key(name), Table::AccessKeys.key(name)]).await?;
-        let (user, key) =
-            (user.decode::<Entity>()?, key.decode::<AccessKey>()?.map(|row| row.value));
+        let user = user.decode::<Entity>()?;
+        let key = key.decode::<AccessKey>()?.map(|row| row.value);
         let before = match user {
             None => accounts::check_unused(store, &mut txn, name)
                 .await

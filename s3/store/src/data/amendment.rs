@@ -49,9 +49,11 @@ pub struct SelfCopy<'a> {
 
 /// Returns the amended version, with the digests that clients see. None if the bytes have to be copied.
 pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Object>> {
-    let (store, SelfCopy { path, source, .. }) = (&storage.store, &copy);
+    let store = &storage.store;
+    let SelfCopy { path, source, .. } = &copy;
     // If the earlier stamp or tags came back, a lifecycle rule could expire the only copy of the bytes.
-    let (mut txn, mut turn) = (store.begin().anchored(), None);
+    let mut txn = store.begin().anchored();
+    let mut turn = None;
     loop {
         let history = read_history(&mut txn, *path, Purpose::Put).await?;
         let now = store.now().await?;
@@ -80,7 +82,8 @@ pub async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Option<Objec
             Ok(is_committed)
         };
         if release_on_error(storage, commit.await, needles).await? {
-            let (etag, checksums) = (source.etag.clone(), source.checksums.clone());
+            let etag = source.etag.clone();
+            let checksums = source.checksums.clone();
             return Ok(Some(Object { etag, checksums, ..version }));
         }
         store.turns.wait(*path, &mut turn).await;

@@ -171,7 +171,8 @@ async fn assemble(
     arrival: Arrival<'_>,
     manifests: &mut Vec<NewNeedle>,
 ) -> Result<Object> {
-    let (store, Completion { path, upload_id, .. }) = (&storage.store, request);
+    let store = &storage.store;
+    let Completion { path, upload_id, .. } = request;
     // If the upload came back, its abort would delete the object's parts.
     let mut txn = store.begin().anchored();
     let mut history = read_history(&mut txn, *path, arrival.purpose()).await?;
@@ -198,7 +199,8 @@ async fn assemble(
     *manifests = needles;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
-    let (mut turn, mut upload) = (None, closed.clone());
+    let mut turn = None;
+    let mut upload = closed.clone();
     loop {
         let now = store.now().await?;
         object.metadata = arrival.admit(store, &history, now)?.metadata;
@@ -237,7 +239,8 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
         uploaded.into_iter().partition(|(number, _)| listed.contains_key(number));
     let mut all_but_last = parts.iter().take(parts.len().saturating_sub(1));
     if let Some((&number, part)) = all_but_last.find(|(_, part)| part.size < min_part_bytes) {
-        let (etag, size) = (part.etag.clone(), part.size);
+        let etag = part.etag.clone();
+        let size = part.size;
         return Err(Error::PartTooSmall { number, etag, size, min_size: min_part_bytes });
     }
     Ok((parts, unlisted))
@@ -260,7 +263,8 @@ async fn checksums_of(
         let sized: Vec<_> = parts.values().map(|part| (&part.checksums, part.size)).collect();
         checksums::of_parts(algorithm, is_composite, &sized)
     };
-    let (kinds, listed) = (request.expected.kinds(upload)?, by_number(&request.parts));
+    let kinds = request.expected.kinds(upload)?;
+    let listed = by_number(&request.parts);
     let mut unknown = BTreeSet::new();
     for &kind @ (algorithm, _) in &kinds {
         if request.expected.checksums.contains_key(algorithm) && combine(parts, kind).is_none() {
@@ -308,13 +312,15 @@ async fn store_manifests(
     mut part_table: Option<PartTable>,
 ) -> Result<(Vec<Piece>, Vec<NewNeedle>)> {
     let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
-    let (mut data, mut needles) = (Vec::new(), Vec::new());
+    let mut data = Vec::new();
+    let mut needles = Vec::new();
     // The table of 10,000 parts takes more than half of the first manifest.
     let per_manifest = storage.sizes.manifest_needles;
     let in_first = per_manifest.div_ceil(if part_table.is_some() { 2 } else { 1 });
     let (first, rest) = pieces.split_at(in_first.min(pieces.len()));
     for pieces in first.chunks(per_manifest).chain(rest.chunks(per_manifest)) {
-        let (mut chunks, mut size) = (Vec::new(), 0);
+        let mut chunks = Vec::new();
+        let mut size = 0;
         for piece in pieces {
             chunks.push(Chunk { fid: piece.fid, offset: size, size: piece.size });
             size += piece.size;
@@ -332,7 +338,8 @@ async fn store_manifests(
 
 /// Releases ahead of time the unlisted parts that do not fit the final commit, and returns the rest.
 async fn release_excess(store: &Store, closed: &Stored<Upload>, unlisted: Parts) -> Result<Parts> {
-    let (mut rest, mut needles) = (Parts::new(), 0);
+    let mut rest = Parts::new();
+    let mut needles = 0;
     for (number, part) in unlisted {
         if needles >= RELEASED_PER_COMMIT {
             let mut txn = store.begin();

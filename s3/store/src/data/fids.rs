@@ -189,7 +189,8 @@ impl Pool {
 
     /// Adds a batch, and retires those that it replaces.
     fn add(&mut self, batch: OpenBatch) {
-        let (class, at) = (batch.class, batch.opened_at);
+        let class = batch.class;
+        let at = batch.opened_at;
         if self.is_renewal_due(class, at) {
             let oldest = self.active_for(class).next().map(|oldest| oldest.fence.batch.first);
             self.retire(|other| Some(other.fence.batch.first) == oldest);
@@ -292,7 +293,8 @@ impl Fids {
         }
         loop {
             {
-                let (mut pool, now) = (self.pool.lock(), store.clock.boot());
+                let mut pool = self.pool.lock();
+                let now = store.clock.boot();
                 let may_open =
                     self.opening.available_permits() > 0 && now >= pool.opening_paused_until;
                 if !(pool.is_low(class, now) && may_open)
@@ -326,7 +328,8 @@ impl Fids {
     ) -> Result<()> {
         let request = self.pool.lock().next_request(class, size, store.clock.boot());
         let (first, count) = needles.assign(request).await?;
-        let (opened_at, opened_secs) = (store.clock.boot(), store.now().await?.trusted_ms / 1_000);
+        let opened_at = store.clock.boot();
+        let opened_secs = store.now().await?.trusted_ms / 1_000;
         let batch = Batch { first, count, opened_secs, owner: (self.gateway.clone(), self.run) };
         let fence = batches::open(store, &batch).await?;
         let total_bytes = request.total_bytes;
@@ -427,9 +430,10 @@ impl Fids {
         self.release_rejected(store).await?;
         for batch in idle {
             let needs_examination = batch.usage.lock().needs_examination;
-            match needs_examination {
-                true => batches::seal(store, &batch.fence.batch).await?,
-                false => batches::close(store, &batch.fence).await?,
+            if needs_examination {
+                batches::seal(store, &batch.fence.batch).await?;
+            } else {
+                batches::close(store, &batch.fence).await?;
             }
             self.pool.lock().retired.retain(|other| !Arc::ptr_eq(other, &batch));
         }

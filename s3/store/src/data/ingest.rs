@@ -282,9 +282,12 @@ async fn store_pieces(
     piece_bytes: u64,
     record: &Record,
 ) -> Result<Vec<(Piece, NewNeedle)>> {
-    let (mut stored, mut in_flight, mut offset) = (Vec::new(), FuturesOrdered::new(), 0);
+    let mut stored = Vec::new();
+    let mut in_flight = FuturesOrdered::new();
+    let mut offset = 0;
     loop {
-        let (remaining, consumed) = (piece_bytes.min(size - offset), Arc::new(Notify::new()));
+        let remaining = piece_bytes.min(size - offset);
+        let consumed = Arc::new(Notify::new());
         let body = PieceBody { source: source.clone(), remaining, consumed: consumed.clone() };
         in_flight.push_back(store_piece(storage, body, Record { offset, ..record.clone() }));
         offset += remaining;

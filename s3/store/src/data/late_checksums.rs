@@ -39,7 +39,8 @@ pub(super) async fn compute(
     for (number, part) in parts {
         let cipher =
             body_of(*number, part, key)?.map(|(body, key)| body.cipher(key)).transpose()?;
-        let (mut hasher, mut offset) = (new_hasher(), 0);
+        let mut hasher = new_hasher();
+        let mut offset = 0;
         for piece in &part.data {
             let (_, body) = storage.needles.read(piece.fid, None).await?;
             let mut bytes = to_bytes(body, piece.size as usize).await.map_err(Error::internal)?;

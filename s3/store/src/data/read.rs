@@ -104,7 +104,8 @@ async fn stream(
 }
 
 fn slices(object: &Object, wanted: &Range<u64>) -> Vec<Slice> {
-    let (mut slices, mut offset) = (Vec::new(), 0);
+    let mut slices = Vec::new();
+    let mut offset = 0;
     for piece in &object.data {
         let within = |position: u64| position.saturating_sub(offset).min(piece.size);
         let range = within(wanted.start)..within(wanted.end);

@@ -34,13 +34,16 @@ impl Record {
     pub fn new(path: ObjectPath<'_>, mut object: Object) -> Self {
         // A rebuild makes every object private, and grants could be large.
         (object.metadata.acl, object.metadata.owner) = Default::default();
-        let (bucket, key) = (path.bucket.to_owned(), path.key.to_owned());
+        let bucket = path.bucket.to_owned();
+        let key = path.key.to_owned();
         Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0, amends: None }
     }
 
     /// It has the size, so that a release without amendments sees an incomplete upload, not an empty object.
     pub(crate) fn amending(path: ObjectPath<'_>, version: &Object) -> Self {
-        let (stamp, size, metadata) = (version.stamp, version.size, version.metadata.clone());
+        let stamp = version.stamp;
+        let size = version.size;
+        let metadata = version.metadata.clone();
         let object = Object { stamp, size, metadata, ..Object::default() };
         Self { amends: version.id, ..Self::new(path, object) }
     }
@@ -100,11 +103,12 @@ impl Record {
         }
         let mut ascii = String::with_capacity(text.len() * 2);
         for char in text.chars() {
-            match is_plain(char) {
-                true => ascii.push(char),
-                false => char.encode_utf16(&mut [0; 2]).iter().for_each(|unit| {
+            if is_plain(char) {
+                ascii.push(char)
+            } else {
+                char.encode_utf16(&mut [0; 2]).iter().for_each(|unit| {
                     ascii += &format!("\\u{unit:04x}");
-                }),
+                })
             }
         }
         Ok(ascii)

@@ -44,9 +44,10 @@ pub(super) enum SharedMd5 {
 impl SharedMd5 {
     /// For a body of about `size` bytes.
     pub(super) fn new(size: u64) -> Self {
-        match size < SHARED_FROM_BYTES {
-            true => Self::Short(Stream::new()),
-            false => Self::Long(Arc::new(Mutex::new(Stream::new()))),
+        if size < SHARED_FROM_BYTES {
+            Self::Short(Stream::new())
+        } else {
+            Self::Long(Arc::new(Mutex::new(Stream::new())))
         }
     }
 
@@ -236,7 +237,8 @@ mod tests {
     #[test]
     fn a_lone_upload_has_no_backlog_and_a_stalled_one_is_hashed_by_the_others() {
         let chunk = Bytes::from(vec![7; 100_000]);
-        let (mut busy, mut stalled) = (SharedMd5::new(1 << 30), SharedMd5::new(1 << 30));
+        let mut busy = SharedMd5::new(1 << 30);
+        let mut stalled = SharedMd5::new(1 << 30);
         busy.update(&chunk);
         assert_eq!(backlog_bytes(&busy), 0);
         stalled.update(&chunk);

@@ -43,7 +43,8 @@ impl Storage {
 
     /// The same storage, through another handle on its catalog.
     pub fn with_store(&self, store: Store) -> Self {
-        let (needles, fids) = (self.needles.clone(), self.fids.clone());
+        let needles = self.needles.clone();
+        let fids = self.fids.clone();
         Self { store, needles, fids, downloads: self.downloads.clone(), sizes: self.sizes }
     }
 }

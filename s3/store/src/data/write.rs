@@ -140,7 +140,8 @@ pub async fn put_part(
     let key = envelope::unlock(&store.keyring, path, upload.encryption.as_deref(), customer_key)?;
     payload.algorithms.extend(upload.checksum.map(|(algorithm, _)| algorithm));
     let part = Some((upload_id.to_owned(), number));
-    let (record, size) = (Record { part, ..Record::new(path, Object::default()) }, payload.size);
+    let record = Record { part, ..Record::new(path, Object::default()) };
+    let size = payload.size;
     let stored = async {
         let body = BodyId { part_number: number, size, salt: random_bytes()? };
         let encryptor = key.as_ref().map(|key| Encryptor::new(key, body)).transpose()?;

@@ -127,9 +127,10 @@ impl BucketScope {
             return refuse("change a bucket that it was not authorized for");
         }
         // The key of a part names only its upload.
-        match written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
-            true => Box::pin(self.commit_verified(commit, send)),
-            false => send(&*self.catalog, commit),
+        if written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
+            Box::pin(self.commit_verified(commit, send))
+        } else {
+            send(&*self.catalog, commit)
         }
     }
 
@@ -171,9 +172,10 @@ fn refuse<'a, T: 'a>(attempt: &'static str) -> BoxFuture<'a, Result<T, Problem>>
 #[deny(clippy::missing_trait_methods)]
 impl Catalog for BucketScope {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        match keys.iter().any(|key| self.contains(key)) {
-            true => Box::pin(self.verified_rows(keys)),
-            false => self.catalog.get(keys),
+        if keys.iter().any(|key| self.contains(key)) {
+            Box::pin(self.verified_rows(keys))
+        } else {
+            self.catalog.get(keys)
         }
     }
 
@@ -237,7 +239,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_commit_without_conditions_changes_only_the_authorized_bucket() {
-        let (catalog, first) = (Arc::new(MemoryCatalog::default()), Bucket::default());
+        let catalog = Arc::new(MemoryCatalog::default());
+        let first = Bucket::default();
         write(&*catalog, "bone", &first).await.unwrap();
         let scope = BucketScope::new(catalog.clone(), "one", &first, None);
         assert_eq!(write(&scope, "oone\0a", &first).await, Ok(true));

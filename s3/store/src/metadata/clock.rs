@@ -238,8 +238,8 @@ mod tests {
     fn a_long_gap_needs_a_second_machine_with_the_same_time() {
         for (machine, day, trusted) in [("b", 130, 130), ("a", 130, 100), ("b", 140, 100)] {
             let mut row = stopped_on_day_100();
-            let (mut one, mut other) =
-                (Gateway::start("a", 130, &row), Gateway::start(machine, day, &row));
+            let mut one = Gateway::start("a", 130, &row);
+            let mut other = Gateway::start(machine, day, &row);
             assert_eq!(run([&mut one, &mut other], &mut row), [trusted; 2]);
         }
     }

@@ -47,7 +47,8 @@ pub async fn edit(catalog: &dyn Catalog, change: impl Fn(&mut FromVariables)) ->
             "they need feature level 5: upgrade every server, run `dulse cluster finalize-upgrade`, and restart",
         ));
     }
-    let (mut txn, key) = (Transaction::new(catalog), Table::FromVariables.prefix());
+    let mut txn = Transaction::new(catalog);
+    let key = Table::FromVariables.prefix();
     loop {
         let row = txn.get::<FromVariables>(key.clone()).await?;
         let before = row.map(|row| row.value).unwrap_or_default();

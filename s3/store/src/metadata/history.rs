@@ -47,7 +47,8 @@ impl EtagPattern {
     /// An encrypted object also matches the opaque ETag that listings show without its master key.
     fn matches(&self, version: &StoredVersion, keyring: &Keyring) -> Result<bool> {
         let Self::OneOf(etags) = self else { return Ok(true) };
-        let (path, object) = (ObjectPath::of_row(&version.key), &version.value);
+        let path = ObjectPath::of_row(&version.key);
+        let object = &version.value;
         Ok(etags.contains(&object.etag)
             || etags.contains(&digests::visible_etag(keyring, path, object)?))
     }
@@ -160,9 +161,10 @@ impl History<'_> {
             writes.delete(current.key.clone());
             writes.put(keys::version(self.path, current.value.stamp), &current.value)?;
         }
-        match newer.is_some() || object.is_marker {
-            true => writes.put(keys::version(self.path, object.stamp), object)?,
-            false => writes.put(keys::object(self.path), object)?,
+        if newer.is_some() || object.is_marker {
+            writes.put(keys::version(self.path, object.stamp), object)?;
+        } else {
+            writes.put(keys::object(self.path), object)?;
         }
         let has_current = if newer.is_some() { self.current.is_some() } else { !object.is_marker };
         self.record_usage(writes, self.growth(object), has_current);

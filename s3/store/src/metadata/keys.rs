@@ -98,9 +98,10 @@ impl<'a> ObjectPath<'a> {
     }
 
     pub fn validate(self) -> Result<()> {
-        match self.key.contains('\0') {
-            true => Err(Error::InvalidArgument("a key must not contain NUL")),
-            false => Ok(()),
+        if self.key.contains('\0') {
+            Err(Error::InvalidArgument("a key must not contain NUL"))
+        } else {
+            Ok(())
         }
     }
 }
@@ -124,9 +125,10 @@ pub fn with_prefix(prefix: String) -> Range<String> {
 
 /// The first key after a row at which a range of work may end. An object's versions stay together.
 pub fn boundary_after(key: &str) -> String {
-    match Table::Versions.contains(key) {
-        true => with_prefix(versions(ObjectPath::of_row(key))).end,
-        false => format!("{key}\0"),
+    if Table::Versions.contains(key) {
+        with_prefix(versions(ObjectPath::of_row(key))).end
+    } else {
+        format!("{key}\0")
     }
 }
 

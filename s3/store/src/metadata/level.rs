@@ -6,34 +6,37 @@ use crate::error::{Error, Result};
 
 /// For policies, users, ACL grants and quotas.
 pub async fn require_access_control(catalog: &dyn Catalog) -> Result<()> {
-    match catalog.feature_level().await? >= FeatureLevel::ACCESS_CONTROL {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest(
+    if catalog.feature_level().await? >= FeatureLevel::ACCESS_CONTROL {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest(
             "older gateways would ignore this setting: upgrade every server, then run `dulse \
              cluster finalize-upgrade`",
-        )),
+        ))
     }
 }
 
 /// For targets, the rules that name them, and listeners.
 pub async fn require_events(catalog: &dyn Catalog) -> Result<()> {
-    match catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest(
+    if catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest(
             "replication and event notifications need feature level 3: upgrade every server, then \
              run `dulse cluster finalize-upgrade`",
-        )),
+        ))
     }
 }
 
 /// For groups, roles, managed policies and providers, and whatever refers to them.
 pub async fn require_identities(catalog: &dyn Catalog) -> Result<()> {
-    match catalog.feature_level().await? >= FeatureLevel::IDENTITIES {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest(
+    if catalog.feature_level().await? >= FeatureLevel::IDENTITIES {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest(
             "groups, roles, managed policies and identity providers need feature level 4: upgrade \
              every server, then run `dulse cluster finalize-upgrade`",
-        )),
+        ))
     }
 }
 

@@ -40,16 +40,18 @@ pub fn is_used_by(metadata: &ObjectMetadata) -> bool {
 }
 
 pub fn require_enabled(bucket: &Bucket) -> Result<()> {
-    match is_enabled(bucket) {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest("object lock is not enabled for this bucket")),
+    if is_enabled(bucket) {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest("object lock is not enabled for this bucket"))
     }
 }
 
 pub fn require_future(retention: Option<Retention>, now: Time) -> Result<()> {
-    match retention.is_none_or(|retention| retention.until_ms > now.earliest_ms()) {
-        true => Ok(()),
-        false => Err(Error::InvalidArgument("the retain until date must be in the future")),
+    if retention.is_none_or(|retention| retention.until_ms > now.earliest_ms()) {
+        Ok(())
+    } else {
+        Err(Error::InvalidArgument("the retain until date must be in the future"))
     }
 }
 
@@ -83,9 +85,10 @@ fn default_retention(xml: &str, now: Time) -> Result<Option<Retention>, String> 
 }
 
 pub fn check_deletable(metadata: &ObjectMetadata, governance: Governance, now: Time) -> Result<()> {
-    match metadata.has_legal_hold || binding_retention(metadata, governance, now).is_some() {
-        true => Err(Error::Locked),
-        false => Ok(()),
+    if metadata.has_legal_hold || binding_retention(metadata, governance, now).is_some() {
+        Err(Error::Locked)
+    } else {
+        Ok(())
     }
 }
 

@@ -273,7 +273,8 @@ pub async fn delete(
     path: ObjectPath<'_>,
     preconditions: &Preconditions,
 ) -> Result<Option<Object>> {
-    let (mut txn, mut turn) = (store.begin(), None);
+    let mut txn = store.begin();
+    let mut turn = None;
     loop {
         let history = read_history(&mut txn, path, Purpose::Put).await?;
         preconditions.check(history.current.as_ref(), &store.keyring)?;
@@ -294,7 +295,8 @@ pub async fn delete_version(
     preconditions: &Preconditions,
     governance: Governance,
 ) -> Result<Option<Object>> {
-    let (mut txn, mut turn) = (store.begin(), None);
+    let mut txn = store.begin();
+    let mut turn = None;
     loop {
         let (bucket, version) = lookup_version(store, path, id).await?;
         // An older version may become current, or one of those that a rule keeps.
@@ -366,7 +368,8 @@ pub async fn edit_row<E: From<Error>>(
     kind: Kind,
     change: impl Fn(&mut Object) -> Result<(), E>,
 ) -> Result<Object, E> {
-    let (mut txn, mut turn) = (store.begin().anchored(), None);
+    let mut txn = store.begin().anchored();
+    let mut turn = None;
     loop {
         let version = find(store, path, id).await?;
         let mut object = version.value.clone();

@@ -80,7 +80,8 @@ pub async fn has_free(store: &Store, work: Work) -> Result<bool> {
 pub fn gaps(keys: Range<String>, rows: &[Stored<RangeLease>]) -> Vec<Range<String>> {
     let mut covered: Vec<_> = rows.iter().map(|row| row.value.keys.clone()).collect();
     covered.sort_by(|one, other| one.start.cmp(&other.start));
-    let (mut gaps, mut start) = (Vec::new(), keys.start);
+    let mut gaps = Vec::new();
+    let mut start = keys.start;
     for range in covered {
         gaps.push(start.clone()..range.start.min(keys.end.clone()));
         start = start.max(range.end);

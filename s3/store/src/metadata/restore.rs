@@ -17,8 +17,9 @@ pub async fn is_unfinished(txn: &mut Transaction<'_>) -> Result<bool> {
 }
 
 pub async fn require_finished(txn: &mut Transaction<'_>) -> Result<()> {
-    match is_unfinished(txn).await? {
-        true => Err(Problem::new(Code::NotReady, UNFINISHED).into()),
-        false => Ok(()),
+    if is_unfinished(txn).await? {
+        Err(Problem::new(Code::NotReady, UNFINISHED).into())
+    } else {
+        Ok(())
     }
 }

@@ -28,7 +28,8 @@ pub async fn is_recorded(catalog: &dyn Catalog, access_key: &str) -> Result<bool
 
 /// Does nothing below feature level 5.
 pub async fn record(catalog: &dyn Catalog, access_key: &str) -> Result<()> {
-    let (mut txn, key) = (Transaction::new(catalog), Table::RootKeys.key(access_key));
+    let mut txn = Transaction::new(catalog);
+    let key = Table::RootKeys.key(access_key);
     while txn.get::<Marker>(key.clone()).await?.is_none() && has_bound_principals(catalog).await? {
         txn.writes.put(key.clone(), &Marker {})?;
         txn.commit().await?;

@@ -385,7 +385,8 @@ impl<'a> ObjectSummary<'a> {
             head.strip_suffix(SEALED).map_or((head, false), |fields| (fields, true));
         let mut words = fields.splitn(3, ' ');
         let mut number = || words.next()?.parse().ok();
-        let (stamp, size) = (number(), number());
+        let stamp = number();
+        let size = number();
         match (stamp, size, words.next()) {
             (Some(stamp), Some(size), Some(etag)) => {
                 Ok(Self { stamp, size, etag, has_sealed_etag })

@@ -212,7 +212,8 @@ impl Store {
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
         let masters_ms = if row.is_none() { self.masters_clock_ms().await? } else { None };
-        let (mut trusted, now) = (self.trusted.lock(), self.clock.read());
+        let mut trusted = self.trusted.lock();
+        let now = self.clock.read();
         let start =
             || TrustedClock::new(self.machine.clone(), row.as_ref(), now).not_after(masters_ms);
         let next = trusted.get_or_insert_with(start).observe(row.as_ref(), now);

@@ -37,7 +37,8 @@ impl Writes {
 
     /// Adds to a counter.
     pub fn add(&mut self, key: String, fields: &[i64]) {
-        let (added, slot) = (counter::encode(fields), self.0.entry(key).or_default());
+        let added = counter::encode(fields);
+        let slot = self.0.entry(key).or_default();
         *slot = Some(
             slot.as_ref().map_or(added.clone(), |earlier| counter::add(Some(earlier), &added)),
         );

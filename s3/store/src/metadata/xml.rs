@@ -50,7 +50,9 @@ impl Element {
     fn read(document: &[u8], check: fn(&Event<'_>) -> Result<(), String>) -> Result<Self, String> {
         let mut reader = Reader::from_reader(document);
         reader.config_mut().expand_empty_elements = true;
-        let (mut ancestors, mut current, mut count) = (Vec::new(), Self::default(), 0);
+        let mut ancestors = Vec::new();
+        let mut current = Self::default();
+        let mut count = 0;
         loop {
             let event = reader.read_event().map_err(|error| error.to_string())?;
             check(&event)?;
@@ -118,13 +120,14 @@ impl Element {
     /// Refuses text, and children that are repeated or not among `names`.
     pub fn check_children(&self, names: &[&str]) -> Result<(), String> {
         let known = names.iter().filter(|name| self.child(name).is_some()).count();
-        match known == self.children.len() && self.text.trim().is_empty() {
-            true => Ok(()),
-            false => Err(format!(
+        if known == self.children.len() && self.text.trim().is_empty() {
+            Ok(())
+        } else {
+            Err(format!(
                 "the XML element {} can only contain {}, once each",
                 self.name,
                 names.join(", ")
-            )),
+            ))
         }
     }
 
@@ -168,7 +171,8 @@ fn check_attributes(start: &BytesStart<'_>) -> Result<(), String> {
                     | (_, b"schemaLocation")
             );
         if !is_descriptive {
-            let (element, attribute) = (utf8(start.name().0)?, utf8(key.0)?);
+            let element = utf8(start.name().0)?;
+            let attribute = utf8(key.0)?;
             return Err(format!("{element} cannot have the attribute {attribute}: use an element"));
         }
     }

@@ -63,7 +63,8 @@ pub(crate) fn decoded_words(text: &str) -> Option<String> {
 
 /// The bytes are read as UTF-8, whichever of the accepted charsets a word names.
 pub fn decoded_words_in(text: &str, accepts: fn(&str) -> bool) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), text.trim_ascii());
+    let mut bytes = Vec::new();
+    let mut rest = text.trim_ascii();
     while !rest.is_empty() {
         let (charset, fields) = rest.strip_prefix("=?")?.split_once('?')?;
         let (encoding, fields) = fields.split_once('?').filter(|_| accepts(charset))?;

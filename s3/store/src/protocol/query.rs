@@ -19,9 +19,12 @@ pub struct Query(pub Vec<(String, String)>);
 impl Query {
     /// None unless it is percent-encoded UTF-8.
     pub fn parse(text: &str) -> Option<Self> {
-        let decode = |text: &str| match text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
-            true => String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok(),
-            false => Some(text.to_owned()),
+        let decode = |text: &str| {
+            if text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+                String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
+            } else {
+                Some(text.to_owned())
+            }
         };
         let mut pairs = Vec::with_capacity(if text.is_empty() { 0 } else { USUAL_PARAMETERS });
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {

@@ -52,6 +52,7 @@ pub fn derive_key(secret_key: &str, scope: &str) -> hmac::Key {
 
 /// A time in UTC as `20300131T120000Z`.
 pub fn basic_date(date: OffsetDateTime) -> String {
-    let ((year, month, day), (hour, minute, second)) = (date.to_calendar_date(), date.to_hms());
+    let (year, month, day) = date.to_calendar_date();
+    let (hour, minute, second) = date.to_hms();
     format!("{year}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month))
 }

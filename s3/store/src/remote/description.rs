@@ -100,7 +100,8 @@ impl Description {
 
     /// Digests count only where both have comparable ones, and retention in whole seconds, as in headers.
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
-        let (ours, theirs) = (&self.metadata, &other.metadata);
+        let ours = &self.metadata;
+        let theirs = &other.metadata;
         let retention = |metadata: &ObjectMetadata| {
             metadata.retention.map(|it| (it.until_ms / 1_000, it.is_compliance))
         };

@@ -45,9 +45,10 @@ impl RemoteError {
     pub fn refused(status: StatusCode, document: &Element, delete_marker: Option<String>) -> Self {
         let [code, message] =
             ["Code", "Message"].map(|name| printable(document.text_of(name).unwrap_or_default()));
-        let text = match code.is_empty() {
-            true => status.to_string(),
-            false => format!("{} {code}: {message}", status.as_u16()),
+        let text = if code.is_empty() {
+            status.to_string()
+        } else {
+            format!("{} {code}: {message}", status.as_u16())
         };
         Self::Refused { status, code, text, delete_marker }
     }

@@ -129,10 +129,11 @@ impl Remote {
 }
 
 fn decode_key(document: &Element, text: &str) -> RemoteResult<String> {
-    match document.text_of("EncodingType") == Some("url") {
-        true => String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect())
-            .map_err(|_| RemoteError::invalid_response(format!("the key {text} is not UTF-8"))),
-        false => Ok(text.to_owned()),
+    if document.text_of("EncodingType") == Some("url") {
+        String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect())
+            .map_err(|_| RemoteError::invalid_response(format!("the key {text} is not UTF-8")))
+    } else {
+        Ok(text.to_owned())
     }
 }
 

@@ -80,7 +80,8 @@ impl Request {
     /// A body that the signature covers.
     pub fn bytes(self, bytes: impl Into<Bytes>) -> Self {
         let bytes: Bytes = bytes.into();
-        let (payload_hash, size) = (Sha256::of(&bytes).hex(), bytes.len() as u64);
+        let payload_hash = Sha256::of(&bytes).hex();
+        let size = bytes.len() as u64;
         Self { payload_hash, ..self }.stream(bytes.into(), size)
     }
 
@@ -95,7 +96,8 @@ impl Request {
         now: OffsetDateTime,
     ) -> RemoteResult<http::Request<Body>> {
         let Signer { scheme, authority, region, keys } = signer;
-        let (timestamp, mut headers) = (basic_date(now), HeaderMap::new());
+        let timestamp = basic_date(now);
+        let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
             insert(&mut headers, name, value)?;
         }
@@ -104,7 +106,8 @@ impl Request {
         insert(&mut headers, CONTENT_SHA256, &self.payload_hash)?;
 
         let (names, lines) = canonical_headers(&headers);
-        let (path, query) = (&self.path, canonical(self.query.pairs()));
+        let path = &self.path;
+        let query = canonical(self.query.pairs());
         let request = CanonicalRequest {
             method: self.method.as_str(),
             path,
@@ -144,7 +147,8 @@ pub fn signed_request(
 ) -> Result<http::Request<Body>, String> {
     let [scheme, authority, region] = ["http", authority, "us-east-1"].map(str::to_owned);
     let signer = Signer { scheme, authority, region, keys: keys.clone() };
-    let (size, now) = (body.len() as u64, Duration::from_secs(Clock::System.wall_secs()));
+    let size = body.len() as u64;
+    let now = Duration::from_secs(Clock::System.wall_secs());
     let request = Request::bucket(method, path.trim_start_matches('/')).stream(body.into(), size);
     request.sign(&signer, OffsetDateTime::UNIX_EPOCH + now).map_err(|error| error.to_string())
 }

@@ -54,7 +54,8 @@ impl Response {
     }
 
     pub async fn bytes(self) -> RemoteResult<Vec<u8>> {
-        let (mut body, mut bytes) = (self.into_stream(), Vec::new());
+        let mut body = self.into_stream();
+        let mut bytes = Vec::new();
         while let Some(chunk) = body.try_next().await? {
             if bytes.len() + chunk.len() > MAX_DOCUMENT_BYTES {
                 return Err(RemoteError::invalid_response("the document exceeds 16 MiB"));

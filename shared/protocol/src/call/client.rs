@@ -241,7 +241,8 @@ impl Connection {
             let (id, result) = match head {
                 Head::Response { id } => (id, Ok(Some(body))),
                 Head::Error { id, code, message } => {
-                    let (url, status) = (self.peers.url(&self.address, self.path), code.status());
+                    let url = self.peers.url(&self.address, self.path);
+                    let status = code.status();
                     (id, Err(PeerError::Refused { url, status, code: Some(code), message }))
                 }
                 Head::Closing => return Ok(()),

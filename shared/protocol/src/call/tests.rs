@@ -61,8 +61,10 @@ struct Pair {
 
 impl Pair {
     async fn start(called_path: &'static str) -> Self {
-        let (echo, tasks) = (Arc::<Echo>::default(), Tasks::new());
-        let (served, inner) = (echo.clone(), tasks.clone());
+        let echo = Arc::<Echo>::default();
+        let tasks = Tasks::new();
+        let served = echo.clone();
+        let inner = tasks.clone();
         let upgrade = move |request| async move {
             *served.connections.lock() += 1;
             let handler = Arc::new(move |body| served.clone().execute(body).boxed());
@@ -165,8 +167,9 @@ fn frames() -> impl Strategy<Value = Vec<Frame>> {
 
 /// The frames before the first error. The buffer stays small, whatever length a frame announces.
 fn receive(wire: &[u8], read_bytes: usize) -> Vec<Frame> {
-    let (mut codec, mut received, mut frames) =
-        (FrameCodec::new(MAX_BYTES), BytesMut::new(), vec![]);
+    let mut codec = FrameCodec::new(MAX_BYTES);
+    let mut received = BytesMut::new();
+    let mut frames = vec![];
     for chunk in wire.chunks(read_bytes) {
         received.extend_from_slice(chunk);
         while let Some(frame) = codec.decode(&mut received).transpose() {

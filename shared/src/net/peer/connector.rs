@@ -106,7 +106,8 @@ impl Service<Uri> for Connector {
         let address = uri.authority().map_or_else(String::new, ToString::to_string);
         let host = uri.host().unwrap_or_default().to_owned();
         let own = own_ports::find(&address).and_then(|own| format!("http://{own}").parse().ok());
-        let (connecting, expected) = (self.tcp.call(own.unwrap_or(uri)), self.expected.clone());
+        let connecting = self.tcp.call(own.unwrap_or(uri));
+        let expected = self.expected.clone();
         Box::pin(async move {
             let opening = async {
                 let stream = connecting.await.map_err(|error| no_connection(&address, &error))?;

@@ -57,7 +57,8 @@ fn distrust(answer: Result<String, PeerError>) -> Option<Distrust> {
 
 #[tokio::test]
 async fn members_of_one_cluster_can_call_each_other() {
-    let (secret, tasks) = (secret(), Tasks::new());
+    let secret = secret();
+    let tasks = Tasks::new();
     for (ours, theirs) in [(Some(member(&secret)), Some(member(&secret))), (None, None)] {
         let address = listen(theirs.as_ref(), &tasks).await;
         let client = PeerClient::new(ours.as_ref());
@@ -75,7 +76,9 @@ async fn members_of_one_cluster_can_call_each_other() {
 
 #[tokio::test]
 async fn a_different_or_missing_secret_is_reported() {
-    let (ours, theirs, tasks) = (member(&secret()), member(&secret()), Tasks::new());
+    let ours = member(&secret());
+    let theirs = member(&secret());
+    let tasks = Tasks::new();
     let address = listen(Some(&theirs), &tasks).await;
     assert_eq!(distrust(hello(Some(&ours), &address).await), Some(Distrust::OtherSecret));
     assert_eq!(distrust(hello(None, &address).await), Some(Distrust::NoSecretHere));
@@ -85,7 +88,8 @@ async fn a_different_or_missing_secret_is_reported() {
 
 #[tokio::test]
 async fn a_caller_whose_certificate_is_refused_late_learns_why() {
-    let (theirs, tasks) = (secret(), Tasks::new());
+    let theirs = secret();
+    let tasks = Tasks::new();
     let address = listen(Some(&member(&theirs)), &tasks).await;
     // These clients trust the server but fail client authentication. TLS 1.3 lets them send a
     // request before they see the rejection.
@@ -125,7 +129,8 @@ async fn a_refused_connection_is_distinguished_from_a_timeout() {
 
 #[tokio::test]
 async fn idle_unauthenticated_connections_do_not_block_members() {
-    let (secret, tasks) = (secret(), Tasks::new());
+    let secret = secret();
+    let tasks = Tasks::new();
     let identity = member(&secret);
     let address = listen(Some(&identity), &tasks).await;
     let mut silent = Vec::new();

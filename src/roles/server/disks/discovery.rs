@@ -28,7 +28,8 @@ type Found<'a> = Vec<(&'a Path, Contents)>;
 /// Identifies the disks, and initializes those that were never seen. `masters` is the number in this process.
 pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
     let locks = lock_all(dirs)?;
-    let (mut found, mut absent) = (Found::new(), Vec::new());
+    let mut found = Found::new();
+    let mut absent = Vec::new();
     for dir in dirs {
         refuse_backup(dir)?;
         match directory::read(dir) {
@@ -44,7 +45,8 @@ pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> 
     if let Some((dir, Some(why))) = absent.iter().find(|(_, why)| why.is_some()) {
         return Err(failed(dir, why.clone()));
     }
-    let (mut added, mut unmounted) = (Vec::new(), Vec::new());
+    let mut added = Vec::new();
+    let mut unmounted = Vec::new();
     for (dir, _) in absent {
         match check_added(dir, dirs, &found) {
             Ok(()) => added.push(dir),
@@ -97,9 +99,10 @@ fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
 fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), String> {
     mounts::check(dir, None)?;
     let device = directory::device_of(dir);
-    match found.iter().all(|(_, contents)| Some(contents.device) == device) {
-        true => Ok(()),
-        false => directory::check_own_file_system(dir, all),
+    if found.iter().all(|(_, contents)| Some(contents.device) == device) {
+        Ok(())
+    } else {
+        directory::check_own_file_system(dir, all)
     }
 }
 
@@ -155,7 +158,8 @@ fn refuse_mixture(found: &Found<'_>) -> Result<(), Exit> {
                 }
                 _ => continue,
             };
-            let (first, second) = (first.display(), second.display());
+            let first = first.display();
+            let second = second.display();
             return Err(Exit::Usage(format!("data directories {first} and {second} {problem}")));
         }
     }

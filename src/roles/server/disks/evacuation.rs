@@ -51,7 +51,8 @@ pub(super) async fn evacuate(machine: &Machine) {
     }
     tracing::info!("master {} leaves its drained disk", machine.master_address(index));
     machine.state.lock().departing = Some(index);
-    let (clock, mut permitted) = (Clock::System, Clock::System.boot());
+    let clock = Clock::System;
+    let mut permitted = Clock::System.boot();
     loop {
         sleep(RENEWAL_PAUSE).await;
         if machine.state.lock().departing.is_none() {

@@ -50,8 +50,10 @@ impl Machine {
     /// A message for each such disk.
     pub(super) fn failures(&self) -> Vec<String> {
         let message = |(disk, dir): (usize, &PathBuf)| {
-            let (why, config) = (self.failure(disk)?, &self.volumes[disk]);
-            let (host, port) = (&config.listening.advertise, config.port);
+            let why = self.failure(disk)?;
+            let config = &self.volumes[disk];
+            let host = &config.listening.advertise;
+            let port = config.port;
             Some(format!("disk {} ({host}:{port}) has failed: {why}", dir.display()))
         };
         self.dirs.iter().enumerate().filter_map(message).collect()

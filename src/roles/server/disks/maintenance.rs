@@ -22,7 +22,8 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const EVACUATION_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
-    let (shared, inner) = (machine.clone(), tasks.clone());
+    let shared = machine.clone();
+    let inner = tasks.clone();
     tasks.spawn("disk findings", async move {
         while inner.pause(TICK).await {
             report_failures(&shared);
@@ -30,7 +31,8 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
             evacuation::exchange(&shared);
         }
     });
-    let (machine, inner) = (machine.clone(), tasks.clone());
+    let machine = machine.clone();
+    let inner = tasks.clone();
     tasks.spawn("disk maintenance", async move {
         let rounds = async {
             loop {

@@ -26,7 +26,8 @@ const PROBE_PAUSE: Duration = Duration::from_secs(2);
 const START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
-    let (clock, mut probed) = (Clock::System, None);
+    let clock = Clock::System;
+    let mut probed = None;
     loop {
         let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
         let shared = machine.clone();
@@ -73,7 +74,8 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     if let Some(mount_point) = mount_point {
         state.roster.note_mount_point(&name_of(dir), name_of(&mount_point));
     }
-    let (roster, was_working) = (state.roster.clone(), state.mounted(disk).is_some());
+    let roster = state.roster.clone();
+    let was_working = state.mounted(disk).is_some();
     drop(state);
     if !was_working {
         mounts::record(dir);

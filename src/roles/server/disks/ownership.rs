@@ -86,15 +86,18 @@ mod tests {
 
     #[test]
     fn the_newest_roster_of_one_owner_wins_although_only_one_disk_has_it() {
-        let (old, new) = (roster(&[1, 2], None), roster(&[1, 2, 3], Some(1)));
+        let old = roster(&[1, 2], None);
+        let new = roster(&[1, 2, 3], Some(1));
         assert_eq!(choose(&[(1, Some(&old)), (3, Some(&new)), (2, Some(&old))]), Some(&new));
         assert_eq!(choose(&[(1, None), (3, Some(&new))]), Some(&new), "a copy is damaged");
     }
 
     #[test]
     fn a_tie_or_a_complete_minority_is_refused() {
-        let (small, large) = (roster(&[1, 2], Some(1)), roster(&[11, 12, 13, 14], Some(2)));
-        let (small, large) = (Some(&small), Some(&large));
+        let small = roster(&[1, 2], Some(1));
+        let large = roster(&[11, 12, 13, 14], Some(2));
+        let small = Some(&small);
+        let large = Some(&large);
         assert_eq!(choose(&[(1, small), (11, large)]), None);
         assert_eq!(choose(&[(1, small), (2, small), (11, large), (12, large), (13, large)]), None);
         assert_eq!(choose(&[(1, None), (11, large), (12, large)]), None);

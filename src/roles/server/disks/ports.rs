@@ -12,7 +12,8 @@ pub(super) fn following(
     let after =
         |port: u16, steps| port.checked_add(u16::try_from(steps).ok()?).filter(|_| port > 0);
     let address = |steps| {
-        let (port, cluster_port) = (after(base.port, steps)?, after(base.cluster_port, steps)?);
+        let port = after(base.port, steps)?;
+        let cluster_port = after(base.cluster_port, steps)?;
         Some(ServerAddress { host: base.host.clone(), port, cluster_port })
     };
     (1..=count).map(address).collect::<Option<_>>().ok_or_else(|| {

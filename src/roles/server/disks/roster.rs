@@ -172,7 +172,8 @@ mod tests {
 
     #[test]
     fn only_a_newer_copy_of_the_same_owner_is_taken_over() {
-        let (mut own, mut newer) = (roster(), roster());
+        let mut own = roster();
+        let mut newer = roster();
         own.upgrade(8.into());
         newer.note_disk("/c", 3.into());
         newer.note_disk("/d", 4.into());

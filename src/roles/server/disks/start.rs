@@ -66,7 +66,8 @@ impl SeveralDisks {
         let volumes = plan.volume_configs(&dirs)?;
         let process_ports = ProcessPorts::open(plan).await?;
         let admin = AdminArgs::of_server(&plan.server.args.listen, &plan.peers);
-        let (client, http) = (admin.connect()?, admin.http()?);
+        let client = admin.connect()?;
+        let http = admin.http()?;
         let machine = Arc::new(Machine {
             state: Mutex::new(discover(&dirs, plan.own_masters.len())?),
             live: Arc::new(LiveRoles::new(plan.own_masters.len(), dirs.len())),

@@ -67,7 +67,8 @@ struct RoleRun<'a> {
 impl Supervisor {
     /// The roles outlive the tasks of the `process`, whose last requests need them.
     pub(super) fn spawn(machine: &Arc<Machine>, process: &Tasks) -> Self {
-        let (volumes, masters) = (process.independent(), process.independent());
+        let volumes = process.independent();
+        let masters = process.independent();
         for disk in 0..machine.dirs.len() {
             process.spawn("disk monitor", monitor(machine.clone(), disk, process.clone()));
             volumes.spawn(
@@ -125,7 +126,8 @@ async fn supervise_volume(machine: Arc<Machine>, disk: usize, supervisor: Tasks)
 }
 
 async fn run_volume(run: &RoleRun<'_>) -> StopReason {
-    let (machine, disk) = (run.machine, run.mounted.disk);
+    let machine = run.machine;
+    let disk = run.mounted.disk;
     let config = machine.volumes[disk].clone();
     let server = match run
         .start(start_volume(config, machine.volume_options, &run.metrics, &run.tasks))
@@ -186,18 +188,21 @@ async fn run_master(
     index: usize,
     joining_on: &mut Option<MountedDisk>,
 ) -> StopReason {
-    let (machine, mounted) = (run.machine, run.mounted);
+    let machine = run.machine;
+    let mounted = run.mounted;
     let dir = &machine.dirs[mounted.disk];
     let is_home = machine.state.lock().home_of(index) == Some(mounted);
     let start = async {
         if !is_home && *joining_on != Some(mounted) {
-            let (dir, now) = (dir.clone(), Clock::System.wall_secs());
+            let dir = dir.clone();
+            let now = Clock::System.wall_secs();
             let moved = spawn_blocking(move || directory::set_master_aside(&dir, now)).await;
             let moved = moved.unwrap_or_else(|error| Err(error.into()));
             moved.map_err(|error| Exit::Failed(format!("cannot rename `master`: {error}")))?;
         }
         *joining_on = (!is_home).then_some(mounted);
-        let (dir, beside) = (dir.join(MASTER_DIR), volumes_beside(machine));
+        let dir = dir.join(MASTER_DIR);
+        let beside = volumes_beside(machine);
         let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
         start_master(config, machine.master_options, &run.metrics, &run.tasks).await
     };
@@ -230,7 +235,8 @@ async fn run_master(
 
 /// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.
 async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> bool {
-    let (clock, mut returned) = (Clock::System, None);
+    let clock = Clock::System;
+    let mut returned = None;
     while !master.is_voter() {
         let home = {
             let state = run.machine.state.lock();
@@ -246,8 +252,8 @@ async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> b
     state.roster.move_master(index, run.mounted.mount.server);
     state.end_departure(index);
     drop(state);
-    let (port, dir) =
-        (master.public_address().port(), run.machine.dirs[run.mounted.disk].display());
+    let port = master.public_address().port();
+    let dir = run.machine.dirs[run.mounted.disk].display();
     tracing::info!("the master on port {port} has moved to {dir}");
     true
 }
@@ -338,9 +344,10 @@ impl<'a> RoleRun<'a> {
     async fn back_off(mut self, has_failed: bool, pause: &mut Duration) {
         // The registered collectors keep the role's files open.
         self.metrics = Metrics::default();
-        *pause = match has_failed && timeout(*pause, self.disk_lost()).await.is_err() {
-            true => (*pause * 2).min(LONGEST_RESTART_PAUSE),
-            false => FIRST_RESTART_PAUSE,
+        *pause = if has_failed && timeout(*pause, self.disk_lost()).await.is_err() {
+            (*pause * 2).min(LONGEST_RESTART_PAUSE)
+        } else {
+            FIRST_RESTART_PAUSE
         };
     }
 }

@@ -79,7 +79,8 @@ impl ShardStore {
     }
 
     fn restore(self: &Arc<Self>, Stored { dir, file: old, .. }: &Stored) -> io::Result<()> {
-        let (id, disk) = (old.id, &**dir.files());
+        let id = old.id;
+        let disk = &**dir.files();
         let claim = dir.space().claim(Work::Reclaim, old.report().size_bytes)?;
         let staging = Staging::begin(self, dir.clone(), id)?;
         let copy = disk.open(&staging.staged(), OpenMode::WriteOrCreate)?;
@@ -90,7 +91,8 @@ impl ShardStore {
             // It was discarded or rebuilt meanwhile.
             return Ok(());
         }
-        let (path, now_ns) = (path_of(dir, id), self.clock.wall_ns());
+        let path = path_of(dir, id);
+        let now_ns = self.clock.wall_ns();
         if disk.is_there(&path)? {
             dir.space().move_to_trash(|trash| trash.take_shard(&shard_name(id), now_ns))?;
         }

@@ -94,7 +94,8 @@ impl<'a> Rig<'a> {
 
     fn put(&self, number: u64, byte: u8) -> Result<Written, WriteError> {
         let data = Bytes::from(vec![byte; 3_000]);
-        let (checksum, meta) = (crc32c::crc32c(&data), NeedleMeta::default());
+        let checksum = crc32c::crc32c(&data);
+        let meta = NeedleMeta::default();
         let needle =
             NewNeedle { key: key(number), cookie: COOKIE, data: data.into(), checksum, meta };
         self.volume.commit(vec![Write::Put(needle)]).remove(0)
@@ -117,7 +118,8 @@ impl<'a> Rig<'a> {
 
     fn enter(&self, stage: Option<CodingStage>) -> LogReport {
         let config = (*self.volume.config()).clone();
-        let (code, encoder) = ("2+1".parse().unwrap(), config.members[0]);
+        let code = "2+1".parse().unwrap();
+        let encoder = config.members[0];
         let generations = vec![Generation {
             id: FIRST().generation,
             code,
@@ -131,7 +133,8 @@ impl<'a> Rig<'a> {
 
     fn encode(&self) -> (Descriptor, Vec<Vec<u8>>) {
         self.enter(Some(CodingStage::Encoding));
-        let (mut base, mut rows) = (Vec::new(), Vec::new());
+        let mut base = Vec::new();
+        let mut rows = Vec::new();
         let mut sink = |bytes: &[u8], new: &[BaseRow]| {
             base.extend_from_slice(bytes);
             rows.extend(new.iter().flat_map(BaseRow::encode));
@@ -164,8 +167,8 @@ impl<'a> Rig<'a> {
 
     /// Cuts the power, and opens the volume again.
     fn crash(self, base: &BaseReader) -> Self {
-        let (Self { runtime, disk, volume }, name) =
-            (self, VolumeName { collection: Collection::default(), id: FIRST().volume });
+        let Self { runtime, disk, volume } = self;
+        let name = VolumeName { collection: Collection::default(), id: FIRST().volume };
         drop(volume);
         disk.crash();
         let volume = opener().open(&open_dir(&disk), &name).unwrap();
@@ -178,9 +181,11 @@ impl<'a> Rig<'a> {
 
 #[test]
 fn a_crash_at_any_operation_of_a_switch_or_a_decoding_changes_no_answer() {
-    let (runtime, mut outcomes) = (Runtime::new().unwrap(), [[0; 2]; 2]);
+    let runtime = Runtime::new().unwrap();
+    let mut outcomes = [[0; 2]; 2];
     for (seed, after) in (0..4).flat_map(|seed| (0..48).map(move |after| (seed, after))) {
-        let (mut rig, is_decoding) = (Rig::new(&runtime, seed), seed % 2 == 1);
+        let mut rig = Rig::new(&runtime, seed);
+        let is_decoding = seed % 2 == 1;
         let base = rig.committed_base();
         if is_decoding {
             rig.convert(Output::Stub(&base)).unwrap();
@@ -207,7 +212,8 @@ fn a_crash_at_any_operation_of_a_switch_or_a_decoding_changes_no_answer() {
 #[test]
 fn a_stub_deletes_without_its_shards_and_reports_them_as_unavailable_not_corrupt() {
     let runtime = Runtime::new().unwrap();
-    let (rig, _inside) = (Rig::new(&runtime, 1), runtime.enter());
+    let rig = Rig::new(&runtime, 1);
+    let _inside = runtime.enter();
     let (descriptor, shards) = rig.encode();
     assert!(matches!(rig.put(7, 7), Err(WriteError::Refused(_))));
     let (base, memory) = reader(&descriptor, serving(&shards));

@@ -20,9 +20,10 @@ async fn any_m_losses_are_survived_and_one_more_is_an_error() {
                 .filter(|n| lost >> n & 1 == 1)
                 .for_each(|n| holders[n] = Holder::Dead);
             let found = read(&reader(&descriptor, holders).0, 0..bytes.len()).await;
-            match lost.count_ones() as usize <= descriptor.code.parity_shards() {
-                true => assert!(found.unwrap() == bytes, "{code} without {lost:b}"),
-                false => assert_eq!(found.unwrap_err().kind(), UNAVAILABLE),
+            if lost.count_ones() as usize <= descriptor.code.parity_shards() {
+                assert!(found.unwrap() == bytes, "{code} without {lost:b}")
+            } else {
+                assert_eq!(found.unwrap_err().kind(), UNAVAILABLE)
             }
         }
     }
@@ -89,7 +90,8 @@ fn records_are_verified_in_pieces_of_any_length() {
     let records: Vec<u8> =
         (1..=3).flat_map(|n| encode_tombstone(key(n), Cookie(9), Ts(n))).collect();
     for piece in [1, 19, 21, 96] {
-        let (mut stream, mut rows) = (RecordStream::new(8, 8), Vec::new());
+        let mut stream = RecordStream::new(8, 8);
+        let mut rows = Vec::new();
         records.chunks(piece).for_each(|bytes| stream.push(bytes, &mut rows).unwrap());
         let last =
             BaseRow { key: key(3), cookie: Cookie(9), size: 0, offset: Offset::from_units(9) };

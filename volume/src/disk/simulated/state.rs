@@ -179,7 +179,8 @@ impl State {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.begin(Operation::Rename, from)?;
         let inode = *self.entries.get(from).ok_or(io::ErrorKind::NotFound)?;
-        let (from, to) = (from.to_owned(), to.to_owned());
+        let from = from.to_owned();
+        let to = to.to_owned();
         self.change_entry(EntryChange::Move { from, to, inode });
         Ok(())
     }

@@ -55,9 +55,10 @@ impl SpoolClaim {
             return Ok(());
         }
         let others = counts.spool_bytes.max(spools_before) - self.bytes;
-        match counts.available_bytes().saturating_add(others) >= wanted.saturating_add(self.bytes) {
-            true => Err(Shortage::Temporary),
-            false => Err(Shortage::Lasting),
+        if counts.available_bytes().saturating_add(others) >= wanted.saturating_add(self.bytes) {
+            Err(Shortage::Temporary)
+        } else {
+            Err(Shortage::Lasting)
         }
     }
 

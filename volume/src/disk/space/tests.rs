@@ -182,7 +182,8 @@ fn trash_is_counted_again_after_a_restart() {
 #[test]
 fn volume_servers_on_one_file_system_share_claims_trash_and_the_turn_to_vacuum() {
     let process = Process::new();
-    let (a, b) = (process.open("/a"), process.open("/b"));
+    let a = process.open("/a");
+    let b = process.open("/b");
     process.trash_volume(&b, 1, 300, 1);
     process.trash_volume(&b, 2, 300, 2);
     process.leave_free(&a, 400);
@@ -201,7 +202,8 @@ fn a_spool_claims_its_file_and_keeps_other_spools_from_the_space_of_its_copy() {
     let process = Process::new();
     let dir = process.open("/a");
     process.leave_free(&dir, 1_300);
-    let (mut first, mut second) = (SpoolClaim::new(dir.space()), SpoolClaim::new(dir.space()));
+    let mut first = SpoolClaim::new(dir.space());
+    let mut second = SpoolClaim::new(dir.space());
     assert_eq!(first.try_grow_to(501), Err(Shortage::Lasting));
     first.try_grow_to(300).unwrap();
     assert_eq!(dir.space().available_bytes(), 1_000);

@@ -111,7 +111,8 @@ impl Trash {
         };
         let files = self.names_in_data_dir()?;
         for end in COMPANIONS {
-            let (file, to) = (name.with_suffix(end), kept_name(&name.stem(), at_ns, end));
+            let file = name.with_suffix(end);
+            let to = kept_name(&name.stem(), at_ns, end);
             // If the trash has this companion already, the file here belongs to another volume.
             if files.contains(&file) && !kept.contains(&to) {
                 self.disk.rename(&self.dir.join(&file), &self.path.join(to))?;

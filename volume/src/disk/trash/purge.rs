@@ -130,7 +130,8 @@ mod tests {
         ];
         let (_, trash) = trash(&[stay.as_slice(), &go].concat());
         let mut removed = trash.purge(NOW_NS, &mut || false).unwrap();
-        let (mut go, mut stay) = (go.to_vec(), stay.to_vec());
+        let mut go = go.to_vec();
+        let mut stay = stay.to_vec();
         // A torn end of the same volume and moment is evidence all the same.
         let torn = go.remove(2);
         stay.push(torn);

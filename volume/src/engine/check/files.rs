@@ -46,7 +46,8 @@ pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::
     let rows = IndexRows { from: 0, is_sure };
     let walked = walk(subject, Walked::default(), subject.first(), rows, &mut visit)?;
     progress(subject.dat_len);
-    let (end, log_records) = (walked.end, walked.log_records);
+    let end = walked.end;
+    let log_records = walked.log_records;
     let data_end = end_of_data(subject.dat, end, subject.dat_len)?;
     let covered = subject.facts.map_or(data_end, |facts| facts.checkpoint.dat_len);
     // Without a sidecar, only the index shows that the file was cut short.
@@ -57,7 +58,8 @@ pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::
     let has_lost_its_end = walked.has_lost_its_end || end < covered || is_truncated;
     let (map, counters, bad) = walked.into_map(subject.superblock.version);
     for bad in bad {
-        let (key, offset) = (bad.row.key, bad.row.offset.as_bytes());
+        let key = bad.row.key;
+        let offset = bad.row.offset.as_bytes();
         findings.push(Finding::Record { key, offset, reason: bad.reason });
     }
     if has_lost_its_end {

@@ -96,15 +96,17 @@ impl<'a> Copy<'a> {
             // Under the lock, so that the end offset and the log index are consistent.
             let log = volume.log();
             let published = volume.published();
-            let (dat, revision, own_from) =
-                (published.dat.clone(), published.revision, published.own_from);
+            let dat = published.dat.clone();
+            let revision = published.revision;
+            let own_from = published.own_from;
             let source = Source { dat, revision, version: volume.version(), own_from };
             (source, published.end, log.indexed, log.replica.is_primary())
         };
         let compaction_revision = source.revision.wrapping_add(1);
         let placement = volume.config().placement;
         let superblock = Superblock { compaction_revision, placement, ..volume.superblock };
-        let (disk, dir) = (volume.dir.files(), volume.dir.path());
+        let disk = volume.dir.files();
+        let dir = volume.dir.path();
         remove_marker(&**disk, dir, &volume.name)?;
         let open = |path: &Path| disk.open(path, OpenMode::WriteOrCreate);
         let new = open(&volume.name.compacted_dat(dir))?;
@@ -148,7 +150,8 @@ impl<'a> Copy<'a> {
     pub(super) fn facts(&self, log: &Log) -> FileFacts {
         let modified_at_secs = self.volume.published().counters.modified_at_secs;
         let counters = Counters { modified_at_secs, ..self.counters };
-        let (index, last_ts) = (self.copied_index, log.last_ts);
+        let index = self.copied_index;
+        let last_ts = log.last_ts;
         let checkpoint = Checkpoint::covering(self.len, index, &self.idx, &counters, last_ts);
         let revision = self.superblock.compaction_revision;
         let own_from = self.own_from.unwrap_or(self.len);
@@ -162,7 +165,8 @@ impl<'a> Copy<'a> {
     ) -> Result<(), CompactionError> {
         let dat = self.source.dat.clone();
         let mut scanner = self.scanner(&*dat, 0..self.copied_to);
-        let (mut from, mut expired) = (0, Vec::new());
+        let mut from = 0;
+        let mut expired = Vec::new();
         let mut steps = Steps { pace, reached: 0 };
         while from < self.copied_to {
             let range = from..self.copied_to;
@@ -236,7 +240,8 @@ impl<'a> Copy<'a> {
     /// Copies the uncommitted records to the end, without entering them in the map. Returns the new
     /// end. The caller holds the log's lock.
     pub(super) fn copy_pending(&mut self, log: &Log) -> Result<u64, CompactionError> {
-        let (from, mut end) = (self.copied_to, self.len);
+        let from = self.copied_to;
+        let mut end = self.len;
         let mut buffer = vec![0; usize::try_from(log.end - from).map_err(io::Error::other)?];
         read_exact_at(&*self.source.dat, &mut buffer, from)?;
         write_all_at(&*self.dat, &mut [IoSlice::new(&buffer)], end)?;

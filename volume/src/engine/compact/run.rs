@@ -220,7 +220,8 @@ fn copy_and_swap(
     };
     output.check(volume, &log.config)?;
     copy.copy_log(&mut |_| true)?;
-    let (after_bytes, expired) = (copy.len, copy.expired);
+    let after_bytes = copy.len;
+    let expired = copy.expired;
     let replaced = copy.swap(&mut log)?;
     drop(log);
     let writes_stopped = volume.clock().since(stopped_at);
@@ -243,7 +244,8 @@ fn abort(volume: &Volume) {
         return;
     }
     log.next = None;
-    let (disk, dir) = (volume.dir.files(), volume.dir.path());
+    let disk = volume.dir.files();
+    let dir = volume.dir.path();
     for path in [volume.name.compacted_dat(dir), volume.name.compacted_idx(dir)] {
         // A file that stays is removed by the next start, or overwritten.
         drop(disk.remove(&path));

@@ -43,7 +43,8 @@ impl Copy<'_> {
         let end = self.copy_pending(log)?;
         // Keeps the old index open, so that it is freed later: see `Replaced`.
         log.idx.reopen(&volume)?;
-        let (disk, dir) = (&**volume.dir.files(), volume.dir.path());
+        let disk = &**volume.dir.files();
+        let dir = volume.dir.path();
         put_marker(disk, dir, &volume.name).inspect_err(|_| take_marker_back(&volume))?;
         if let Err(error) = rename_all(disk, dir, &volume.name) {
             // It is unknown which file recovery will use, so neither may be appended to.
@@ -91,7 +92,8 @@ impl Copy<'_> {
 /// Removes the marker after a failure. If it may have stayed, recovery would swap, so the volume
 /// fails.
 fn take_marker_back(volume: &Volume) {
-    let (disk, dir) = (&**volume.dir.files(), volume.dir.path());
+    let disk = &**volume.dir.files();
+    let dir = volume.dir.path();
     if let Err(error) = remove_marker(disk, dir, &volume.name) {
         volume.fail("rolling back the switch to the compacted files", &error);
     }

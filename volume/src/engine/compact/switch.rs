@@ -29,7 +29,8 @@ impl Copy<'_> {
         self.dat = Stub::create(self.dat.clone(), self.superblock, base)?;
         self.claim.consume(descriptor.rows_bytes())?;
         self.len = descriptor.records_end;
-        let (dat, ts) = (self.dat.clone(), self.volume.log().last_ts);
+        let dat = self.dat.clone();
+        let ts = self.volume.log().last_ts;
         let stub = dat.stub().ok_or(CompactionError::Differs)?;
         let mut rows = Vec::with_capacity(ROWS_AT_ONCE);
         stub.rows(|row| {
@@ -110,7 +111,8 @@ fn check_is_not_newer(volume: &Volume, base: &Descriptor) -> io::Result<()> {
 }
 
 fn last_live_offset(volume: &Volume) -> Option<u64> {
-    let (mut last, mut next) = (None, NeedleKey::new(1));
+    let mut last = None;
+    let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
         let live = piece.entries.iter().filter(|(_, entry)| entry.size != RowSize::Tombstone);

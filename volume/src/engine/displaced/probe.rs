@@ -101,7 +101,8 @@ pub(super) fn stored_file(volume: &Volume) -> Arc<dyn VolumeFile> {
 }
 
 pub(super) fn is_dat_displaced(volume: &Volume) -> bool {
-    let (disk, path) = (&**volume.dir.files(), volume.name.dat(volume.dir.path()));
+    let disk = &**volume.dir.files();
+    let path = volume.name.dat(volume.dir.path());
     presence::is_displaced(disk, &path, &*stored_file(volume))
 }
 
@@ -125,7 +126,8 @@ impl Log {
         }
         self.check_length(volume);
         let Some(suffix) = self.displaced_suffix(volume) else { return false };
-        let (file, dir) = (volume.name.with_suffix(suffix), volume.dir.path().display());
+        let file = volume.name.with_suffix(suffix);
+        let dir = volume.dir.path().display();
         tracing::error!(
             volume = %volume.id(),
             "{file} in {dir} was removed, moved or replaced: the replica is read-only until it is \
@@ -137,7 +139,8 @@ impl Log {
     }
 
     fn displaced_suffix(&self, volume: &Volume) -> Option<&'static str> {
-        let (disk, sidecar) = (&**volume.dir.files(), volume.name.sidecar(volume.dir.path()));
+        let disk = &**volume.dir.files();
+        let sidecar = volume.name.sidecar(volume.dir.path());
         let written = self.sidecar_stamp.filter(|_| !self.sidecar_is_unknown);
         if is_dat_displaced(volume) {
             Some("dat")

@@ -74,7 +74,8 @@ fn rewrite_files(volume: &Volume) -> io::Result<()> {
     if let Some(idx) = idx {
         install_index(volume, &mut log, idx)?;
     }
-    let (disk, vif_path) = (&**volume.dir.files(), volume.name.vif(volume.dir.path()));
+    let disk = &**volume.dir.files();
+    let vif_path = volume.name.vif(volume.dir.path());
     if !disk.is_there(&vif_path)? {
         write_file(disk, &vif_path, vif::encode(volume.width, 0).as_bytes())?;
     }
@@ -94,7 +95,8 @@ fn check_is_wanted(volume: &Volume) -> io::Result<()> {
 
 /// With the marker of a failed swap, a start would install the unfinished files.
 fn remove_swap_marker(volume: &Volume) -> io::Result<()> {
-    let (disk, dir) = (volume.dir.files(), volume.dir.path());
+    let disk = volume.dir.files();
+    let dir = volume.dir.path();
     match disk.remove(&volume.name.swap_marker(dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => disk.sync_dir(dir),
@@ -107,7 +109,8 @@ fn claim(volume: &Volume, bytes: u64) -> io::Result<Claim> {
 }
 
 fn copy_dat(volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
-    let (old, path) = (stored_file(volume), volume.name.compacted_dat(volume.dir.path()));
+    let old = stored_file(volume);
+    let path = volume.name.compacted_dat(volume.dir.path());
     let claim = claim(volume, old.len()?)?;
     let new = volume.dir.files().open(&path, OpenMode::WriteOrCreate)?;
     copy_file(&*old, &*new, &claim, &|| check_is_wanted(volume))?;
@@ -116,7 +119,8 @@ fn copy_dat(volume: &Volume) -> io::Result<Arc<dyn VolumeFile>> {
 
 /// The caller holds the log's lock.
 fn install_dat(volume: &Volume, new: Arc<dyn VolumeFile>) -> io::Result<()> {
-    let (name, dir) = (&volume.name, volume.dir.path());
+    let name = &volume.name;
+    let dir = volume.dir.path();
     // The preallocated zeros may have been trimmed since they were copied.
     new.truncate(stored_file(volume).len()?)?;
     new.sync_data()?;
@@ -143,7 +147,8 @@ struct RebuiltIndex {
 fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
     let (dat, end, facts, pending_rows) = {
         let log = volume.log();
-        let (facts, pending_rows) = (log.facts(volume), log.pending_rows().collect());
+        let facts = log.facts(volume);
+        let pending_rows = log.pending_rows().collect();
         let published = volume.published();
         (published.dat.clone(), published.end, facts, pending_rows)
     };
@@ -151,7 +156,8 @@ fn rebuild_index(volume: &Volume) -> io::Result<RebuiltIndex> {
     // For the map's rows, and for the index.
     let claim = claim(volume, idx_bytes.saturating_mul(2))?;
     let live_rows = spool_map(volume, &claim)?;
-    let (superblock, width) = (volume.superblock, volume.width);
+    let superblock = volume.superblock;
+    let width = volume.width;
     let subject = Subject {
         dat: &*dat,
         dat_len: end,
@@ -206,7 +212,8 @@ fn install_index(volume: &Volume, log: &mut Log, rebuilt: RebuiltIndex) -> io::R
     let committed = rebuilt.pending_rows.len().saturating_sub(log.pending_rows().count());
     idx.append(rebuilt.pending_rows.into_iter().take(committed))?;
     idx.sync()?;
-    let (name, dir) = (&volume.name, volume.dir.path());
+    let name = &volume.name;
+    let dir = volume.dir.path();
     replace_file(&**volume.dir.files(), &name.compacted_idx(dir), &name.idx(dir))?;
     (log.idx, log.idx_is_broken) = (idx, false);
     Ok(())

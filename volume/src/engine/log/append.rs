@@ -118,7 +118,8 @@ fn try_append(
 ) -> Result<(), AppendError> {
     let parts = records.iter().flat_map(|record| record.parts());
     let is_direct = records.iter().any(|record| record.is_direct());
-    let (mut slices, mut position) = (Vec::with_capacity(records.len() * 3), start);
+    let mut slices = Vec::with_capacity(records.len() * 3);
+    let mut position = start;
     if is_direct {
         position = write_direct(dat, parts, start)?;
     } else {
@@ -154,7 +155,8 @@ fn copy_spool(
     spool: &Spool,
     checksum: u32,
 ) -> Result<(), AppendError> {
-    let (mut copied, mut computed) = (0, 0);
+    let mut copied = 0;
+    let mut computed = 0;
     while copied < spool.len() {
         let left = usize::try_from(spool.len() - copied).unwrap_or(usize::MAX);
         let piece = writer.next_bytes(left.min(PIECE_BYTES)).map_err(AppendError::Volume)?;

@@ -87,7 +87,8 @@ impl Waiting {
 }
 
 fn take_small(small: &mut VecDeque<Queued>) -> Vec<Queued> {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for queued in small.iter().take(BATCH_WRITES) {
         bytes += queued.write.weight();
         if count > 0 && bytes > BATCH_BYTES {

@@ -26,7 +26,8 @@ pub(super) struct BufferedRecords {
 
 impl BufferedRecords {
     pub(super) fn new<'a>(start: u64, records: impl IntoIterator<Item = &'a RecordBytes>) -> Self {
-        let (mut parts, mut end) = (Vec::new(), start);
+        let mut parts = Vec::new();
+        let mut end = start;
         let mut push = |data: NeedleData| {
             let start = end;
             end += data.data_len();

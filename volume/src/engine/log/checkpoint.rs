@@ -123,7 +123,8 @@ fn adopt_config(
     }
     let served = Served::new(log.config.clone(), &log.replica, log.indexed);
     *volume.served.write() = served;
-    let (report, responses) = (log.replica.report(), std::mem::take(&mut log.responses));
+    let report = log.replica.report();
+    let responses = std::mem::take(&mut log.responses);
     drop(log);
     send_all(responses);
     Ok(report)
@@ -137,7 +138,8 @@ impl Log {
 
     /// Truncates the preallocated zeros.
     fn trim(&mut self, volume: &Volume) -> io::Result<()> {
-        let (dat, end) = (volume.published().dat.clone(), self.end);
+        let dat = volume.published().dat.clone();
+        let end = self.end;
         if !self.fill.is_beyond(end) || volume.condition() == Condition::Failed {
             return Ok(());
         }
@@ -176,7 +178,8 @@ impl Log {
     pub(in crate::engine) fn facts(&self, volume: &Volume) -> FileFacts {
         let checkpoint = self.next_checkpoint(volume);
         let published = volume.published();
-        let (revision, own_from) = (published.revision, published.own_from);
+        let revision = published.revision;
+        let own_from = published.own_from;
         FileFacts { revision, own_from, log: self.start, checkpoint }
     }
 

@@ -98,7 +98,8 @@ pub(super) fn read_ends(
     record: &Located,
 ) -> Result<Existing, RecordError> {
     if let Some(stub) = record.dat.stub().filter(|stub| stub.is_in_base(record.offset)) {
-        let (size, cookie) = (record.size, stub.row_at(record.offset)?.cookie);
+        let size = record.size;
+        let cookie = stub.row_at(record.offset)?.cookie;
         return Ok(Existing { size, cookie, ts: Ts::default(), is_committed: true });
     }
     let mut bytes = [0; HEAD_LEN];

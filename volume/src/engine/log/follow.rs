@@ -53,7 +53,8 @@ pub(crate) fn follow(
     limit: u64,
 ) -> io::Result<Result<LogPage, Gap>> {
     let log = volume.try_lock_log()?;
-    let (extent, committed) = (log.replica.log(), log.indexed);
+    let extent = log.replica.log();
+    let committed = log.indexed;
     let from = position.unwrap_or_else(|| position_at(&log, committed));
     // At the start of a log, a compaction changes the history too.
     let is_same_history = from.next <= extent.end && from == position_at(&log, from.next);
@@ -64,9 +65,10 @@ pub(crate) fn follow(
         return Ok(Err(Gap::Diverged));
     }
     let count = committed.0.saturating_sub(from.next.0).min(limit);
-    let previous = match extent.begin < from.next && from.next <= committed {
-        true => locate(volume, &log, LogIndex(from.next.0 - 1), 1)?.pop(),
-        false => None,
+    let previous = if extent.begin < from.next && from.next <= committed {
+        locate(volume, &log, LogIndex(from.next.0 - 1), 1)?.pop()
+    } else {
+        None
     };
     Ok(Ok(LogPage {
         previous,

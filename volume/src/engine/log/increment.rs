@@ -104,7 +104,8 @@ impl Committed {
     }
 
     fn descent_by_log(&self, cursor: &TailCursor) -> io::Result<Descent> {
-        let (log, next) = (&self.snapshot.log, cursor.next);
+        let log = &self.snapshot.log;
+        let next = cursor.next;
         if next > log.end
             || log.history.epoch_before(next) != cursor.epoch
             || (next == log.end && contradicts(cursor.digest, self.digest))

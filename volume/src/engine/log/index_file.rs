@@ -64,7 +64,8 @@ impl IndexFile {
 
     /// Whether the path of the index of `volume` no longer names this file.
     pub(in crate::engine) fn is_displaced(&self, volume: &Volume) -> bool {
-        let (disk, path) = (&**volume.dir.files(), volume.name.idx(volume.dir.path()));
+        let disk = &**volume.dir.files();
+        let path = volume.name.idx(volume.dir.path());
         let own = self.file.as_ref().map_or(self.closed_as, |file| file.stamp());
         own.is_some_and(|own| lacks(disk, &path, |found| found.is_same_file(own)))
     }
@@ -104,7 +105,8 @@ impl IndexFile {
     /// Truncates the last `count` rows. Returns the map, the index and the counters of the
     /// remaining ones.
     pub fn without_last(&self, count: u64) -> io::Result<(NeedleMap, Self, Counters)> {
-        let (mut loader, mut counters) = (Loader::default(), Counters::default());
+        let mut loader = Loader::default();
+        let mut counters = Counters::default();
         let len = self.len.saturating_sub(count.saturating_mul(self.width.row_len() as u64));
         let mut moved = |key, before, after| counters.moved(key, before, after, CURRENT_VERSION);
         let (len, crc) = load_rows(&**self.file()?, self.width, 0..len, |row| {
@@ -149,7 +151,8 @@ pub fn load_rows(
     let row_len = width.row_len();
     let bytes = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
     let mut buffer = vec![0; bytes.min(ROWS_PER_READ * row_len)];
-    let (mut position, mut crc) = (range.start, 0);
+    let mut position = range.start;
+    let mut crc = 0;
     while position < range.end {
         let left = usize::try_from(range.end - position).unwrap_or(usize::MAX).min(buffer.len());
         let piece = &mut buffer[..left - left % row_len];

@@ -36,7 +36,8 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
     volume.scrub_needles(&[key], &|_| true);
     let found = volume.locate(key)?;
     let ts = read_ends(volume, key, &found).ok().map(|ends| ends.ts);
-    let (len, epoch) = (record_len(found.body_len(), volume.version()), volume.config().epoch);
+    let len = record_len(found.body_len(), volume.version());
+    let epoch = volume.config().epoch;
     let is_bad = volume.scrubbed().has_bad_needle_at(found.place());
     is_bad.then_some(BadRecord { key, len, ts, epoch })
 }
@@ -45,7 +46,8 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
 pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
     let BadRecord { key, len, ts, epoch } = *bad;
     let Some(found) = volume.locate(key) else { return Ok(None) };
-    let (start, end) = (found.offset, found.offset + len);
+    let start = found.offset;
+    let end = found.offset + len;
     let own_from = if found.is_own { start } else { end };
     let mut scanner = Scanner::new(&*found.dat, volume.version(), own_from, start, end);
     let config = volume.config();

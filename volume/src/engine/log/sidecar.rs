@@ -150,7 +150,8 @@ impl Sidecar {
     /// A sidecar with no epoch history and no compaction in progress.
     pub fn new(cluster: ClusterId, config: VolumeConfig, file: FileFacts) -> Self {
         let history = EpochHistory::default();
-        let (version, has_expired) = (SIDECAR_VERSION, false);
+        let version = SIDECAR_VERSION;
+        let has_expired = false;
         Self { version, cluster, config, history, has_expired, file, next: None }
     }
 

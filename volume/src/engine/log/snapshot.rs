@@ -50,7 +50,8 @@ impl Snapshot {
         // Corrupt records are transferred in place, so that all replicas have the same number of
         // records.
         let checkpoint = Checkpoint::of_copy(log.end);
-        let (revision, own_from) = (published.revision, published.own_from);
+        let revision = published.revision;
+        let own_from = published.own_from;
         let snapshot = Self {
             dat_len: log.end,
             idx_len: log.idx.len(),

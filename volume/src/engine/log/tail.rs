@@ -102,7 +102,8 @@ impl Log {
         records: &[&RecordBytes],
         end: u64,
     ) -> Result<(), Failure> {
-        let (start, dat) = (self.end, volume.published().dat.clone());
+        let start = self.end;
+        let dat = volume.published().dat.clone();
         if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
             // A write bypasses the page cache only at the end of the file.
             if let Err(error) = dat.truncate(start) {
@@ -129,7 +130,8 @@ impl Log {
             AppendError::Volume(error) => (error, Failure::RolledBack),
             AppendError::Spool(error) => (error, Failure::Corrupt),
         };
-        let (dat, start) = (volume.published().dat.clone(), self.end);
+        let dat = volume.published().dat.clone();
+        let start = self.end;
         if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
             tracing::error!(volume = %volume.id(), "cannot roll back a failed write: {truncate}");
             volume.fail("writing the volume file", &error);
@@ -151,7 +153,8 @@ impl Log {
         records: &RecordBytes,
         count: u64,
     ) -> io::Result<Vec<NewRecord>> {
-        let (start, end) = (self.end, self.end + records.len());
+        let start = self.end;
+        let end = self.end + records.len();
         let file = BufferedRecords::new(start, [records]);
         let mut scanner = Scanner::new(&file, volume.version(), start, start, end).in_small_steps();
         let mut found = Vec::with_capacity(usize::try_from(count).unwrap_or(0).min(1 << 16));
@@ -180,7 +183,8 @@ impl Log {
             volume.fail("syncing the volume file", &error);
             Failure::Disk
         })?;
-        let (took, metrics) = (volume.clock().since(before_sync), &volume.shared.metrics);
+        let took = volume.clock().since(before_sync);
+        let metrics = &volume.shared.metrics;
         volume.dir().note_sync(took);
         metrics.fsync_seconds.observe(took.as_secs_f64());
         #[expect(clippy::cast_precision_loss, reason = "a batch has at most thousands of writes")]

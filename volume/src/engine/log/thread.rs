@@ -75,9 +75,10 @@ pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, Writ
         push(volume, write, Some(Handle::current()))
     }?;
     // Only a replicated write needs a timeout: it may wait for a member that has failed.
-    let outcome = match is_only_replica {
-        true => receiver.await.ok(),
-        false => await_while_progressing(volume, receiver).await,
+    let outcome = if is_only_replica {
+        receiver.await.ok()
+    } else {
+        await_while_progressing(volume, receiver).await
     };
     outcome.unwrap_or(Err(WriteError::Unknown(volume.id())))
 }
@@ -216,7 +217,8 @@ fn run(volume: &Volume) {
         let idle = if has_pending { IDLE_WITH_PENDING } else { IDLE };
         match volume.queue.next(window, pace.expected, delay, idle) {
             Next::Batch(batch) => {
-                let (len, start) = (batch.len(), volume.clock().boot());
+                let len = batch.len();
+                let start = volume.clock().boot();
                 observe_waits(volume, &batch, start);
                 let bytes: u64 = batch.iter().map(|queued| queued.write.weight()).sum();
                 let responses = volume.log().commit_batch(volume, batch);

@@ -97,7 +97,8 @@ impl Batch {
                 if existing.is_some() && !condition.takes_uploads() {
                     return Err(volume.refusal(condition).into());
                 }
-                let (record, checksum) = (needle.encode(ts)?, needle.checksum);
+                let record = needle.encode(ts)?;
+                let checksum = needle.checksum;
                 let size = RowSize::Live(needle.body_size()?);
                 (RecordBytes::Put { record, checksum }, size, needle.cookie, Written::Stored)
             }

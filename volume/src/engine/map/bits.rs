@@ -18,7 +18,8 @@ pub(super) fn highest(width: u8) -> u64 {
 /// The number at `bit`. Bits past the last word read as 0.
 #[inline]
 pub(super) fn read(words: &[u64], bit: usize, width: u8) -> u64 {
-    let (word, shift) = (bit / 64, bit % 64);
+    let word = bit / 64;
+    let shift = bit % 64;
     let low = words.get(word).copied().unwrap_or(0) >> shift;
     // In two steps, because a shift by 64 overflows.
     let high = (words.get(word + 1).copied().unwrap_or(0) << 1) << (63 - shift);
@@ -30,7 +31,9 @@ pub(super) fn overwrite(words: &mut [u64], bit: usize, width: u8, value: u64) {
     if width == 0 {
         return;
     }
-    let (word, shift, mask) = (bit / 64, bit % 64, highest(width));
+    let word = bit / 64;
+    let shift = bit % 64;
+    let mask = highest(width);
     words[word] = words[word] & !(mask << shift) | value << shift;
     if shift + usize::from(width) > 64 {
         let done = 64 - shift;

@@ -38,8 +38,10 @@ impl Block {
     pub(super) fn pack(rows: &[Row]) -> Self {
         let first_key = rows.first().map_or(0, |row| row.key);
         let last_key = rows.last().map_or(0, |row| row.key);
-        let (mut units_base, mut max_units) = (u64::MAX, 0);
-        let (mut min_size, mut max_size) = (u32::MAX, TOMBSTONE);
+        let mut units_base = u64::MAX;
+        let mut max_units = 0;
+        let mut min_size = u32::MAX;
+        let mut max_size = TOMBSTONE;
         for row in rows {
             units_base = units_base.min(row.units);
             max_units = max_units.max(row.units);
@@ -83,10 +85,13 @@ impl Block {
 
     #[inline]
     fn distances(&self, index: usize) -> (u64, u64, u64) {
-        let (words, stride) = (&self.words, self.stride());
+        let words = &self.words;
+        let stride = self.stride();
         let bit = index * stride;
         let (units_bit, size_bit) = self.columns(bit);
-        let (key, units, size) = (self.key_width, self.units_width, self.size_width);
+        let key = self.key_width;
+        let units = self.units_width;
+        let size = self.size_width;
         if stride > 64 {
             let key = bits::read(words, bit, key);
             return (key, bits::read(words, units_bit, units), bits::read(words, size_bit, size));
@@ -126,7 +131,8 @@ impl Block {
             return false;
         }
         let (units_bit, size_bit) = self.columns(index * self.stride());
-        let (units, size) = (row.units - self.units_base, self.size_distance(row));
+        let units = row.units - self.units_base;
+        let size = self.size_distance(row);
         bits::overwrite(&mut self.words, units_bit, self.units_width, units);
         bits::overwrite(&mut self.words, size_bit, self.size_width, size);
         true
@@ -137,7 +143,8 @@ impl Block {
         if self.len() == BLOCK_LEN || !self.fits(first_key, row) {
             return false;
         }
-        let (at, end) = (index * self.stride(), self.len() * self.stride());
+        let at = index * self.stride();
+        let end = self.len() * self.stride();
         let mut packer = Packer::new(end + self.stride());
         packer.copy(&self.words, 0, at);
         self.push_row(&mut packer, first_key, row);
@@ -193,9 +200,11 @@ impl Block {
     /// Packs a row that fits.
     #[inline]
     fn push_row(&self, packer: &mut Packer, first_key: u64, row: Row) {
-        let (key, units) = (row.key - first_key, row.units - self.units_base);
+        let key = row.key - first_key;
+        let units = row.units - self.units_base;
         let size = self.size_distance(row);
-        let (key_width, units_width) = (self.key_width, self.units_width);
+        let key_width = self.key_width;
+        let units_width = self.units_width;
         if self.stride() > 64 {
             packer.push(key, key_width);
             packer.push(units, units_width);

@@ -68,7 +68,8 @@ impl Directory {
         let leaf = self.first_keys.part_of(key);
         let first_keys = &self.leaves.get(leaf)?.first_keys;
         let block = first_keys.part_of(key);
-        let (blocks, leaves) = (first_keys.as_slice(), self.first_keys.as_slice());
+        let blocks = first_keys.as_slice();
+        let leaves = self.first_keys.as_slice();
         let next = blocks.get(block + 1).or_else(|| leaves.get(leaf + 1));
         Some(Place { leaf, block, first_key: blocks[block], end_key: next.copied() })
     }

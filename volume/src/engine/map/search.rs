@@ -50,7 +50,8 @@ pub(super) fn last_at_most(
         return first;
     }
     let second = slope.guess(first, number(wanted) - number(found), last);
-    let (low, high) = (second.saturating_sub(REACH), (second + REACH).min(len));
+    let low = second.saturating_sub(REACH);
+    let high = (second + REACH).min(len);
     if at(low) <= wanted && is_below(high) {
         bisect(wanted, low, high, at)
     } else {

@@ -48,7 +48,8 @@ fn gaps() -> impl Strategy<Value = u64> {
 }
 
 fn units() -> impl Strategy<Value = u64> {
-    let (edge, top) = (1_u64 << 32, (1_u64 << 40) - 1);
+    let edge = 1_u64 << 32;
+    let top = (1_u64 << 40) - 1;
     prop_oneof![Just(0), Just(edge - 1), Just(edge), Just(top), 0..=top, 1_u64..5000]
 }
 
@@ -86,7 +87,8 @@ fn puts_of_few_keys() -> impl Strategy<Value = Vec<Put>> {
 
 /// The map that inserts make of `puts`, each answer compared with a tree's.
 fn inserted(puts: &[Put]) -> (NeedleMap, Model) {
-    let (mut map, mut model) = (NeedleMap::default(), Model::new());
+    let mut map = NeedleMap::default();
+    let mut model = Model::new();
     for (k, entry) in puts {
         assert_eq!(map.insert(key(*k), *entry), model.insert(*k, *entry), "key {k}");
     }
@@ -127,8 +129,10 @@ fn sorted(mut moves: Moves) -> Moves {
 }
 
 fn assert_loads_as_inserted(puts: &[Put]) {
-    let (mut loader, mut told) = (Loader::default(), Moves::new());
-    let (mut model, mut expected) = (Model::new(), Moves::new());
+    let mut loader = Loader::default();
+    let mut told = Moves::new();
+    let mut model = Model::new();
+    let mut expected = Moves::new();
     for (k, entry) in puts {
         loader.enter(key(*k), *entry, |_, before, after| told.push((before, after)));
         expected.push((model.insert(*k, *entry), *entry));
@@ -315,7 +319,8 @@ fn packed_bytes(map: &NeedleMap) -> usize {
 
 #[test]
 fn a_needle_takes_at_most_nine_bytes() {
-    let (mut map, mut units) = (NeedleMap::default(), 1_u64 << 39);
+    let mut map = NeedleMap::default();
+    let mut units = 1_u64 << 39;
     let count = 256 * 256 * 2;
     for n in 1..=count {
         let size = (scattered(n) % (1 << 20)) as u32;

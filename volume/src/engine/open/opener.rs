@@ -110,7 +110,8 @@ impl Opener {
         config: VolumeConfig,
     ) -> Result<Arc<Volume>, OpenError> {
         let name = VolumeName { collection: config.collection.clone(), id: config.id };
-        let (disk, path) = (&**dir.files(), dir.path());
+        let disk = &**dir.files();
+        let path = dir.path();
         for taken in [name.dat(path), name.idx(path)] {
             if disk.is_there(&taken).map_err(OpenError::at(&taken))? {
                 return Err(OpenError::at(&taken)(
@@ -125,7 +126,8 @@ impl Opener {
         let volume = self.open(dir, &name)?;
         if volume.log().replica.awaits_mark() {
             // A new volume has no mark yet, and the target of a repair is sent its volume's next.
-            let (epoch, mark) = (volume.config().epoch, Mark::default());
+            let epoch = volume.config().epoch;
+            let mark = Mark::default();
             learn_mark(&volume, VolumeMark { volume: name.id, epoch, mark })
                 .map_err(OpenError::at(&name.dat(path)))?;
         }
@@ -141,8 +143,10 @@ impl Opener {
         snapshot: Snapshot,
     ) -> Result<Arc<Volume>, OpenError> {
         let name = VolumeName { collection: config.collection.clone(), id: config.id };
-        let (disk, path) = (&**dir.files(), dir.path());
-        let (dat, idx) = (name.dat(path), name.idx(path));
+        let disk = &**dir.files();
+        let path = dir.path();
+        let dat = name.dat(path);
+        let idx = name.idx(path);
         let width = snapshot.width();
         let Snapshot { file, log, .. } = snapshot;
         let sidecar = Sidecar { history: log.history, ..Sidecar::new(cluster, config, file) };
@@ -173,7 +177,8 @@ impl Opener {
             compaction_revision: 0,
             extra_len: 0,
         };
-        let (dat, first) = (name.dat(dir), superblock.first_needle_offset().as_bytes());
+        let dat = name.dat(dir);
+        let first = superblock.first_needle_offset().as_bytes();
         write_file(disk, &staged_path(&dat), &superblock.encode())?;
         // Before any file that would imply that needles existed.
         disk.sync_dir(dir)?;
@@ -205,7 +210,8 @@ impl Opener {
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
         let revision = files.superblock.compaction_revision;
-        let (dat, own_from) = (files.dat.clone(), facts.own_from);
+        let dat = files.dat.clone();
+        let own_from = facts.own_from;
         let published = Published::opened(dat, revision, end, next_index, own_from, map, counters);
         let volume = Volume {
             name: files.name.clone(),
@@ -306,7 +312,8 @@ fn note_damage(volume: &Volume, damage: Option<String>, bad: Vec<BadRecord>) {
     }
     let revision = volume.published().revision;
     for bad in bad {
-        let (key, offset) = (bad.row.key, bad.row.offset.as_bytes());
+        let key = bad.row.key;
+        let offset = bad.row.offset.as_bytes();
         tracing::error!(
             volume = %volume.id(), %key, offset,
             "corrupt needle: {}; if no replica can repair it, upload it again or delete it",
@@ -363,7 +370,8 @@ impl Files {
                 "has TTL \"{ttl}\", but the sidecar file has \"{kept}\""
             ));
         }
-        let (first, own_from) = (self.superblock.first_needle_offset().as_bytes(), facts.own_from);
+        let first = self.superblock.first_needle_offset().as_bytes();
+        let own_from = facts.own_from;
         if first > own_from {
             return contradiction(format!(
                 "places the first needle at offset {first}, but the sidecar file has one at \

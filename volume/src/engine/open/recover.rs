@@ -74,9 +74,10 @@ impl Files {
         let idx_path = self.name.idx(&self.dir);
         let subject = self.subject(facts);
         let Some(facts) = facts else {
-            return match self.ends_with_its_index().map_err(OpenError::at(&idx_path))? {
-                true => self.as_indexed(),
-                false => self.rebuild(&subject, trash, now_ns),
+            return if self.ends_with_its_index().map_err(OpenError::at(&idx_path))? {
+                self.as_indexed()
+            } else {
+                self.rebuild(&subject, trash, now_ns)
             };
         };
         let Checkpoint { dat_len, idx_len, idx_crc32c, .. } = facts.checkpoint;
@@ -101,7 +102,8 @@ impl Files {
     /// Loads the rows in the first `len` bytes of the index. Also returns the length and the
     /// CRC-32C of the valid rows.
     fn load_index(&self, len: u64) -> io::Result<(Walked, u64, u32)> {
-        let (mut walked, version) = (Walked::default(), self.superblock.version);
+        let mut walked = Walked::default();
+        let version = self.superblock.version;
         let enter = |row: IndexRow| walked.enter(&row, version);
         let len = len.min(self.idx.len()?);
         let (len, crc) = load_rows(&*self.idx, self.width, 0..len, enter)?;
@@ -139,7 +141,8 @@ impl Files {
         trash: &Trash,
         now_ns: u64,
     ) -> Result<Recovered, OpenError> {
-        let (dat_path, idx_path) = (self.name.dat(&self.dir), self.name.idx(&self.dir));
+        let dat_path = self.name.dat(&self.dir);
+        let idx_path = self.name.idx(&self.dir);
         let Checkpoint { dat_len, idx_len, idx_crc32c, index, max_ts, modified_at_secs, .. } =
             facts.checkpoint;
         (walked.last_ts, walked.counters.modified_at_secs) = (max_ts, modified_at_secs);
@@ -160,9 +163,10 @@ impl Files {
         // same rows.
         let mut idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
         let is_covered = rows.is_empty();
-        let kept = match walked.has_lost_its_end {
-            true => Ok(()),
-            false => idx.append(rows.into_iter()).and_then(|()| idx.trim()),
+        let kept = if walked.has_lost_its_end {
+            Ok(())
+        } else {
+            idx.append(rows.into_iter()).and_then(|()| idx.trim())
         };
         kept.map_err(OpenError::at(&idx_path))?;
         if is_covered {
@@ -179,7 +183,8 @@ impl Files {
         let mut lost = Vec::new();
         for count in 1..=index.0.saturating_sub(facts.log.index.0) {
             let row = idx.row_before_end(count)?;
-            let (version, offset) = (self.superblock.version, row.offset.as_bytes());
+            let version = self.superblock.version;
+            let offset = row.offset.as_bytes();
             if end_of_data(&*self.dat, offset, dat_len.min(offset + HEADER_LEN as u64))? > offset {
                 break;
             }
@@ -198,7 +203,8 @@ impl Files {
         trash: &Trash,
         now_ns: u64,
     ) -> Result<Recovered, OpenError> {
-        let (dat_path, idx_path) = (self.name.dat(&self.dir), self.name.idx(&self.dir));
+        let dat_path = self.name.dat(&self.dir);
+        let idx_path = self.name.idx(&self.dir);
         let is_transferred = subject.covered().is_of_copy();
         if subject.facts.is_some() && !is_transferred {
             tracing::warn!(volume = %self.name.id,
@@ -324,7 +330,8 @@ impl Recovered {
         next_index: LogIndex,
         damage: Option<String>,
     ) -> Self {
-        let (end, last_ts) = (walked.end, walked.last_ts);
+        let end = walked.end;
+        let last_ts = walked.last_ts;
         let (map, counters, bad) = walked.into_map(version);
         Self { map, counters, idx, end, next_index, last_ts, bad, damage }
     }

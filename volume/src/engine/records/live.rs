@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn passes_of_a_few_entries_give_all_of_a_stretch_in_the_order_of_the_file() {
         let offsets: Vec<u64> = (0..500_u64).map(|n| (n * 7919) % 500 * 8).collect();
-        let (mut found, mut from) = (Vec::new(), 80);
+        let mut found = Vec::new();
+        let mut from = 80;
         while from < 3_200 {
             let mut picked = Picked { entries: Vec::new(), range: from..3_200, limit: 7 };
             for offset in &offsets {

@@ -209,7 +209,8 @@ impl<'a> Scanner<'a> {
     }
 
     fn data_crc(&mut self, start: u64, len: u64) -> io::Result<u32> {
-        let (mut crc, mut done) = (0, 0);
+        let mut crc = 0;
+        let mut done = 0;
         while done < len {
             let piece =
                 usize::try_from(len - done).unwrap_or(usize::MAX).min(self.window_bytes / 2);

@@ -93,9 +93,11 @@ struct Staged<'a> {
 impl Staged<'_> {
     /// Reads all records from the disk, as opening the files will. The logs are equal before `shared`.
     fn verify(&self, snapshot: &Snapshot, shared: Option<LogIndex>) -> io::Result<Vec<Corrupt>> {
-        let (subject, start) = (&self.subject, snapshot.file.log);
+        let subject = &self.subject;
+        let start = snapshot.file.log;
         self.flush()?;
-        let (mut index, mut shared_end) = (start.index, shared.map_or(0, |_| start.offset));
+        let mut index = start.index;
+        let mut shared_end = shared.map_or(0, |_| start.offset);
         let mut visit = |row: &IndexRow| {
             if row.offset.as_bytes() >= start.offset {
                 index = index.after(1);
@@ -116,15 +118,18 @@ impl Staged<'_> {
         let rows: Vec<IndexRow> = walked.bad.iter().map(|bad| bad.row).collect();
         let (_, _, live) = walked.into_map(subject.superblock.version);
         let live: HashSet<IndexRow> = live.into_iter().map(|bad| bad.row).collect();
-        let (mut corrupt, mut scanner) = (Vec::<Corrupt>::new(), self.scanner());
+        let mut corrupt = Vec::<Corrupt>::new();
+        let mut scanner = self.scanner();
         for row in rows.iter().rev() {
             let range = self.range_of(row);
             let successor = match corrupt.last() {
                 Some(next) if next.range.start == range.end => next.successor,
                 _ => scanner.record_at(range.end)?.ok(),
             };
-            let (key, body_len) = (row.key, row.size.body_len());
-            let (is_live, is_shared) = (live.contains(row), range.end <= shared_end);
+            let key = row.key;
+            let body_len = row.size.body_len();
+            let is_live = live.contains(row);
+            let is_shared = range.end <= shared_end;
             corrupt.push(Corrupt { key, body_len, range, is_live, is_shared, successor });
         }
         corrupt.reverse();
@@ -139,7 +144,8 @@ impl Staged<'_> {
         donor: &Donor,
         shared_end: Option<u64>,
     ) -> io::Result<Vec<Corrupt>> {
-        let (mut repaired, mut left) = (Vec::new(), Vec::new());
+        let mut repaired = Vec::new();
+        let mut left = Vec::new();
         for record in corrupt {
             let Some(intact) = self.same_version(&record, donor, shared_end)? else {
                 left.push(record);

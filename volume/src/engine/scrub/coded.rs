@@ -64,8 +64,10 @@ struct CodedScrub<'a> {
 impl CodedScrub<'_> {
     /// `false` if the scrub is to stop.
     fn shard(&mut self, base: &BaseReader, number: usize, pace: &Pace<'_>) -> bool {
-        let (end, mut count) = (base.descriptor.shard_pages(), 0);
-        let (holder, shard) = (base.holder(number), base.descriptor.shard_id(number));
+        let end = base.descriptor.shard_pages();
+        let mut count = 0;
+        let holder = base.holder(number);
+        let shard = base.descriptor.shard_id(number);
         let server = base.access.name_of(holder);
         for first in (0..end).step_by(PAGES_AT_ONCE as usize) {
             let pages = first..end.min(first + PAGES_AT_ONCE);
@@ -106,7 +108,8 @@ impl CodedScrub<'_> {
         }
         lost.sort_unstable_by_key(|range| range.start);
         self.stub.rows(|row| {
-            let (key, offset) = (row.key, row.offset.as_bytes());
+            let key = row.key;
+            let offset = row.offset.as_bytes();
             let next = lost.get(lost.partition_point(|range| range.end <= offset));
             if next.is_some_and(|range| range.start < row.end())
                 && self.volume.locate(key).is_some()

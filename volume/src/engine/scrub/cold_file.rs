@@ -63,7 +63,8 @@ impl Block {
 impl<'a> ColdFile<'a> {
     /// The first `end` bytes of `file`.
     pub(super) fn new(file: &'a dyn VolumeFile, end: u64, pace: &'a Pace<'a>) -> Self {
-        let (held, is_halted) = (Mutex::default(), AtomicBool::new(false));
+        let held = Mutex::default();
+        let is_halted = AtomicBool::new(false);
         Self { file, end, pace, held, is_halted }
     }
 

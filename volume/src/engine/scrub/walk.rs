@@ -208,7 +208,8 @@ impl Walk<'_> {
         let reason = badness.to_string();
         if self.mark_bad(entry, place, badness) {
             let fid = self.fid(entry);
-            let (offset, key) = (entry.offset, Some(entry.key));
+            let offset = entry.offset;
+            let key = Some(entry.key);
             self.found(ScrubFinding { offset, key, fid, reason });
         }
         if self.unreadable < MAX_UNREADABLE {
@@ -260,7 +261,8 @@ impl Walk<'_> {
     }
 
     fn found(&mut self, finding: ScrubFinding) {
-        let (volume, ScrubFinding { offset, key, reason, .. }) = (self.volume.id(), &finding);
+        let volume = self.volume.id();
+        let ScrubFinding { offset, key, reason, .. } = &finding;
         let key = key.map_or(0, |key| key.as_u64());
         match self.findings.len() {
             0..MAX_LOGGED => {

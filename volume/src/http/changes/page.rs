@@ -61,7 +61,8 @@ pub(super) async fn read(
     }
     let mut listing = cursor.map_or(NeedleKey::new(1), |cursor| cursor.listing);
     let limit = if listing.is_some() { 0 } else { PAGE_CHANGES as u64 };
-    let (followed, position) = (volume.clone(), cursor.map(|cursor| cursor.position));
+    let followed = volume.clone();
+    let position = cursor.map(|cursor| cursor.position);
     let log = match on_blocking_pool(move || follow(&followed, position, limit)).await {
         Ok(Ok(log)) => log,
         Ok(Err(Gap::Compacted)) => return Err(FeedError::Missed("compacted")),

@@ -80,9 +80,10 @@ fn admit(state: &PublicPort, request: &Parts) -> Result<(), Problem> {
         );
         return Err(Problem::new(Code::Unauthorized, message));
     }
-    match request.method.is_safe() {
-        true => Ok(()),
-        false => Err(Problem::new(Code::MethodNotAllowed, "/changes is read-only: use GET")),
+    if request.method.is_safe() {
+        Ok(())
+    } else {
+        Err(Problem::new(Code::MethodNotAllowed, "/changes is read-only: use GET"))
     }
 }
 

@@ -99,14 +99,16 @@ fn scale(mut image: DynamicImage, Size { width, height }: Size) -> DynamicImage 
     // Premultiplied, or the colour of transparent pixels would bleed into their neighbours.
     map_colours(&mut image, |colour, alpha| (colour * alpha + 127) / 255);
     // The cheap box filter does most of a large reduction.
-    let (box_width, box_height) = ((2 * width).max(MIN_BOX_SIDE), (2 * height).max(MIN_BOX_SIDE));
+    let box_width = (2 * width).max(MIN_BOX_SIDE);
+    let box_height = (2 * height).max(MIN_BOX_SIDE);
     if image.width() >= 2 * box_width && image.height() >= 2 * box_height {
         image = image.thumbnail_exact(box_width, box_height);
     }
     let filter_bytes = u64::from(image.width()) * u64::from(height) * FILTER_BYTES_PER_PIXEL;
-    image = match filter_bytes <= max_decoded_bytes() {
-        true => image.resize_exact(width, height, FilterType::Lanczos3),
-        false => image.thumbnail_exact(width, height),
+    image = if filter_bytes <= max_decoded_bytes() {
+        image.resize_exact(width, height, FilterType::Lanczos3)
+    } else {
+        image.thumbnail_exact(width, height)
     };
     map_colours(&mut image, |colour, alpha| (colour * 255 + alpha / 2) / alpha.max(1));
     image

@@ -53,7 +53,8 @@ impl Transform {
         if query.is_empty() {
             return Ok(None);
         }
-        let (width, height) = (pixels(query, "width")?, pixels(query, "height")?);
+        let width = pixels(query, "width")?;
+        let height = pixels(query, "height")?;
         let crop = parse_crop(query)?;
         if (width, height, crop) == (0, 0, None) {
             return Ok(None);
@@ -123,7 +124,8 @@ impl Size {
 
     /// The largest size of this aspect ratio within `bounds`.
     fn fitted_into(self, bounds: Self) -> Self {
-        let (width, height) = (f64::from(self.width), f64::from(self.height));
+        let width = f64::from(self.width);
+        let height = f64::from(self.height);
         let factor = (f64::from(bounds.width) / width).min(f64::from(bounds.height) / height);
         let scaled = |side: f64| ((side * factor).round() as u32).max(1);
         Self { width: scaled(width), height: scaled(height) }
@@ -131,8 +133,10 @@ impl Size {
 }
 
 fn parse_crop(query: Query<'_>) -> Result<Option<Region>, Problem> {
-    let (x, y) = (pixels(query, "crop_x1")?, pixels(query, "crop_y1")?);
-    let (right, bottom) = (pixels(query, "crop_x2")?, pixels(query, "crop_y2")?);
+    let x = pixels(query, "crop_x1")?;
+    let y = pixels(query, "crop_y1")?;
+    let right = pixels(query, "crop_x2")?;
+    let bottom = pixels(query, "crop_y2")?;
     if [x, y, right, bottom] == [0; 4] {
         return Ok(None);
     }

@@ -204,7 +204,8 @@ mod tests {
     async fn who_announces_much_and_sends_little_holds_little() {
         let (_, dir) = test_dir();
         let budget = budget(Duration::ZERO);
-        let (all, mut idle) = (budget.free_memory(), Vec::new());
+        let all = budget.free_memory();
+        let mut idle = Vec::new();
         for len in [SPOOLED_ABOVE_BYTES, LARGEST].repeat(1_000) {
             idle.push(grown(&budget, &dir, Some(len), 1).await.unwrap());
         }
@@ -265,7 +266,8 @@ mod tests {
     #[tokio::test]
     async fn large_uploads_that_wait_leave_memory_to_small_ones() {
         let (_, dir) = test_dir();
-        let (budget, full) = (budget(WAIT), SPOOLED_ABOVE_BYTES);
+        let budget = budget(WAIT);
+        let full = SPOOLED_ABOVE_BYTES;
         let _all = most_large(&budget, &dir).await;
         let outgrow = async || grown(&budget, &dir, None, full).await?.grow_to(LARGE).await;
         let waiting = futures_util::future::join_all((0..POOL_BYTES / 2 / full).map(|_| outgrow()));

@@ -15,7 +15,8 @@ pub(super) struct Parameters<'a>(Vec<(&'a [u8], Vec<u8>)>);
 impl<'a> Parameters<'a> {
     /// Tolerates a missing type, semicolon or closing quote, and unescaped quotes and backslashes.
     pub(super) fn parse(header: &'a [u8]) -> Self {
-        let (mut rest, mut parameters) = (header, Vec::new());
+        let mut rest = header;
+        let mut parameters = Vec::new();
         while let Some(equals) = memchr::memchr(b'=', rest) {
             let mut words = rest[..equals].trim_ascii_end().rsplit(|byte| !is_name_byte(*byte));
             let name = words.next().unwrap_or_default();
@@ -57,7 +58,8 @@ impl<'a> Parameters<'a> {
 
     /// A name in the sections of RFC 2231: `filename*0`, `filename*1*` and so on.
     fn continued_name(&self) -> Result<Vec<u8>, Problem> {
-        let (mut name, mut charset) = (Vec::new(), &b""[..]);
+        let mut name = Vec::new();
+        let mut charset = &b""[..];
         for number in 0..MAX_SECTIONS {
             if let Some(section) = self.value(&format!("filename*{number}")) {
                 name.extend_from_slice(section);
@@ -131,7 +133,9 @@ fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), Problem> {
 /// `=?charset?B?base64?=`, as .NET writes names that are not ASCII.
 fn decode_mime_word(name: &[u8]) -> Option<Vec<u8>> {
     let mut fields = name.strip_prefix(b"=?")?.strip_suffix(b"?=")?.splitn(3, |byte| *byte == b'?');
-    let (charset, encoding, text) = (fields.next()?, fields.next()?, fields.next()?);
+    let charset = fields.next()?;
+    let encoding = fields.next()?;
+    let text = fields.next()?;
     let decoded = BASE64.decode(text).ok().filter(|_| encoding.eq_ignore_ascii_case(b"b"))?;
     Some(transcode(charset, decoded))
 }
@@ -143,7 +147,8 @@ fn transcode(charset: &[u8], name: Vec<u8>) -> Vec<u8> {
 /// The last segment of a path with either kind of slash.
 pub(super) fn base_name(path: &[u8]) -> &[u8] {
     let is_utf8 = std::str::from_utf8(path).is_ok();
-    let (mut start, mut follows_lead_byte) = (0, false);
+    let mut start = 0;
+    let mut follows_lead_byte = false;
     for (at, byte) in path.iter().enumerate() {
         if *byte == b'/' || (*byte == b'\\' && !follows_lead_byte) {
             start = at + 1;

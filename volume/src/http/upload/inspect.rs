@@ -28,7 +28,8 @@ impl Upload {
         if !self.info.is_gzipped && self.info.content_md5.is_none() {
             return Ok(self.data.data_len());
         }
-        let (data, is_gzipped) = (self.data.clone(), self.info.is_gzipped);
+        let data = self.data.clone();
+        let is_gzipped = self.info.is_gzipped;
         let expected = self.info.content_md5.clone();
         let work = move || inspect(&data, is_gzipped, expected.as_deref());
         if self.data.data_len() <= INLINE_BYTES {

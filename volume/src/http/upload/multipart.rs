@@ -91,7 +91,10 @@ struct Form<'a, 'b> {
 
 impl Form<'_, '_> {
     async fn file(&mut self, fields: &FormFields<'_>) -> Result<File, Problem> {
-        let (mut file, mut best_rank, mut is_tied, mut count) = (None, None, false, 0);
+        let mut file = None;
+        let mut best_rank = None;
+        let mut is_tied = false;
+        let mut count = 0;
         let mut has_field = false;
         while let Some(part) = self.next_part().await? {
             count += 1;

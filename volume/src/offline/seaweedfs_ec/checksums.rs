@@ -28,14 +28,16 @@ impl Checksums {
             return None;
         }
         let message = Message::parse(payload)?;
-        let (span_bytes, generation) = (message.number(2), message.number(3));
+        let span_bytes = message.number(2);
+        let generation = message.number(3);
         if message.number(1) != CRC32C || span_bytes == 0 || generation != 0 {
             return None;
         }
         let config = Message::parse(message.bytes(4).next()?)?;
         let count = |field| usize::try_from(config.number(field)).ok();
         let code = Code::new(count(1)?, count(2)?).ok()?;
-        let (mut by_shard, mut shard_bytes) = (vec![Vec::new(); code.total_shards()], None);
+        let mut by_shard = vec![Vec::new(); code.total_shards()];
+        let mut shard_bytes = None;
         for shard in message.bytes(5) {
             let shard = Message::parse(shard)?;
             if *shard_bytes.get_or_insert(shard.number(2)) != shard.number(2) {
@@ -76,7 +78,8 @@ impl<'a> Message<'a> {
             if rest.is_empty() {
                 return Some(message);
             }
-            let (tag, value) = (take_varint(&mut rest)?, take_varint(&mut rest)?);
+            let tag = take_varint(&mut rest)?;
+            let value = take_varint(&mut rest)?;
             match tag & 7 {
                 0 => message.numbers.push((tag >> 3, value)),
                 2 => {

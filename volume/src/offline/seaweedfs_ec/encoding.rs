@@ -72,8 +72,10 @@ impl Encoding {
         sizes: BlockSizes,
         warnings: &mut Vec<String>,
     ) -> Result<Self, OfflineError> {
-        let (mut time, mut counts) = (Agreed::on("encodeTsNs"), Agreed::on("the shard counts"));
-        let (mut dat, mut block) = (Agreed::on("datFileSize"), Agreed::on("blockSize"));
+        let mut time = Agreed::on("encodeTsNs");
+        let mut counts = Agreed::on("the shard counts");
+        let mut dat = Agreed::on("datFileSize");
+        let mut block = Agreed::on("blockSize");
         let mut expire_at_secs = 0;
         let parse_json = |text: &[u8]| serde_json::from_slice(text).ok().filter(Value::is_object);
         for path in &volume.infos {
@@ -93,16 +95,19 @@ impl Encoding {
         };
         for path in &volume.checksums {
             let Some(found) = read_valid(disk, path, parse_checksums, warnings) else { continue };
-            let (data, parity) = (found.code.data_shards(), found.code.parity_shards());
+            let data = found.code.data_shards();
+            let parity = found.code.parity_shards();
             counts.record(Some((data as u64, parity as u64)), path)?;
             block.record(Some(found.block_bytes).filter(|bytes| *bytes != 0), path)?;
             checksums.record(Some(found), path)?;
         }
-        let (counts, checksums) = (counts.value(), checksums.value());
+        let counts = counts.value();
+        let checksums = checksums.value();
         let (data, parity) = counts.unwrap_or(DEFAULT_SHARDS);
         let count = |count| usize::try_from(count).unwrap_or(usize::MAX);
         let code = Code::new(count(data), count(parity)).map_err(|error| invalid(&error))?;
-        let (dat_bytes, block_bytes) = (dat.value(), block.value());
+        let dat_bytes = dat.value();
+        let block_bytes = block.value();
         let unit = block_bytes.unwrap_or(sizes.small_bytes);
         let max_bytes = OffsetWidth::Five.max_bytes();
         if !unit.is_multiple_of(sizes.small_bytes) || unit.max(dat_bytes.unwrap_or(0)) > max_bytes {

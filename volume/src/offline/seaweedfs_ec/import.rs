@@ -129,7 +129,9 @@ impl<'a> Importer<'a> {
         report: &mut ImportReport,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<(), OfflineError> {
-        let (disk, name, sizes) = (self.disk, &volume.name, self.options.block_sizes);
+        let disk = self.disk;
+        let name = &volume.name;
+        let sizes = self.options.block_sizes;
         let encoding = Encoding::read(disk, volume, sizes, &mut report.warnings)?;
         let index = Index::read(disk, volume, &mut report.warnings)?;
         report.deleted_needles = index.deleted;
@@ -141,7 +143,8 @@ impl<'a> Importer<'a> {
             Shards::open(disk, volume, &encoding, sizes.small_bytes, &mut report.warnings)?;
         report.missing_shards = shards.missing();
         let files = shards.files.len() as u64;
-        let (phase, total_bytes) = (Phase::VerifyingShards, shards.shard_bytes * files);
+        let phase = Phase::VerifyingShards;
+        let total_bytes = shards.shard_bytes * files;
         let mut verified =
             |done| progress(Progress { phase, done_bytes: done * files, total_bytes });
         let stripes = verify_shards(&shards, encoding.checksums.as_ref(), report, &mut verified)?;
@@ -162,7 +165,8 @@ impl<'a> Importer<'a> {
         if !report.problems.is_empty() && !self.options.salvage {
             return Ok(());
         }
-        let (phase, total_bytes) = (Phase::VerifyingVolume, output.len());
+        let phase = Phase::VerifyingVolume;
+        let total_bytes = output.len();
         let mut verified = |done_bytes| progress(Progress { phase, done_bytes, total_bytes });
         output.publish(encoding.expire_at_secs, &mut verified).map_err(cannot_write)?;
         (report.outcome, report.bytes) = (Outcome::Imported, total_bytes);
@@ -186,7 +190,8 @@ fn open_reader<'a>(
     })?;
     let step = index.live.len().div_ceil(LAYOUT_SAMPLES).max(1);
     let failures = |layout| {
-        let (mut reader, samples) = (reader(layout), index.live.iter().rev().step_by(step));
+        let mut reader = reader(layout);
+        let samples = index.live.iter().rev().step_by(step);
         samples
             .filter(|row| reader.copy_record(row, superblock.version, &mut |_| {}).is_err())
             .count()
@@ -211,7 +216,8 @@ fn copy_needles(
 ) -> io::Result<()> {
     let version = superblock.version;
     let len = |row: &IndexRow| record_len(row.size.body_len(), version);
-    let (mut done_bytes, total_bytes) = (0, index.live.iter().map(len).sum());
+    let mut done_bytes = 0;
+    let total_bytes = index.live.iter().map(len).sum();
     let mut end = superblock.first_needle_offset().as_bytes();
     let mut unindexed = Unindexed::above(index.last_key);
     for row in &index.live {

@@ -82,7 +82,8 @@ impl Index {
                 warnings.push(format!("ignoring the incomplete last entry of {path}"));
             }
         }
-        let (last_key, all) = (rows.last().map(|row| row.key), rows.len());
+        let last_key = rows.last().map(|row| row.key);
+        let all = rows.len();
         rows.retain(|row| row.size != RowSize::Tombstone);
         rows.sort_unstable_by_key(|row| row.offset);
         Ok(Self { width, deleted: (all - rows.len()) as u64, live: rows, last_key })
@@ -93,7 +94,8 @@ impl Index {
 fn detect_width(index: &Input<'_>) -> Result<OffsetWidth, OfflineError> {
     let path = index.path.display();
     for width in [OffsetWidth::Four, OffsetWidth::Five] {
-        let (mut last, mut is_sorted) = (None, true);
+        let mut last = None;
+        let mut is_sorted = true;
         let (end, _) = load_rows(&*index.file, width, 0..index.len, |row| {
             is_sorted &= last < Some(row.key);
             last = Some(row.key);
@@ -117,7 +119,8 @@ fn detect_width(index: &Input<'_>) -> Result<OffsetWidth, OfflineError> {
 
 /// Applies the deletes of another copy. Returns whether it otherwise equals the start of `rows`.
 fn merge(rows: &mut [IndexRow], copy: &Input<'_>, width: OffsetWidth) -> io::Result<bool> {
-    let (mut rows, mut agrees) = (rows.iter_mut(), true);
+    let mut rows = rows.iter_mut();
+    let mut agrees = true;
     let (end, _) = load_rows(&*copy.file, width, 0..copy.len, |theirs| {
         match rows.next().filter(|ours| (ours.key, ours.offset) == (theirs.key, theirs.offset)) {
             Some(ours) if theirs.size == RowSize::Tombstone => ours.size = RowSize::Tombstone,

@@ -64,7 +64,8 @@ impl Layout {
             None => (0, offset, self.sizes.large_bytes),
         };
         let block = offset / block_bytes;
-        let (row, shard) = (block / self.data_shards, block % self.data_shards);
+        let row = block / self.data_shards;
+        let shard = block % self.data_shards;
         (shard as usize, start + row * block_bytes + offset % block_bytes)
     }
 }

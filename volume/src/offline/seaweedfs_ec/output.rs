@@ -55,7 +55,8 @@ pub(super) fn is_imported(
     };
     let has_same_needles = || {
         let idx = disk.open(&name.idx(dir), OpenMode::Read)?;
-        let (mut live, mut is_same) = (index.live.iter(), disk.is_there(&name.dat(dir))?);
+        let mut live = index.live.iter();
+        let mut is_same = disk.is_there(&name.dat(dir))?;
         load_rows(&*idx, index.width, 0..idx.len()?, |row| {
             is_same &= live.next().is_some_and(|live| (live.key, live.size) == (row.key, row.size));
         })?;
@@ -151,7 +152,8 @@ impl<'a> Output<'a> {
         row: &IndexRow,
         copy: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<(), E>,
     ) -> io::Result<Result<(), E>> {
-        let (start, mut written) = (self.dat.len(), Ok(()));
+        let start = self.dat.len();
+        let mut written = Ok(());
         let copied = copy(&mut |piece| {
             if written.is_ok() {
                 self.dat.buffer.extend_from_slice(piece);
@@ -177,7 +179,8 @@ impl<'a> Output<'a> {
     ) -> io::Result<()> {
         self.dat.sync()?;
         self.idx.sync()?;
-        let (file, len) = (&*self.dat.file, self.dat.len());
+        let file = &*self.dat.file;
+        let len = self.dat.len();
         file.forget_cached(0..len)?;
         let mut scanner =
             Scanner::new(file, self.version, u64::MAX, SUPERBLOCK_LEN as u64, len).forgetting();

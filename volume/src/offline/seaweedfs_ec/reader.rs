@@ -52,7 +52,8 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(shards: &'a Shards, stripes: &'a [Stripe], layout: Layout) -> Self {
-        let (suspect, end) = (None, u64::MAX);
+        let suspect = None;
+        let end = u64::MAX;
         Self { shards, stripes, layout, suspect, end, window: Vec::new(), window_start: 0 }
     }
 
@@ -88,7 +89,8 @@ impl<'a> Reader<'a> {
         while position < gap.end
             && let Ok(head) = self.head(position, version)
         {
-            let (key, size) = (head.header().key, RowSize::of_log(head.header().size));
+            let key = head.header().key;
+            let size = RowSize::of_log(head.header().size);
             let row =
                 IndexRow { key, offset: Offset::from_bytes(position).unwrap_or_default(), size };
             if size == RowSize::Tombstone {
@@ -152,9 +154,10 @@ impl<'a> Reader<'a> {
         sink(&tail);
         let digest = append_crc(append_crc(data_crc, head.as_bytes()), &tail);
         let tail = head.parse_tail(tail.into(), false).map_err(|error| error.to_string())?;
-        match tail.checksum_matches(data_crc) {
-            true => Ok(digest),
-            false => Err(DecodeError::CHECKSUM.to_string()),
+        if tail.checksum_matches(data_crc) {
+            Ok(digest)
+        } else {
+            Err(DecodeError::CHECKSUM.to_string())
         }
     }
 

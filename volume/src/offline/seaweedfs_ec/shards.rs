@@ -104,14 +104,16 @@ impl Shards {
     }
 
     fn check_count(&self, encoding: &Encoding) -> Result<(), OfflineError> {
-        let (data, total, missing) =
-            (self.code.data_shards(), self.code.total_shards(), self.missing());
+        let data = self.code.data_shards();
+        let total = self.code.total_shards();
+        let missing = self.missing();
         if total - missing.len() >= data {
             return Ok(());
         }
-        let advice = match encoding.is_code_assumed {
-            true => ", and restore the .vif file if the volume is not encoded 10+4",
-            false => "",
+        let advice = if encoding.is_code_assumed {
+            ", and restore the .vif file if the volume is not encoded 10+4"
+        } else {
+            ""
         };
         Err(OfflineError(format!(
             "too few shards: found {} of {total}, but {data} are required (missing: {missing:?}): \

@@ -60,7 +60,8 @@ fn shard_number(suffix: &str) -> Option<usize> {
 
 /// The volumes that have a shard or an `.ecx` file in `dirs`, by id.
 pub fn find_volumes(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Vec<EcVolume>, OfflineError> {
-    let (mut seen, mut volumes) = (BTreeSet::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut volumes = BTreeMap::new();
     for dir in dirs {
         if !seen.insert(disk.resolve(dir).map_err(OfflineError::at(dir))?) {
             continue;

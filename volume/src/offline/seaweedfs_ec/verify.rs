@@ -54,9 +54,10 @@ pub(super) fn verify_shards(
         let (files, mismatched) =
             checksums.map(|checksums| verifier.by_checksums(checksums, &span)).unwrap_or_default();
         for offset in span.step_by(shards.stripe_bytes as usize) {
-            stripes.push(match files.len() >= shards.code.data_shards() {
-                true => Stripe { files, is_disputed: false },
-                false => verifier.by_parity(offset, mismatched)?,
+            stripes.push(if files.len() >= shards.code.data_shards() {
+                Stripe { files, is_disputed: false }
+            } else {
+                verifier.by_parity(offset, mismatched)?
             });
             progress(offset + shards.stripe_bytes);
         }
@@ -68,8 +69,10 @@ pub(super) fn verify_shards(
 impl Verifier<'_> {
     /// One matching file per shard, and the files that do not match.
     fn by_checksums(&mut self, checksums: &Checksums, span: &Range<u64>) -> (FileSet, FileSet) {
-        let (mut matching, mut mismatched) = (FileSet::default(), FileSet::default());
-        let (shards, mut last_matching) = (self.shards, None);
+        let mut matching = FileSet::default();
+        let mut mismatched = FileSet::default();
+        let shards = self.shards;
+        let mut last_matching = None;
         for (position, file) in shards.files.iter().enumerate() {
             if last_matching == Some(file.number) {
                 continue;
@@ -123,7 +126,8 @@ impl Verifier<'_> {
 
     /// Reads one file per shard into the buffers, preferably not one of `mismatched`.
     fn read_stripe(&mut self, offset: u64, mismatched: FileSet) -> FileSet {
-        let (shards, mut files) = (self.shards, FileSet::default());
+        let shards = self.shards;
+        let mut files = FileSet::default();
         let mut positions: Vec<usize> = (0..shards.files.len()).collect();
         positions.sort_by_key(|position| mismatched.contains(*position));
         for position in positions {

@@ -61,7 +61,8 @@ impl Buffers {
         stopped: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Response, Problem> {
         let (data, checksum) = collect(dir, len, body).await?;
-        let (id, (response, used)) = (rand::random(), oneshot::channel());
+        let id = rand::random();
+        let (response, used) = oneshot::channel();
         self.0.lock().insert(id, Buffer { data, checksum, _response: response });
         let guard = BufferGuard(self.clone(), id);
         let lifetime = stream::once(async move {
@@ -92,7 +93,8 @@ async fn collect(dir: &DataDir, len: u64, body: Body) -> Result<(NeedleData, u32
     let _spool_memory = spool_memory.map_err(|_| refusal("the memory limit is reached"))?;
     // What cannot stay in memory claims its space only as it arrives.
     let expected = (len <= large_buffer::MAX_BUFFERED_BYTES).then_some(len);
-    let (mut collector, mut chunks) = (Collector::new(dir, expected), body.into_data_stream());
+    let mut collector = Collector::new(dir, expected);
+    let mut chunks = body.into_data_stream();
     while let Some(chunk) = timeout(SILENCE_LIMIT, chunks.next()).await.map_err(refusal)? {
         let chunk = chunk.map_err(refusal)?;
         if collector.len() + chunk.len() as u64 > len {

@@ -111,7 +111,8 @@ impl Upload {
                 return;
             };
             chunk = first.into();
-            let (config, neighbours) = (self.volume.config(), self.replicator.store.neighbours());
+            let config = self.volume.config();
+            let neighbours = self.replicator.store.neighbours();
             let others = config.members.iter().skip(1).filter_map(|it| neighbours.find(it.server));
             self.streams = others.map(|member| self.open(member)).collect();
         }

@@ -93,7 +93,8 @@ fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Probl
         if let Some(id) = volume.filter(|id| state.volume(*id).is_none()) {
             return Err(no_such_volume(id));
         }
-        let (mut targets, mut holders) = (Targets::default(), BTreeSet::new());
+        let mut targets = Targets::default();
+        let mut holders = BTreeSet::new();
         let mut absent = BTreeMap::<_, Vec<VolumeId>>::new();
         for config in state.configs().filter(|config| volume.is_none_or(|id| id == config.id)) {
             for server in absent_servers(state, topology, config) {
@@ -114,9 +115,10 @@ fn targets(cluster: &Cluster, volume: Option<VolumeId>) -> Result<Targets, Probl
         }
         for (id, volumes) in absent {
             let name = topology.name_of(id);
-            targets.skipped.push(match topology.server(id).is_some_and(|server| server.is_alive) {
-                true => format!("{name} does not serve its replica of {}", named(volumes)),
-                false => format!("{name} is skipped: it is unreachable"),
+            targets.skipped.push(if topology.server(id).is_some_and(|server| server.is_alive) {
+                format!("{name} does not serve its replica of {}", named(volumes))
+            } else {
+                format!("{name} is skipped: it is unreachable")
             });
         }
         Ok(targets)
@@ -180,7 +182,8 @@ pub(super) async fn start<J: Job>(
     let calls =
         servers.iter().map(|(_, at)| peers.post::<_, JobReport<J>>(at, J::ROUTE, request, LIMIT));
     let responses = join_all(calls).await;
-    let (mut ticket, mut left) = (Ticket { skipped, ..Ticket::default() }, 0);
+    let mut ticket = Ticket { skipped, ..Ticket::default() };
+    let mut left = 0;
     for ((mut jobs, _), response) in servers.into_iter().zip(responses) {
         match response {
             Ok(report) if report.volumes.is_empty() => {}
@@ -205,8 +208,10 @@ pub(super) async fn progress<J: Job>(
 ) -> Result<Outcome, Problem> {
     let reports =
         try_join_all(ticket.jobs.iter().map(|jobs| fetch::<J>(cluster, peers, jobs))).await?;
-    let (mut completed, mut failures) = (Vec::new(), ticket.skipped.clone());
-    let (mut running, mut left) = (0, 0);
+    let mut completed = Vec::new();
+    let mut failures = ticket.skipped.clone();
+    let mut running = 0;
+    let mut left = 0;
     for (jobs, reports) in ticket.jobs.iter().zip(reports) {
         let server = cluster.read(|_, topology| topology.name_of(jobs.server));
         let mut interrupted = jobs.completed.clone();

@@ -44,9 +44,10 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
     if targets.is_empty() {
-        let disk = match config.disk == Default::default() {
-            true => String::new(),
-            false => format!(" with a disk of type {:?}", config.disk.0),
+        let disk = if config.disk == Default::default() {
+            String::new()
+        } else {
+            format!(" with a disk of type {:?}", config.disk.0)
         };
         return format!("no running server{disk} is without a replica: add or start one");
     }
@@ -93,7 +94,8 @@ mod tests {
 
     /// Volume 1 has replicas on servers 1 and 2, and server 1 is drained.
     fn obstacle(third: Option<Heartbeat>) -> String {
-        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        let mut state = ClusterState::default();
+        let layout = plain_layout();
         let placement = "001".parse().unwrap();
         state.apply(&Command::CreateVolumes {
             collection: layout.collection,

@@ -54,7 +54,8 @@ async fn run(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, tasks: Tasks)
 
 impl Controller {
     async fn round(&mut self) -> Result<(), Problem> {
-        let (id, asked_at) = (self.cluster.cluster_id()?, self.cluster.clock.boot());
+        let id = self.cluster.cluster_id()?;
+        let asked_at = self.cluster.clock.boot();
         let (responses, silent) = self.ask_servers().await;
         for (_, held) in &responses {
             self.joined.entry(held.server).or_insert_with(|| self.cluster.clock.boot());
@@ -97,7 +98,8 @@ impl Controller {
             };
             Err(Problem::new(Code::NotReady, format!("volume server {url}: {why}")))
         });
-        let (mut responses, mut silent) = (Vec::new(), Vec::new());
+        let mut responses = Vec::new();
+        let mut silent = Vec::new();
         for response in join_all(asked).await {
             match response {
                 Ok(response) => responses.push(response),

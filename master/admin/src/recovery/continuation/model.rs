@@ -49,7 +49,8 @@ fn any_command(state: &ClusterState, rng: &mut StdRng) -> Command {
     match (rng.random_range(0..5), configs.choose(rng)) {
         (0, _) => Command::GrantKeys { count: 1_000_000, at_least: 0 },
         (1, _) | (_, None) => {
-            let (layout, Member { server, run }) = (plain_layout(), any_member(rng));
+            let layout = plain_layout();
+            let Member { server, run } = any_member(rng);
             Command::CreateVolumes {
                 collection: layout.collection,
                 placement: layout.placement,
@@ -160,7 +161,8 @@ fn recover(
 }
 
 fn check(seed: u64, flaw: Option<Flaw>) -> Result<(), String> {
-    let (rng, mut history) = (&mut StdRng::seed_from_u64(seed), History::default());
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let mut history = History::default();
     let mut state = survivor(&mut history, flaw, rng);
     let started = recover(&mut state, &history, flaw, rng);
     let state = state.cluster;
@@ -204,7 +206,8 @@ fn each_rule_is_needed() {
 
 #[test]
 fn adoption_revives_no_deleted_volume_and_lowers_no_replication() {
-    let (rng, mut history) = (&mut StdRng::seed_from_u64(1), History::default());
+    let rng = &mut StdRng::seed_from_u64(1);
+    let mut history = History::default();
     while history.state.volumes.len() < 2 {
         history.step(rng);
     }
@@ -213,7 +216,8 @@ fn adoption_revives_no_deleted_volume_and_lowers_no_replication() {
     let held: Vec<_> = state.configs().map(newer).map(Arc::new).collect();
     let deletion = Deletion { id: held[0].id, epoch: state.volumes[&held[0].id].epoch };
     state.apply(&Command::DeleteVolumes { volumes: vec![deletion] });
-    let (collection, placement) = (held[1].collection.clone(), "001".parse().unwrap());
+    let collection = held[1].collection.clone();
+    let placement = "001".parse().unwrap();
     state.apply(&Command::PlaceCollection { collection, placement });
     adopt(&mut state, &held);
     let adopted: Vec<_> = state.configs().map(|it| (it.id, it.epoch, it.placement)).collect();

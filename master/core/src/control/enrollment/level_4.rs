@@ -56,7 +56,9 @@ pub(crate) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(
 
 /// Why `copy` is refused, if it is one side of a fork.
 pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
-    let (url, recorded, other) = (&copy.entry.url, &fork.recorded.entry.url, &fork.other.entry.url);
+    let url = &copy.entry.url;
+    let recorded = &fork.recorded.entry.url;
+    let other = &fork.other.entry.url;
     format!(
         "volume server {url} is refused, because {recorded} and {other} run on copies of one \
          directory, and {other} has history that the masters lack: run `dulse cluster \
@@ -67,7 +69,8 @@ pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
 
 /// Why a server is refused, if only some of its volumes are older copies.
 pub(crate) fn older_files(copy: &RefusedCopy) -> Option<String> {
-    let (url, volumes) = (&copy.entry.url, &copy.facts.outdated_volumes);
+    let url = &copy.entry.url;
+    let volumes = &copy.facts.outdated_volumes;
     (!volumes.is_empty()).then(|| {
         format!(
             "volume server {url} is refused, because its files of {} are older than those that it had: \

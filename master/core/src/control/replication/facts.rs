@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn a_move_does_not_wait_for_a_drained_server_that_was_shut_down() {
-        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        let mut state = ClusterState::default();
+        let layout = plain_layout();
         state.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: layout.placement,
@@ -253,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_coded_volume_waits_for_a_missing_member_but_not_for_an_additional_one() {
-        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        let mut state = ClusterState::default();
+        let layout = plain_layout();
         state.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement: "001".parse().unwrap(),
@@ -262,8 +264,9 @@ mod tests {
             members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
         });
         let mut config = state.volume(volume(1)).unwrap().clone();
-        let (id, code, encoder) =
-            (GenerationId::from(1), "2+2".parse().unwrap(), config.members[0]);
+        let id = GenerationId::from(1);
+        let code = "2+2".parse().unwrap();
+        let encoder = config.members[0];
         let generations = vec![Generation { id, code, encoder, holders: Vec::new() }];
         config.coding = Some(Box::new(Coding { stage: CodingStage::Coded, generations }));
         let mut topology = Topology::default();

@@ -233,8 +233,10 @@ impl RepairPlanner {
     }
 
     fn plan(&self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
-        let (layouts, mut ended) = (self.cluster.layouts(), Vec::new());
-        let (now, now_secs) = (self.cluster.clock.boot(), self.cluster.clock.wall_secs());
+        let layouts = self.cluster.layouts();
+        let mut ended = Vec::new();
+        let now = self.cluster.clock.boot();
+        let now_secs = self.cluster.clock.wall_secs();
         let changes = self.cluster.read(|state, topology| {
             // Only running transfers count against a server's limit. A volume that needs a further
             // replica keeps its finished target until it gets the next one, and if those counted,
@@ -375,8 +377,10 @@ mod tests {
 
     #[test]
     fn the_repair_delay_begins_when_a_volume_is_lost_and_not_at_an_earlier_loss() {
-        let (log, clock) = (Arc::new(LoneLog::founded(true)), Clock::manual(1));
-        let (layout, placement) = (plain_layout(), "001".parse().unwrap());
+        let log = Arc::new(LoneLog::founded(true));
+        let clock = Clock::manual(1);
+        let layout = plain_layout();
+        let placement = "001".parse().unwrap();
         log.apply(&Command::CreateVolumes {
             collection: layout.collection,
             placement,

@@ -21,7 +21,8 @@ impl EventCursors {
     /// The time to continue after. A cursor from another process starts over, so no event is missed.
     pub(in crate::http) fn parse(self, cursor: &str) -> Option<u64> {
         let (run, at_ms) = cursor.split_once('.')?;
-        let (run, at_ms) = (u64::from_str_radix(run, 16).ok()?, at_ms.parse().ok()?);
+        let run = u64::from_str_radix(run, 16).ok()?;
+        let at_ms = at_ms.parse().ok()?;
         Some(if run == self.run { at_ms } else { 0 })
     }
 }

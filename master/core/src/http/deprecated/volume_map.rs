@@ -115,7 +115,8 @@ impl Snapshot {
         });
         let mut hasher = DefaultHasher::new();
         (&volumes, &servers).hash(&mut hasher);
-        let (taken, digest) = (cluster.clock.boot(), hasher.finish());
+        let taken = cluster.clock.boot();
+        let digest = hasher.finish();
         Self { taken, version, digest, volumes, servers, full_body: OnceLock::new() }
     }
 

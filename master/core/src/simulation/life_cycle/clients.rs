@@ -31,8 +31,8 @@ impl World {
 
     /// The layout of an upload that names only this collection.
     pub(super) fn layout(&self, collection: &str) -> LayoutKey {
-        let (collection, placement) =
-            (collection.parse().unwrap(), self.default_replication.placement);
+        let collection = collection.parse().unwrap();
+        let placement = self.default_replication.placement;
         LayoutKey { collection, placement, ..crate::testing::plain_layout() }
     }
 

@@ -140,7 +140,8 @@ impl World {
     }
 
     fn add_small_server(&mut self) {
-        let (has_own_machine, data_bytes) = (self.rng.random_bool(0.7), self.draw_disk_bytes());
+        let has_own_machine = self.rng.random_bool(0.7);
+        let data_bytes = self.draw_disk_bytes();
         self.add_server(has_own_machine, data_bytes, None);
     }
 

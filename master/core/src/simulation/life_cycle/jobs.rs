@@ -61,8 +61,8 @@ impl Fleet {
     ) -> usize {
         let holders = (0..).zip(&generation.holders);
         let held = holders.filter(|(number, holder)| {
-            let (server, id) =
-                (&self[**holder], ShardId { volume, generation: generation.id, number: *number });
+            let server = &self[**holder];
+            let id = ShardId { volume, generation: generation.id, number: *number };
             is_up(server) && server.shards.contains_key(&id)
         });
         held.count()
@@ -167,7 +167,8 @@ impl Fleet {
     }
 
     fn vacuum(&mut self, at: ServerId, volume: VolumeId) -> Option<()> {
-        let (server, own) = (&self[at], &self[at].replicas[&volume]);
+        let server = &self[at];
+        let own = &self[at].replicas[&volume];
         let is_due = own.config.coding.is_none()
             && own.base.is_none()
             && server.is_due_for_vacuum(own)
@@ -207,7 +208,8 @@ impl Fleet {
 
     fn encode(&mut self, at: ServerId, volume: VolumeId, generation: &Generation) -> Option<()> {
         let own = self[at].replicas.get(&volume)?;
-        let (needles, epoch) = (own.live.clone(), own.config.epoch);
+        let needles = own.live.clone();
+        let epoch = own.config.epoch;
         let bytes = shard_bytes(needles.len(), generation);
         let old = own.base.and_then(|base| own.config.coding.as_deref()?.generation(base));
         let is_readable = old.is_none_or(|old| {

@@ -138,7 +138,8 @@ pub(super) fn the_tolerance_is_true(world: &World) -> Checked {
 /// The cluster is unavailable exactly if an upload or a read fails, and healthy only if nothing is amiss.
 pub(super) fn the_verdict_is_true(world: &mut World) -> Checked {
     world.observe();
-    let (health, configs) = (world.assess().health, world.configs());
+    let health = world.assess().health;
+    let configs = world.configs();
     let takes_uploads =
         served_layouts(world.cluster()).iter().all(|layout| world.could_upload(&layout.key));
     let is_readable = configs.iter().all(|config| world.is_readable(config, &[]));
@@ -235,7 +236,9 @@ fn spare_capacity_is_used(world: &mut World) -> Checked {
             .find(helps)
             .filter(|_| is_apart)
         {
-            let (id, from, to) = (config.id, from.url(), to.url());
+            let id = config.id;
+            let from = from.url();
+            let to = to.url();
             return Oracle::Liveness
                 .violated(format!("moving volume {id} from {from} to {to} would restore uploads"));
         }
@@ -245,7 +248,8 @@ fn spare_capacity_is_used(world: &mut World) -> Checked {
 
 /// Emptying the trash must not let anything proceed.
 fn trash_blocks_nothing(world: &mut World) -> Checked {
-    let (findings, before) = (world.assess().health.findings, world.fleet.transferred_bytes);
+    let findings = world.assess().health.findings;
+    let before = world.fleet.transferred_bytes;
     if findings.is_empty() {
         return Ok(());
     }
@@ -258,7 +262,8 @@ fn trash_blocks_nothing(world: &mut World) -> Checked {
 
 /// A healthy cluster has finished its drains. It has the replication and codes that it wants, or says why not.
 fn the_flags_are_met(world: &World) -> Checked {
-    let (assessment, desired) = (world.assess(), world.cluster().log.desired());
+    let assessment = world.assess();
+    let desired = world.cluster().log.desired();
     if assessment.health.verdict != Verdict::Healthy {
         return Ok(());
     }
@@ -348,8 +353,8 @@ pub(super) fn an_upgrade_moves_nothing(world: &mut World) -> Checked {
         config.coding.is_some()
             && world.acknowledged.get(&config.id).is_none_or(|needles| needles.is_empty())
     });
-    let (may_move, before) =
-        (has_emptied || !world.could_upload(&world.layout("")), world.fleet.transferred_bytes);
+    let may_move = has_emptied || !world.could_upload(&world.layout(""));
+    let before = world.fleet.transferred_bytes;
     world.change_leader();
     world.finalize_upgrade();
     world.converge()?;

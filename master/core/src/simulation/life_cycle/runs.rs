@@ -36,7 +36,8 @@ fn drawn_world(seed: u64, flaw: Option<Flaw>) -> World {
         if rng.random_bool(0.25) { FeatureLevel::ERASURE_CODING } else { FeatureLevel::HIGHEST };
     let mut world = World::new(seed, level, default, flaw);
     world.history.push(format!("level {level}, replication {}", default.placement));
-    let (are_machines, has_limits) = (rng.random_bool(0.7), rng.random_bool(0.3));
+    let are_machines = rng.random_bool(0.7);
+    let has_limits = rng.random_bool(0.3);
     for _ in 0..servers {
         let data_bytes = world.draw_disk_bytes();
         world.add_server(are_machines, data_bytes, has_limits.then(|| rng.random_range(1..=3)));
@@ -84,10 +85,8 @@ fn describe(world: &World) -> String {
         let generations = config.coding.iter().flat_map(|coding| &coding.generations);
         let holders: Vec<Vec<u128>> =
             generations.map(|generation| generation.holders.iter().map(number).collect()).collect();
-        let (stage, needles) = (
-            config.coding.as_deref().map(|coding| coding.stage),
-            world.acknowledged.get(&config.id).map_or(0, |needles| needles.len()),
-        );
+        let stage = config.coding.as_deref().map(|coding| coding.stage);
+        let needles = world.acknowledged.get(&config.id).map_or(0, |needles| needles.len());
         lines.push(format!(
             "volume {}: {needles} needles, {:?} on {members:?}, {stage:?} on {holders:?}",
             config.id, config.state

@@ -107,7 +107,8 @@ impl World {
         default_replication: DefaultReplication,
         flaw: Option<Flaw>,
     ) -> Self {
-        let (log, clock) = (Arc::new(LoneLog::founded(true)), Clock::manual(1 << 60));
+        let log = Arc::new(LoneLog::founded(true));
+        let clock = Clock::manual(1 << 60);
         log.apply(&Command::RaiseFeatureLevel { level });
         Self {
             rng: SmallRng::seed_from_u64(seed),
@@ -303,7 +304,8 @@ impl World {
     }
 
     fn convergence_round(&mut self) {
-        let (cluster, default) = (self.leader.cluster.clone(), self.default_replication);
+        let cluster = self.leader.cluster.clone();
+        let default = self.default_replication;
         if cluster.feature_level() >= FeatureLevel::CONVERGENCE
             && self.log.desired().default_replication != Some(default)
         {

@@ -67,7 +67,8 @@ fn reported(state: &ClusterState, servers: u128) -> Topology {
 
 /// What one pick takes, and the counting that goes with it.
 fn pick_nanos(layouts: &Layouts, clock: &Clock) -> u128 {
-    let (key, location) = (plain_layout(), LocationFilter::default());
+    let key = plain_layout();
+    let location = LocationFilter::default();
     let expected = ExpectedBytes::default();
     let picks = 200_000;
     let began = clock.boot();
@@ -106,7 +107,8 @@ fn a_hundred_thousand_volumes_are_no_burden() {
     let few = agreed(3, 3);
     let few = Layouts::build(&few, &reported(&few, 3), LIMIT);
     let warm = pick_nanos(&few, &clock);
-    let (small, large) = (pick_nanos(&few, &clock), pick_nanos(&layouts, &clock));
+    let small = pick_nanos(&few, &clock);
+    let large = pick_nanos(&layouts, &clock);
     let mb = |bytes: u64| bytes / 1_000_000;
     println!(
         "100,000 volumes on 1,000 servers: state {} MB, topology {} MB, layouts {} MB, {} MB in all \

@@ -39,9 +39,12 @@ pub(super) fn extract(
     path: &Path,
     mut keep: impl FnMut(&str, Row) -> io::Result<()>,
 ) -> io::Result<Extracted> {
-    let (hints, mut extracted) = (leaf_keys(path)?, Extracted::default());
+    let hints = leaf_keys(path)?;
+    let mut extracted = Extracted::default();
     // The key after the last kept row, and the last hint that was tried.
-    let (mut position, mut tried, mut is_in_gap) = (String::new(), "", false);
+    let mut position = String::new();
+    let mut tried = "";
+    let mut is_in_gap = false;
     let mut range = table.range(Unbounded, Unbounded)?;
     while let Some(step) = range.forward().transpose() {
         match step {

@@ -118,11 +118,13 @@ fn any_flipped_bit_is_harmless_or_detected_and_a_salvage_invents_no_row() {
     let intact = fs::read(&stored.path).unwrap();
     let is_used = |page: &usize| intact[*page..][..PAGE_BYTES].iter().any(|byte| *byte != 0);
     let pages: Vec<usize> = (0..intact.len()).step_by(PAGE_BYTES).filter(is_used).collect();
-    let (keys, mut detected) = ((0..ROWS).map(key).collect::<Vec<_>>(), 0);
+    let keys = (0..ROWS).map(key).collect::<Vec<_>>();
+    let mut detected = 0;
     let rows = stored.open().rows(&keys).unwrap();
     let seeds = std::env::var("DULSE_FLIPS").map_or(60, |flips| flips.parse().unwrap());
     for seed in 0..seeds {
-        let (mut random, mut bytes) = (SmallRng::seed_from_u64(seed), intact.clone());
+        let mut random = SmallRng::seed_from_u64(seed);
+        let mut bytes = intact.clone();
         // Counts, offsets and child pointers are at the start of a page.
         let within = [8, 512, 512, PAGE_BYTES][seed as usize % 4];
         let at = pages[random.random_range(0..pages.len())] + random.random_range(0..within);
@@ -198,8 +200,10 @@ fn a_scrub_reads_past_the_cache_and_a_salvage_uses_it() {
 #[tokio::test]
 async fn a_transfer_from_a_file_with_a_zeroed_page_fails_and_changes_nothing() {
     for level in [FeatureLevel::INITIAL, LEVEL] {
-        let (source, target) = (Stored::new(level), Stored::new(level));
-        let (from, to) = (source.open_uncached(), target.open());
+        let source = Stored::new(level);
+        let target = Stored::new(level);
+        let from = source.open_uncached();
+        let to = target.open();
         from.apply(2, &[put("later", "")]).unwrap();
         source.zero_page("value-077");
         to.receive(from.send(level).await.unwrap(), 2).await.unwrap_err();
@@ -210,7 +214,8 @@ async fn a_transfer_from_a_file_with_a_zeroed_page_fails_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_truncated_or_altered_stream_is_refused() {
-    let (source, target) = (Stored::new(LEVEL), Stored::new(LEVEL));
+    let source = Stored::new(LEVEL);
+    let target = Stored::new(LEVEL);
     let sent = to_bytes(source.open().send(LEVEL).await.unwrap(), usize::MAX).await.unwrap();
     let sent = str::from_utf8(&sent).unwrap();
     let lines: Vec<&str> = sent.split_inclusive('\n').collect();
@@ -230,9 +235,11 @@ async fn a_truncated_or_altered_stream_is_refused() {
 
 #[tokio::test]
 async fn a_repair_decides_the_entries_that_came_meanwhile() {
-    let (source, target) = (Stored::new(LEVEL), Stored::new(LEVEL));
+    let source = Stored::new(LEVEL);
+    let target = Stored::new(LEVEL);
     target.flip("value-077");
-    let (healthy, damaged) = (source.open(), target.open());
+    let healthy = source.open();
+    let damaged = target.open();
     let apply =
         |entry, commits: &[Commit]| [&healthy, &damaged].map(|c| c.apply(entry, commits).unwrap());
     assert_eq!(apply(2, &[put_if(("key-077", 1), "a")]), [vec![true], vec![]]);
@@ -304,7 +311,8 @@ fn a_salvage_keeps_the_rows_around_zeroed_pages() {
 
 #[test]
 fn the_file_is_migrated_at_level_2_unless_it_is_damaged() {
-    let (stored, stop) = (Stored::new(FeatureLevel::INITIAL), CancellationToken::new());
+    let stored = Stored::new(FeatureLevel::INITIAL);
+    let stop = CancellationToken::new();
     assert!(!Catalog::open(stored.dir.path(), 1..=1).unwrap().needs_migration());
     let catalog = stored.open();
     catalog.apply(2, &[put("unflushed", "")]).unwrap();

@@ -61,7 +61,8 @@ impl Member {
         let mut here = address(9333);
         here.cluster_port = port;
         let client = PeerClient::new(None);
-        let (peers, beside) = (Vec::new(), None);
+        let peers = Vec::new();
+        let beside = None;
         let config = RaftConfig { dir: dir.clone(), address: here, peers, client, beside, options };
         let raft = bootstrap::open(config).await.unwrap();
         raft.spawn_watch(&tasks);

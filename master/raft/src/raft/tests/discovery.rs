@@ -28,7 +28,8 @@ impl Master {
     async fn start(dir: PathBuf, address: &ServerAddress, peers: &[ServerAddress]) -> Self {
         let tasks = Tasks::new();
         let listener = TcpListener::bind(("127.0.0.1", address.cluster_port)).await.unwrap();
-        let (address, peers) = (address.clone(), peers.to_vec());
+        let address = address.clone();
+        let peers = peers.to_vec();
         let client = PeerClient::new(None);
         let config = RaftConfig {
             dir: dir.clone(),
@@ -39,7 +40,8 @@ impl Master {
             options: Default::default(),
         };
         let raft = Raft::start(config, &tasks).await.unwrap();
-        let (router, stop) = (raft.routes(&tasks), tasks.clone());
+        let router = raft.routes(&tasks);
+        let stop = tasks.clone();
         tasks.spawn_contained(async move {
             tokio::select! {
                 _ = axum::serve(listener, router) => {}

@@ -236,7 +236,8 @@ fn a_volume_of_an_earlier_build_is_read_and_its_epoch_renewed() {
         r#""members":[["00000000000000000000000000000001",9]]}}"#,
     );
     let config: VolumeConfig = decode("the text", text.as_bytes()).unwrap();
-    let (server, run) = (ServerId::from(1), Incarnation(9));
+    let server = ServerId::from(1);
+    let run = Incarnation(9);
     assert_eq!(config.last_writable.as_ref().unwrap().members, [Member { server, run }]);
     assert!(config.is_to_be_renewed(server, run));
 }

@@ -94,9 +94,10 @@ fn without_calls(router: axum::Router) -> axum::Router {
         middleware::{Next, from_fn},
     };
     router.layer(from_fn(async |request: Request, next: Next| {
-        match request.headers().contains_key("upgrade") {
-            true => Err(StatusCode::METHOD_NOT_ALLOWED),
-            false => Ok(next.run(request).await),
+        if request.headers().contains_key("upgrade") {
+            Err(StatusCode::METHOD_NOT_ALLOWED)
+        } else {
+            Ok(next.run(request).await)
         }
     }))
 }

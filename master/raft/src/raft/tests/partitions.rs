@@ -203,15 +203,16 @@ impl Schedule {
     /// The leader once it has learners, or a joint membership. Otherwise the leader of a moment later.
     async fn leader_in_mid_change(&mut self) -> Option<usize> {
         self.start_all().await;
-        let (wants_joint, deadline) =
-            (self.random.random(), Instant::now() + WRONG_LEADER_WAIT * 2);
+        let wants_joint = self.random.random();
+        let deadline = Instant::now() + WRONG_LEADER_WAIT * 2;
         loop {
             let leader = self.world.leader();
             let is_changing = leader.as_ref().is_some_and(|(_, raft)| {
                 let membership = raft.status.membership();
-                match wants_joint {
-                    true => membership.get_joint_config().len() > 1,
-                    false => membership.learner_ids().next().is_some(),
+                if wants_joint {
+                    membership.get_joint_config().len() > 1
+                } else {
+                    membership.learner_ids().next().is_some()
                 }
             });
             if is_changing || Instant::now() >= deadline {
@@ -289,7 +290,8 @@ impl Schedule {
             if Instant::now() >= deadline {
                 self.check_history();
                 for (machine, Running { raft, .. }) in &self.world.running {
-                    let (membership, findings) = (raft.status.membership(), raft.findings());
+                    let membership = raft.status.membership();
+                    let findings = raft.findings();
                     println!("{machine}: {raft:?} {membership} {:?} {findings:?}", raft.obstacle());
                 }
                 panic!("timed out waiting for {what} in {self}");
@@ -339,7 +341,8 @@ async fn run(seed: u64) -> bool {
     }
     schedule.end().await;
     let history = schedule.world.history.lock();
-    let (terms, ranges) = (history.leaders.len(), history.keys.len());
+    let terms = history.leaders.len();
+    let ranges = history.keys.len();
     println!("{terms} leaders, {ranges} key ranges, complete: {is_complete}, {schedule}");
     is_complete
 }

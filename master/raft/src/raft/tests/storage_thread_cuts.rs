@@ -41,7 +41,8 @@ fn send(
     store: &LogStore,
     storage: &Storage,
 ) -> BoxFuture<'static, Acknowledgement> {
-    let (mut store, storage) = (store.clone(), storage.clone());
+    let mut store = store.clone();
+    let storage = storage.clone();
     let response = async move {
         match change {
             Change::Append(entries) => {

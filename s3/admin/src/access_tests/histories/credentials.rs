@@ -174,7 +174,8 @@ impl History {
         user: &str,
         policy: Option<&Policy>,
     ) -> Reply<Caller> {
-        let (Keys { access_key, secret_key }, policy) = (self.new_keys(), policy.map(Policy::json));
+        let Keys { access_key, secret_key } = self.new_keys();
+        let policy = policy.map(Policy::json);
         let body = json!({"targetUser": user, "accessKey": access_key, "secretKey": secret_key, "policy": policy});
         self.mc("PUT add-service-account", &body).await?;
         Ok(caller(&access_key, &secret_key, None))
@@ -185,7 +186,8 @@ impl History {
     }
 
     pub(super) async fn revoke(&mut self, id: ActorId, interface: Interface) -> Reply {
-        let (cluster, actor) = (&self.cluster, &self.actors[id]);
+        let cluster = &self.cluster;
+        let actor = &self.actors[id];
         let key = actor.access_key();
         match interface {
             Interface::Iam => {

@@ -268,7 +268,8 @@ impl Generator<'_> {
     }
 
     fn statement(&mut self, dialect: Dialect) -> Statement {
-        let (effect, mut resource) = (self.effect(), "*".to_owned());
+        let effect = self.effect();
+        let mut resource = "*".to_owned();
         let actions = match (dialect, self.chance(30)) {
             (Dialect::Aws, true) => self.up_to(2, |it| it.one_of(IAM_ACTIONS)),
             (Dialect::Minio, true) => self.one_of(ADMIN_ACTIONS).to_vec(),

@@ -163,11 +163,13 @@ impl History {
             _ => actor.principal.iter().chain(&actor.origin).any(|it| it.id == id),
         });
         let count = if concerned.is_empty() { 0 } else { PROBES_PER_STEP };
-        let before = match self.ledger.only_restricts(id, change) {
-            true => self.sample(&concerned, count).await,
-            false => Vec::new(),
+        let before = if self.ledger.only_restricts(id, change) {
+            self.sample(&concerned, count).await
+        } else {
+            Vec::new()
         };
-        let (saved, ledger) = (self.cluster.catalog.snapshot(), self.ledger.clone());
+        let saved = self.cluster.catalog.snapshot();
+        let ledger = self.ledger.clone();
         let mut interfaces = INTERFACES.to_vec();
         interfaces.shuffle(&mut self.random);
         let mut reply = self.through_next(&mut interfaces, id, change).await.unwrap();

@@ -187,8 +187,8 @@ fn export(minio: &Minio, root_key: Name, secret: &str) -> Vec<u8> {
         json!({"status": status(group.is_enabled), "members": members})
     });
     let accounts = each(&minio.accounts, |_, it| {
-        let (parent, policy) =
-            (it.parent.unwrap_or(root_key), it.policy.as_ref().map(Policy::json));
+        let parent = it.parent.unwrap_or(root_key);
+        let policy = it.policy.as_ref().map(Policy::json);
         json!({"parent": parent, "secretKey": secret, "status": "on", "sessionPolicy": policy})
     });
     let files = [

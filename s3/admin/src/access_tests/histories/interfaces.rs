@@ -44,7 +44,8 @@ impl History {
     }
 
     async fn by_iam(&self, id: Id, change: &Change) -> Option<Reply> {
-        let (kind, exists) = (format!("{:?}", id.kind()), self.ledger.identities.contains_key(&id));
+        let kind = format!("{:?}", id.kind());
+        let exists = self.ledger.identities.contains_key(&id);
         let (operation, mut values): (_, Vec<(_, String)>) = match (id, change) {
             (Id::User(_) | Id::Group(_), Change::Create(None)) => ("Create@", vec![]),
             (Id::Provider(_), Change::Delete) => ("DeleteOpenIDConnectProvider", vec![]),
@@ -159,14 +160,17 @@ impl History {
     /// Succeeds when `mc` would.
     pub(super) async fn mc(&self, request: &str, body: &Value) -> Reply {
         let (status, response) = mc::send(&self.cluster, &self.cluster.root, request, body).await;
-        match status < 300 || response["Code"] == "XMinioAdminPolicyChangeAlreadyApplied" {
-            true => Ok(()),
-            false => Err(response["Message"].to_string()),
+        if status < 300 || response["Code"] == "XMinioAdminPolicyChangeAlreadyApplied" {
+            Ok(())
+        } else {
+            Err(response["Message"].to_string())
         }
     }
 
     async fn by_command(&self, id: Id, change: &Change) -> Option<Reply> {
-        let (admin, kind, name) = (&self.cluster.admin, id.kind(), id.name());
+        let admin = &self.cluster.admin;
+        let kind = id.kind();
+        let name = id.name();
         let result = match (id, change) {
             (Id::User(_), Change::Create(rights)) => {
                 let rights = rights.map(|rights| match rights {
@@ -192,11 +196,13 @@ impl History {
     fn declaration(&self, id: Id, change: &Change) -> Option<Declaration> {
         let mut ledger = self.ledger.clone();
         ledger.record(id, change, self.now);
-        let (wanted, name) = (ledger.identities.get(&id)?, id.name().to_owned());
+        let wanted = ledger.identities.get(&id)?;
+        let name = id.name().to_owned();
         let owned = |names: &BTreeSet<Name>| Some(names.iter().map(|it| it.to_string()).collect());
         let policies =
             Some(wanted.inline.iter().map(|(name, it)| (name.to_string(), it.text())).collect());
-        let (managed_policies, mut all) = (owned(&wanted.attached), Declaration::default());
+        let managed_policies = owned(&wanted.attached);
+        let mut all = Declaration::default();
         match (id, change) {
             (
                 _,

@@ -93,8 +93,8 @@ impl History {
                 self.cluster.call(caller, "AssumeRole", &[("RoleArn", &arn)]).await
             }
             Probe::SignIn(role, token) => {
-                let (arn, token) =
-                    (Id::Role(role).arn(), self.issuer.token(&self.cluster, claims(token)));
+                let arn = Id::Role(role).arn();
+                let token = self.issuer.token(&self.cluster, claims(token));
                 let parameters = [("RoleArn", &*arn), ("WebIdentityToken", &token)];
                 self.cluster.call(&None, probe.operation(), &parameters).await
             }
@@ -102,7 +102,8 @@ impl History {
     }
 
     async fn send_s3(&self, caller: &Caller, name: Name, place: Place) -> Answer {
-        let (cluster, source) = (&self.cluster, place.path());
+        let cluster = &self.cluster;
+        let source = place.path();
         let operation = routes::operations().find(|it| it.name == name).unwrap();
         let path = match name {
             "ListBuckets" => "/".to_owned(),
@@ -144,9 +145,10 @@ impl History {
 fn claims(Token { person, is_email_verified, group, is_distributed }: Token) -> Value {
     let email = format!("{person}@id.example");
     let mut claims = json!({"sub": person, "email": email, "email_verified": is_email_verified});
-    match is_distributed {
-        true => claims["_claim_names"] = json!({"groups": "elsewhere"}),
-        false => claims["groups"] = group.into_iter().collect(),
+    if is_distributed {
+        claims["_claim_names"] = json!({"groups": "elsewhere"});
+    } else {
+        claims["groups"] = group.into_iter().collect();
     }
     claims
 }

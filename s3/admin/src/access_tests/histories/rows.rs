@@ -36,7 +36,8 @@ pub(super) async fn revert(cluster: &Cluster, earlier: &Rows) {
     if present == *earlier {
         return;
     }
-    let (mut removal, mut insertion) = (Commit::default(), Commit::default());
+    let mut removal = Commit::default();
+    let mut insertion = Commit::default();
     let differs =
         |key: &str| present.get(key) != earlier.get(key) && backup::restore_phase(key).is_some();
     // A commit adds to a counter, so the row has to go first.
@@ -53,7 +54,8 @@ pub(super) async fn revert(cluster: &Cluster, earlier: &Rows) {
 
 /// Replaces all rows with those that a restore takes from a backup. The gateway then needs a restart.
 pub(super) async fn restore(cluster: &Cluster, saved: &Rows) {
-    let (mut removal, mut insertion) = (Commit::default(), Commit::default());
+    let mut removal = Commit::default();
+    let mut insertion = Commit::default();
     removal.rows.extend(cluster.catalog.snapshot().keys().map(|key| (key.to_string(), None)));
     let now_ms = cluster.clock.wall_ns() / 1_000_000;
     let kept = saved.iter().filter(|(key, _)| backup::restore_phase(key).is_some());

@@ -51,7 +51,8 @@ fn seeds_or(default: Range<u64>) -> Range<u64> {
 
 /// Returns what the seeds have covered, unless one violates a property.
 async fn run(seeds: Range<u64>) -> Outcome {
-    let (mut total, mut violations) = (Outcome::default(), BTreeMap::<_, Vec<_>>::new());
+    let mut total = Outcome::default();
+    let mut violations = BTreeMap::<_, Vec<_>>::new();
     for seed in seeds.clone() {
         let mut history = History::new(seed).await;
         let ended = AssertUnwindSafe(Box::pin(history.run())).catch_unwind().await;

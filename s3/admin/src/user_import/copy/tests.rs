@@ -32,14 +32,17 @@ impl Destination {
     }
 
     async fn import_with(&self, files: &Value, existing: Existing) -> (u64, String) {
-        let (archive, mut lines) = (Archive::parse(&zip(files)).unwrap(), Vec::new());
+        let archive = Archive::parse(&zip(files)).unwrap();
+        let mut lines = Vec::new();
         let mut report = |line: String| lines.push(line);
         let failures = copy(&self.store, &archive, "root", existing, &mut report).await.unwrap();
         (failures, lines.join("\n"))
     }
 
     async fn allows(&self, key: &str, action: &str, target: &str) -> bool {
-        let (caller, action, target) = (Some(key.to_owned()), action.to_owned(), target.to_owned());
+        let caller = Some(key.to_owned());
+        let action = action.to_owned();
+        let target = target.to_owned();
         self.admin
             .can_i(&Question { caller, action, target, ..Question::default() })
             .await
@@ -122,7 +125,8 @@ async fn a_namesake_is_not_changed_and_gets_no_keys() {
 
 #[tokio::test]
 async fn a_member_of_a_disabled_group_does_not_regain_its_own_policies() {
-    let (destination, mut files) = (Destination::new(), files());
+    let destination = Destination::new();
+    let mut files = files();
     files["groups"]["away"] = json!({"status": "disabled", "members": ["writer"]});
     let (failures, report) = destination.import(&files).await;
     assert!(failures == 4 && report.contains("user writer: created disabled"), "{report}");
@@ -135,7 +139,8 @@ async fn a_member_of_a_disabled_group_does_not_regain_its_own_policies() {
 
 #[tokio::test]
 async fn a_policy_that_cannot_be_copied_denies_everything_until_it_can() {
-    let (destination, mut files) = (Destination::new(), files());
+    let destination = Destination::new();
+    let mut files = files();
     files["policies"]["readonly"] = files["policies"]["by-ldap"].clone();
     destination.import(&files).await;
     let stored = async |name| managed_policies::require(&destination.store, name).await.unwrap();

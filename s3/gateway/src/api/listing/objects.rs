@@ -29,8 +29,8 @@ struct Listed {
 
 pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
     let parameters = &cx.head.query;
-    let (start_after, token) =
-        (parameters.get("start-after"), parameters.get("continuation-token"));
+    let start_after = parameters.get("start-after");
+    let token = parameters.get("continuation-token");
     let last_key = token.filter(|token| !token.is_empty()).map(key_of_token);
     let after = last_key.as_deref().or(start_after).unwrap_or_default();
     let query = ListQuery::of(cx, after, "max-keys")?;
@@ -66,7 +66,8 @@ pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
 
 async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<Listed> {
     let bucket = &cx.grounds.rules.bucket;
-    let (mut listed, mut last) = (Listed::default(), None::<Arc<str>>);
+    let mut listed = Listed::default();
+    let mut last = None::<Arc<str>>;
     let mut walk = query.walk(cx.store(), Table::Objects, None);
     let has_metadata = metadata::is_requested(cx);
     let is_detailed = has_metadata || (has_owner && bucket.lets_writers_own());
@@ -92,7 +93,8 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
                 }
                 let object = (is_detailed || head.has_sealed_etag)
                     .then(|| codec::decode::<Object>(&key, &row.value));
-                let (name, object) = (query.name(&key), object.transpose()?.unwrap_or_default());
+                let name = query.name(&key);
+                let object = object.transpose()?.unwrap_or_default();
                 let opened_etag = head.has_sealed_etag.then(|| {
                     digests::listed_etag(&cx.store().keyring, ObjectPath::of_row(&key), &object)
                 });

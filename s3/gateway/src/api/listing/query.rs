@@ -58,10 +58,7 @@ impl<'a> ListQuery<'a> {
 impl ListQuery<'_> {
     /// A name as the response has it.
     pub(super) fn encode<'a>(&self, name: &'a str) -> Cow<'a, str> {
-        match self.is_encoded {
-            true => utf8_percent_encode(name, NAMES).into(),
-            false => name.into(),
-        }
+        if self.is_encoded { utf8_percent_encode(name, NAMES).into() } else { name.into() }
     }
 
     /// The rows of a table after the marker. Of the marker's own key, only those after the id `last`,

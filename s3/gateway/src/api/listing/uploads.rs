@@ -18,8 +18,10 @@ pub(in crate::api) async fn list_uploads(cx: &Context) -> S3Result<Response> {
     let query = ListQuery::of(cx, parameters.get("key-marker").unwrap_or_default(), "max-uploads")?;
     let after_id = parameters.get("upload-id-marker").filter(|id| !id.is_empty());
     let mut walk = query.walk(cx.store(), Table::Uploads, after_id);
-    let (mut page, mut count) = (Page::default(), 0);
-    let (mut last_key, mut last_id) = (String::new(), String::new());
+    let mut page = Page::default();
+    let mut count = 0;
+    let mut last_key = String::new();
+    let mut last_id = String::new();
     while count < query.limit
         && let Some(item) = walk.next_item().await?
     {
@@ -30,7 +32,8 @@ pub(in crate::api) async fn list_uploads(cx: &Context) -> S3Result<Response> {
                 (name.into_owned(), String::new())
             }
             Item::Row(key, row) => {
-                let (name, id) = (query.encode(query.name(&key)), keys::upload_id_of(&key));
+                let name = query.encode(query.name(&key));
+                let id = keys::upload_id_of(&key);
                 let upload = codec::decode(&key, &row.value)?;
                 write_upload(&mut page.entries, &name, id, &upload, &cx.grounds.rules.bucket);
                 (name.into_owned(), id.to_owned())

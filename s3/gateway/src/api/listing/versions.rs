@@ -52,7 +52,8 @@ async fn all_versions(
     query: &ListQuery<'_>,
     after_version: Option<&str>,
 ) -> S3Result<ListedVersions> {
-    let (store, limit) = (cx.store(), query.limit.unsigned_abs() as usize);
+    let store = cx.store();
+    let limit = query.limit.unsigned_abs() as usize;
     let bucket = &cx.grounds.rules.bucket;
     let after_version = after_version.filter(|id| !id.is_empty() && !query.after.is_empty());
     after_version.map_or(Ok(()), objects::check_version_id)?;
@@ -65,7 +66,8 @@ async fn all_versions(
         Some(last) if was_newest_listed(store, query, last).await? => Some(query.after),
         _ => None,
     };
-    let (mut listed, mut has_null) = (ListedVersions::default(), None);
+    let mut listed = ListedVersions::default();
+    let mut has_null = None;
     for ((name, _), object) in entries.iter().take(limit) {
         listed.next = Some((name.clone(), object.as_ref().map(Object::version)));
         let Some(object) = object else {
@@ -91,7 +93,8 @@ fn write_version(
     object: &Object,
     is_latest: bool,
 ) -> S3Result<()> {
-    let (id, owner) = (object.version(), cx.grounds.rules.bucket.owner_of(&object.metadata));
+    let id = object.version();
+    let owner = cx.grounds.rules.bucket.owner_of(&object.metadata);
     let element = if object.is_marker { "DeleteMarker" } else { "Version" };
     xml.open(element)
         .text("Key", &query.encode(key))
@@ -123,7 +126,8 @@ async fn read_entries(
     };
     let mut entries = Entries::new();
     for table in tables {
-        let (mut walk, mut count) = (query.walk(store, *table, last), 0);
+        let mut walk = query.walk(store, *table, last);
+        let mut count = 0;
         while count <= query.limit
             && let Some(item) = walk.next_item().await?
         {

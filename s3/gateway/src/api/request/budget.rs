@@ -58,7 +58,9 @@ async fn buffer<T>(
     max_bytes: u64,
     reading: impl Future<Output = S3Result<T>>,
 ) -> S3Result<(T, Charge)> {
-    let (mut reading, mut account, mut counted) = (pin!(reading), budget.account(), 0);
+    let mut reading = pin!(reading);
+    let mut account = budget.account();
+    let mut counted = 0;
     loop {
         let progress = poll_fn(|context| match reading.as_mut().poll(context) {
             Poll::Ready(read) => Poll::Ready(Some(read)),

@@ -141,7 +141,8 @@ pub(crate) mod tests {
         step: usize,
         verifier: Option<ChunkVerifier>,
     ) -> Option<(Vec<u8>, Trailer)> {
-        let (mut decoder, mut data) = (Decoder::new(verifier), Vec::new());
+        let mut decoder = Decoder::new(verifier);
+        let mut data = Vec::new();
         for mut input in body.chunks(step).map(Bytes::copy_from_slice) {
             while let Some(next) = decoder.next(&mut input).ok()? {
                 data.extend(next);

@@ -76,7 +76,8 @@ mod tests {
     #[test]
     fn a_source_is_decoded_once_and_only_a_version_id_ends_its_key() {
         let source = CopySource::parse("/bucket%2Fa+b?c%2541é?versionId=%31").unwrap();
-        let (bucket, key) = ("bucket".to_owned(), "a+b?c%41é".to_owned());
+        let bucket = "bucket".to_owned();
+        let key = "a+b?c%41é".to_owned();
         assert_eq!(source, CopySource { bucket, key, version_id: Some("1".to_owned()) });
         for header in ["bucket", "//bucket/key", "Bucket/key", "bucket/%ff"] {
             assert_eq!(CopySource::parse(header).unwrap_err().code().as_str(), "InvalidArgument");

@@ -253,10 +253,12 @@ impl FileReader {
         let Self { parts, file, len, body, max_bytes } = self;
         let max_bytes = *max_bytes;
         // The parser wraps this error in another while it reads a field.
-        let invalid = |error| match body.received_bytes() > max_bytes + 2 * MAX_FIELDS_BYTES as u64
-        {
-            true => too_large(max_bytes),
-            false => malformed(error),
+        let invalid = |error| {
+            if body.received_bytes() > max_bytes + 2 * MAX_FIELDS_BYTES as u64 {
+                too_large(max_bytes)
+            } else {
+                malformed(error)
+            }
         };
         loop {
             if let Some(field) = file

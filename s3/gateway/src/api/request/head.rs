@@ -77,7 +77,8 @@ impl Head {
             })?;
         }
         check_key(key)?;
-        let (bucket, key) = (bucket.to_owned(), key.to_owned());
+        let bucket = bucket.to_owned();
+        let key = key.to_owned();
         Ok(Self { method, uri, bucket, key, is_virtual_hosted: hosted.is_some(), query, headers })
     }
 
@@ -112,9 +113,10 @@ impl Head {
         let scheme = if is_tls { "https" } else { "http" };
         let host = self.header("host").unwrap_or_default();
         let key = utf8_percent_encode(&self.key, PATH);
-        match self.is_virtual_hosted {
-            true => format!("{scheme}://{host}/{key}"),
-            false => format!("{scheme}://{host}/{}/{key}", self.bucket),
+        if self.is_virtual_hosted {
+            format!("{scheme}://{host}/{key}")
+        } else {
+            format!("{scheme}://{host}/{}/{key}", self.bucket)
         }
     }
 
@@ -142,7 +144,8 @@ impl Head {
                 ));
             }
         }
-        let (is_v2, is_presigned) = (self.query.has("Signature"), self.is_presigned());
+        let is_v2 = self.query.has("Signature");
+        let is_presigned = self.is_presigned();
         self.query.0.retain(|(name, _)| {
             let is_signature = is_among(name, &SIGNATURE_FIELDS)
                 || (is_v2 && name.eq_ignore_ascii_case("expires"));
@@ -155,7 +158,8 @@ impl Head {
 
     /// The headers that presigning has moved into the query.
     pub(crate) fn headers_in_query(&self) -> S3Result<HeaderMap> {
-        let (mut headers, is_presigned) = (HeaderMap::new(), self.is_presigned());
+        let mut headers = HeaderMap::new();
+        let is_presigned = self.is_presigned();
         for (name, value) in self.query.pairs() {
             if is_header(name, is_presigned) {
                 let (name, value) = header_of(name, value)?;
@@ -167,9 +171,10 @@ impl Head {
 }
 
 fn is_header(parameter: &str, is_presigned: bool) -> bool {
-    match parameter.get(..6).is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-")) {
-        true => !is_among(parameter, &SIGNATURE_FIELDS),
-        false => is_presigned && is_among(parameter, &CONTENT_HEADERS),
+    if parameter.get(..6).is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-")) {
+        !is_among(parameter, &SIGNATURE_FIELDS)
+    } else {
+        is_presigned && is_among(parameter, &CONTENT_HEADERS)
     }
 }
 
@@ -230,12 +235,13 @@ pub fn check_bucket_name(name: &str) -> Result<(), String> {
         && !name.contains("..")
         && !name.starts_with("xn--")
         && name.parse::<Ipv4Addr>().is_err();
-    match is_valid {
-        true => Ok(()),
-        false => Err(format!(
+    if is_valid {
+        Ok(())
+    } else {
+        Err(format!(
             "invalid bucket name {name:?}: use 3 to 63 lowercase letters, digits, dots and hyphens, \
              as in a host name"
-        )),
+        ))
     }
 }
 

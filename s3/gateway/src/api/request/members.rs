@@ -184,13 +184,10 @@ fn check_value(name: &str, value: &str) -> S3Result<()> {
         }
         _ => return Ok(()),
     };
-    match allowed.contains(&value) {
-        true => Ok(()),
-        false => Err(s3_error!(
-            InvalidArgument,
-            "{name} must be {}, not {value:?}",
-            allowed.join(" or ")
-        )
-        .with_argument(name, value)),
+    if allowed.contains(&value) {
+        Ok(())
+    } else {
+        Err(s3_error!(InvalidArgument, "{name} must be {}, not {value:?}", allowed.join(" or "))
+            .with_argument(name, value))
     }
 }

@@ -162,7 +162,8 @@ impl Reader {
         // Alone, the encoding may just be copied from another store's metadata.
         let is_framed = names_aws_chunked(head)
             && head.header(DECODED_LENGTH).or(head.header("x-amz-trailer")).is_some();
-        let (mut decoder, mut sha256) = (is_framed.then(|| Decoder::new(None)), None);
+        let mut decoder = is_framed.then(|| Decoder::new(None));
+        let mut sha256 = None;
         match head.header(CONTENT_SHA256).unwrap_or(UNSIGNED_PAYLOAD) {
             UNSIGNED_PAYLOAD => {}
             "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => decoder = Some(Decoder::new(None)),

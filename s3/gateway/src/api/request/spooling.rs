@@ -117,7 +117,8 @@ mod tests {
         let budget = DiskBudget::default();
         let upload = |bytes: usize| {
             let data = stream::iter([Ok(vec![0; bytes].into())]).boxed();
-            let (body, charge) = (RequestBody::new(().into()), budget.open(&Principal::Anonymous));
+            let body = RequestBody::new(().into());
+            let charge = budget.open(&Principal::Anonymous);
             receive(data, body, Spool::new(None), charge, async |_| Ok(()))
         };
         let mut others = budget.open(&Principal::Anonymous);

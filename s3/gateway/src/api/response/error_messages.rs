@@ -16,7 +16,8 @@ const OTHER_DENIALS: [&str; 3] = [
 ];
 
 pub(crate) fn message_of(error: &S3Error) -> String {
-    let (code, explanation) = (error.code().as_str(), explanation_of(error));
+    let code = error.code().as_str();
+    let explanation = explanation_of(error);
     if code == "AccessDenied" {
         return denial(explanation);
     }

@@ -86,7 +86,8 @@ mod tests {
     #[tokio::test]
     async fn a_slow_copy_sends_spaces_and_never_ends_cleanly_after_a_failure() {
         for succeeds in [true, false] {
-            let ((finish, finished), additions) = (oneshot::channel(), Additions::default());
+            let (finish, finished) = oneshot::channel();
+            let additions = Additions::default();
             additions.accept(Some("promised")).unwrap();
             let response = respond(
                 Box::pin(async { finished.await.unwrap() }),

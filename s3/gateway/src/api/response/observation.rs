@@ -203,8 +203,8 @@ impl HttpBody for Observation {
 impl Drop for Observation {
     fn drop(&mut self) {
         let Self { entry, observer, .. } = self;
-        let (latency, operation) =
-            (observer.clock.since(self.started), [("operation", entry.operation)]);
+        let latency = observer.clock.since(self.started);
+        let operation = [("operation", entry.operation)];
         entry.bytes_received = self.request.received_bytes();
         observer.requests.get_or_create(&(operation, [("status", entry.status)])).inc();
         observer.latency.get_or_create(&operation).observe(latency.as_secs_f64());

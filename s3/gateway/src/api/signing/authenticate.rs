@@ -156,20 +156,20 @@ pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Resul
         return Ok(ANONYMOUS);
     };
     let credential = credential_of(gateway, access_key, || form.field(TOKEN)).await?;
-    let (policy, secret_key) = (form.required("policy")?, &credential.secret_key);
+    let policy = form.required("policy")?;
+    let secret_key = &credential.secret_key;
     let signing = Some(Signing { place: "POST", is_v4: scope.is_some() });
     let is_valid = match scope.map(|it| it.signing_key(secret_key)) {
         Some(key) => sigv4::is_signed(&key, policy, form.required("x-amz-signature")?),
         None => sigv2::is_signed(secret_key, policy, form.required("signature")?),
     };
-    match is_valid {
-        true => {
-            Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks: None })
-        }
-        false => Err(s3_error!(
+    if is_valid {
+        Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks: None })
+    } else {
+        Err(s3_error!(
             SignatureDoesNotMatch,
             "the signature does not match the POST policy: check the secret key"
-        )),
+        ))
     }
 }
 
@@ -179,7 +179,8 @@ async fn credential_of<'a>(
     access_key: &str,
     token: impl Fn() -> Option<&'a str>,
 ) -> S3Result<Arc<Credential>> {
-    let (identities, store) = (&gateway.identities, gateway.store());
+    let identities = &gateway.identities;
+    let store = gateway.store();
     let Some(token) = sessions::is_temporary(access_key).then(token).flatten() else {
         return identities.find(store, access_key).await?.ok_or_else(|| {
             if gateway.serves_backup {

@@ -90,7 +90,8 @@ impl<'a> Signature<'a> {
             let values = headers.get_all(name).iter().map(|value| text_of(value.as_bytes()));
             values.collect::<Vec<_>>().join(",")
         };
-        let (md5, content_type) = (value("content-md5"), value("content-type"));
+        let md5 = value("content-md5");
+        let content_type = value("content-type");
         let mut text = format!("{}\n{md5}\n{content_type}\n{}\n", head.method, self.date_line);
         let names: BTreeSet<&str> = headers.keys().map(http::HeaderName::as_str).collect();
         for name in names.into_iter().filter(|name| name.starts_with("x-amz-")) {
@@ -99,7 +100,8 @@ impl<'a> Signature<'a> {
         if head.is_virtual_hosted {
             text += &format!("/{}", head.bucket);
         }
-        let (path, query) = (head.uri.path(), signed_query(head)?);
+        let path = head.uri.path();
+        let query = signed_query(head)?;
         let matches = |end| is_signed(secret_key, &format!("{text}{path}{end}{query}"), self.value);
         // botocore signs a bucket's path with a slash that it does not send.
         Ok(matches("") || (head.key.is_empty() && !path.ends_with('/') && matches("/")))

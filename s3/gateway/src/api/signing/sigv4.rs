@@ -145,7 +145,8 @@ impl<'a> Signature<'a> {
         let context = [&self.timestamp, "\n", self.credential.scope].concat();
         let pairs = || head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
         let query = canonical(pairs());
-        let (headers, names) = (self.canonical_headers(head, None), self.signed_headers.join(";"));
+        let headers = self.canonical_headers(head, None);
+        let names = self.signed_headers.join(";");
         let matches = |path: &str, query: &str, headers: &[u8]| {
             self.payload_hashes.iter().any(|payload| {
                 let method = head.method.as_str();
@@ -299,7 +300,8 @@ pub(super) fn parse_basic_date(text: &str) -> Option<u64> {
         let is_valid = digits.len() == len && digits.bytes().all(|byte| byte.is_ascii_digit());
         digits.parse::<u32>().ok().filter(|_| is_valid)
     };
-    let (date, time) = (number(date, 8)?, number(time, 6)?);
+    let date = number(date, 8)?;
+    let time = number(time, 6)?;
     let field = |number: u32, unit: u32| (number / unit % 100) as u8;
     let month = Month::try_from(field(date, 100)).ok()?;
     let day =

@@ -129,12 +129,15 @@ pub(super) async fn subresource(
     bucket: &str,
     name: &str,
 ) -> Outcome<Option<Vec<u8>>> {
-    let (drive, bucket) = (drive.clone(), bucket.to_owned());
+    let drive = drive.clone();
+    let bucket = bucket.to_owned();
     Ok(blocking(move || drive.settings(&bucket)).await?.documents.remove(name))
 }
 
 pub(super) async fn is_gone(drive: &Drive, path: ObjectPath<'_>, id: &str) -> Outcome<bool> {
-    let (drive, bucket, key) = (drive.clone(), path.bucket.to_owned(), path.key.to_owned());
+    let drive = drive.clone();
+    let bucket = path.bucket.to_owned();
+    let key = path.key.to_owned();
     Ok(blocking(move || drive.versions(&bucket, &key)).await?.iter().all(|it| it.id != id))
 }
 

@@ -63,7 +63,8 @@ impl<'a> DirectoryKeys<'a> {
 
 /// Also returns the walk, unless it has ended.
 fn next_batch(mut walk: Walk) -> (VecDeque<Entry>, Option<Walk>) {
-    let (mut batch, mut versions) = (VecDeque::new(), 0);
+    let mut batch = VecDeque::new();
+    let mut versions = 0;
     while versions < VERSIONS_PER_BATCH {
         let Some(entry) = walk.next() else { return (batch, None) };
         versions += if let Entry::Key(_, Ok(records)) = &entry { records.len() } else { 1 };

@@ -108,7 +108,8 @@ pub(super) struct Outbox {
 impl Outbox {
     /// The seed also picks the bucket's versioning, and whether the narrow queue drops or refuses.
     pub(super) fn new(seed: u64) -> Self {
-        let (database, needles) = (Arc::new(Database::new(seed)), Network::new(seed));
+        let database = Arc::new(Database::new(seed));
+        let needles = Network::new(seed);
         let mut run = Self {
             database,
             needles,
@@ -124,7 +125,8 @@ impl Outbox {
             let gateway = run.start(Clock::manual(1_800_000_000_000_000_000 + skew_ns));
             run.gateways.push(gateway);
         }
-        let (storage, store) = (&run.gateways[0], &run.gateways[0].store);
+        let storage = &run.gateways[0];
+        let store = &run.gateways[0].store;
         let versioning =
             [None, Some(Versioning::Enabled), Some(Versioning::Suspended)][seed as usize % 3];
         finish(buckets::create(store, BUCKET, &Bucket { versioning, ..Bucket::default() }))
@@ -198,9 +200,11 @@ impl Outbox {
     /// Two polls of a supervisor, which a handover takes, and then the senders of what it holds.
     fn spawn_supervisor(&mut self) {
         self.spawned += 1;
-        let (gateway, actor) = (self.running_gateway(), Actor { id: self.spawned, family: "" });
+        let gateway = self.running_gateway();
+        let actor = Actor { id: self.spawned, family: "" };
         let storage = self.gateways[gateway].clone();
-        let (holders, database) = (self.holders.clone(), self.database.clone());
+        let holders = self.holders.clone();
+        let database = self.database.clone();
         let work = async move {
             holders.refresh(gateway, &storage.store, &database).await;
             for name in holders.refresh(gateway, &storage.store, &database).await {
@@ -226,11 +230,13 @@ impl Outbox {
             _ => return self.spawn_supervisor(),
         };
         self.spawned += 1;
-        let (gateway, actor) = (self.running_gateway(), Actor { id: self.spawned, family });
+        let gateway = self.running_gateway();
+        let actor = Actor { id: self.spawned, family };
         let mut store = self.gateways[gateway].store.confined_to(BUCKET, &Bucket::default(), None);
         store.requester =
             Some(Box::new(Requester { request_id: actor.id.to_string(), ..Requester::default() }));
-        let (storage, database) = (self.gateways[gateway].with_store(store), self.database.clone());
+        let storage = self.gateways[gateway].with_store(store);
+        let database = self.database.clone();
         let path = ObjectPath { bucket: BUCKET, key: &KEYS[self.below(KEYS.len())] };
         let work = async move {
             match execute(&storage, &database, job, path, actor.id.to_string()).await {
@@ -243,7 +249,8 @@ impl Outbox {
     }
 
     fn inject_fault(&mut self) {
-        let (gateway, task) = (self.below(GATEWAYS), self.below(self.tasks.len().max(1)));
+        let gateway = self.below(GATEWAYS);
+        let task = self.below(self.tasks.len().max(1));
         match self.below(44) {
             0..2 => self.replace(gateway),
             2..4 => self.advance(2 * DAY),
@@ -395,7 +402,8 @@ impl<'a> Courier<'a> {
             for (position, entry) in chain.entries.iter().enumerate() {
                 yield_now().await;
                 let message = Event::decode(entry).unwrap().to_json(Recipient::Target, "").unwrap();
-                let (is_processed, is_reply_lost) = (!goes_wrong(), goes_wrong());
+                let is_processed = !goes_wrong();
+                let is_reply_lost = goes_wrong();
                 self.database.0.lock().oracle.receive(self.name, &message, is_processed);
                 if !is_processed || is_reply_lost {
                     let fault = if is_processed { Fault::TimedOut } else { Fault::Unavailable };

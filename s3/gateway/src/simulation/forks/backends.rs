@@ -96,14 +96,17 @@ impl Catalog for Remote {
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
         Box::pin(call(&self.world, |world| {
-            let (actor, rows, commit) = (world.actor, self.rows, commit.clone());
+            let actor = world.actor;
+            let rows = self.rows;
+            let commit = commit.clone();
             if !world.fails() {
                 return Ok(world.commit(actor, rows, commit));
             }
             let message = Delayed::Commit { actor, rows, commit };
-            match world.random.random() {
-                true => world.deliver(message),
-                false => world.delayed.push(message),
+            if world.random.random() {
+                world.deliver(message);
+            } else {
+                world.delayed.push(message);
             }
             Ok(CommitOutcome::Unknown(unreachable()))
         }))
@@ -155,7 +158,8 @@ impl VolumeServers for Servers {
     fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>> {
         Box::pin(async move {
             yield_now().await;
-            let (mut world, disks) = (self.world.lock(), self.site.disks);
+            let mut world = self.world.lock();
+            let disks = self.site.disks;
             let server = offer.server.as_u128() as usize;
             // A rollback is found only if a server that knows of it responds whenever another does.
             let may_fail = !world.oracle.has_forked || world.disks[disks].len() == 1;
@@ -163,9 +167,10 @@ impl VolumeServers for Servers {
                 return Some(world.disks[disks][server].consider(&offer));
             }
             let message = Delayed::Offer { disks, server, offer };
-            match world.random.random() {
-                true => world.deliver(message),
-                false => world.delayed.push(message),
+            if world.random.random() {
+                world.deliver(message);
+            } else {
+                world.delayed.push(message);
             }
             None
         })
@@ -330,12 +335,12 @@ impl Catalog for Selected {
         &'a self,
         commit: &'a Commit,
     ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
-        match Flaw::AcknowledgeBeforeAnchor.is_active() {
-            true => self.commit(commit),
-            false => {
-                let (token, spent) = (self.servers.token(), Some(&self.spent_receipts));
-                commit_anchored_lazily(self, commit, token, self.anchor_commit(), spent).boxed()
-            }
+        if Flaw::AcknowledgeBeforeAnchor.is_active() {
+            self.commit(commit)
+        } else {
+            let token = self.servers.token();
+            let spent = Some(&self.spent_receipts);
+            commit_anchored_lazily(self, commit, token, self.anchor_commit(), spent).boxed()
         }
     }
 

@@ -63,14 +63,16 @@ struct Gateway {
 impl Gateway {
     fn start(world: &Shared, site: Site, clock: &Clock) -> Rc<Self> {
         let seed: u64 = world.lock().random.random();
-        let (catalog, name) = (Arc::new(Selected::new(world, site)), seed.to_string());
+        let catalog = Arc::new(Selected::new(world, site));
+        let name = seed.to_string();
         let servers = Arc::new(Servers { world: world.clone(), site });
         let random = StdRng::seed_from_u64(seed);
         let store = Store::new(catalog.clone(), clock.clone(), name.clone(), GRACE, random);
         let sizes =
             Sizes { piece_bytes: 64, small_bytes: 64, min_part_bytes: 1, manifest_needles: 2 };
         let storage = Storage::new(store, servers.clone(), name, sizes);
-        let (world, collector) = (world.clone(), Collector::default());
+        let world = world.clone();
+        let collector = Collector::default();
         Rc::new(Self { site, world, catalog, servers, storage, collector })
     }
 
@@ -99,15 +101,17 @@ impl Gateway {
     }
 
     async fn expire(&self) -> Result<()> {
-        match outdated::is_current(self.storage.store.catalog()).await? {
-            true => lifecycle::expire(&self.storage.store).await,
-            false => Ok(()),
+        if outdated::is_current(self.storage.store.catalog()).await? {
+            lifecycle::expire(&self.storage.store).await
+        } else {
+            Ok(())
         }
     }
 
     async fn rebuild(&self) -> Result<()> {
         let run = RebuildRun::begin(&self.storage.store, OnConflict::Replace).await?;
-        let (needles, mut suspects) = (self.servers.list_needles(), Suspects::default());
+        let needles = self.servers.list_needles();
+        let mut suspects = Suspects::default();
         quarantine::add_suspects(&self.storage, &mut suspects, needles, InProgress::Fence).await?;
         while let Some(orphans) = suspects.next_page(&self.storage).await? {
             quarantine::add(&self.storage.store, orphans).await?;
@@ -204,7 +208,8 @@ impl Forks {
     }
 
     fn random_request(&self) -> Request {
-        let (id, tag) = ("null".to_owned(), Some(TAG.to_owned()));
+        let id = "null".to_owned();
+        let tag = Some(TAG.to_owned());
         let operation = match self.below(20) {
             0..9 => {
                 let body = format!("<{}>", self.world().oracle.calls());
@@ -222,7 +227,8 @@ impl Forks {
 
     /// Errors are injected ones, or those of a site that is refused.
     fn spawn(&mut self) {
-        let (index, choice) = (self.below(self.gateways.len()), self.below(10));
+        let index = self.below(self.gateways.len());
+        let choice = self.below(10);
         let gateway = self.gateways[index].clone();
         let (actor, future) = match choice {
             0 => (
@@ -255,7 +261,8 @@ impl Forks {
                 self.world().absent_server = Some(server).filter(|server| *server == 1);
             }
             6.. if delayed > 0 => {
-                let (at, mut world) = (self.below(delayed), self.world());
+                let at = self.below(delayed);
+                let mut world = self.world();
                 let message = world.delayed.swap_remove(at);
                 world.deliver(message);
             }
@@ -323,7 +330,8 @@ impl Forks {
 
     /// A further gateway uses the copies, and the original's other stores. Cloned disks come with masters.
     fn clone_stores(&mut self, stores: u8, snapshot: &Snapshot) {
-        let (mut world, mut site) = (self.world(), self.original);
+        let mut world = self.world();
+        let mut site = self.original;
         world.count("clones");
         if stores & (MASTERS | DISKS) != 0 {
             site.masters = world.rows.len();

@@ -26,7 +26,8 @@ pub(super) struct Rows {
 impl Rows {
     /// The rows after `log`. No revision up to `used` is issued again.
     pub(super) fn replay(log: &[Arc<Commit>], used: usize) -> Self {
-        let (mut rows, padding) = (Self::default(), Arc::new(Commit::default()));
+        let mut rows = Self::default();
+        let padding = Arc::new(Commit::default());
         for commit in log.iter().chain(std::iter::repeat(&padding)).take(used.max(log.len())) {
             assert_eq!(rows.apply(commit.clone()), CommitOutcome::Committed);
         }

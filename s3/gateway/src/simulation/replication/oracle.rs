@@ -22,7 +22,8 @@ pub(super) fn judge(
     for key in KEYS {
         let current =
             source.iter().find(|row| Table::Objects.contains(&row.key) && key_of(row) == key);
-        let (ours, theirs) = (current.map(|row| &row.value), destination.current(key));
+        let ours = current.map(|row| &row.value);
+        let theirs = destination.current(key);
         assert_eq!(ours.map(read), theirs.as_ref().map(read), "violation: {key} reads differently");
         let is_held = |version: &Object| version.metadata.has_legal_hold;
         assert!(

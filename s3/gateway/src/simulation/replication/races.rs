@@ -22,7 +22,8 @@ const PATH: ObjectPath<'static> = ObjectPath { bucket: BUCKET, key: "raced" };
 impl Sites {
     fn with_one_version() -> (Self, Replication) {
         let sites = Self::new(0);
-        let (body, attributes) = ("body".to_owned(), Attributes::default());
+        let body = "body".to_owned();
+        let attributes = Attributes::default();
         sites.apply(Operation::Put { body, attributes, if_absent: false });
         let replication = finish(configuration::find(sites.store(), BUCKET, TARGET));
         (sites, replication.unwrap().unwrap())

@@ -97,7 +97,9 @@ impl Sites {
             markers: None,
             existing: None,
         };
-        let (target, role, destination_bucket) = (TARGET.to_owned(), String::new(), String::new());
+        let target = TARGET.to_owned();
+        let role = String::new();
+        let destination_bucket = String::new();
         let replication =
             Replication { target, role, destination: 0, destination_bucket, rules: vec![rule] };
         finish(configuration::put(self.store(), BUCKET, replication)).unwrap();
@@ -157,7 +159,8 @@ impl Sites {
             (7 | 8, _) => Operation::Delete,
             _ => {
                 key = KEYS[self.below(KEYS.len())];
-                let (body, attributes) = (self.bodies.to_string(), Attributes::default());
+                let body = self.bodies.to_string();
+                let attributes = Attributes::default();
                 Operation::Put { body, attributes, if_absent: false }
             }
         };
@@ -171,13 +174,15 @@ impl Sites {
         let mut tasks: Vec<_> = (0..=self.below(3)).map(|_| self.client()).collect();
         let entries: Vec<_> =
             (0..self.below(4)).filter_map(|_| self.choose(self.queued())).collect();
-        let (process, destination) = (self.cluster.gateways[0].clone(), self.destination.clone());
+        let process = self.cluster.gateways[0].clone();
+        let destination = self.destination.clone();
         tasks.push(Box::pin(async move {
             for queued in entries {
                 send(&process.storage.store, &destination, queued).await;
             }
         }));
-        let (process, destination) = (self.cluster.gateways[0].clone(), self.destination.clone());
+        let process = self.cluster.gateways[0].clone();
+        let destination = self.destination.clone();
         tasks.push(Box::pin(async move {
             drop(scan::step(&process.storage.store, TARGET, &*destination).await)
         }));

@@ -61,7 +61,8 @@ fn expire_after_days(cluster: &Simulation, kept_versions: usize) -> usize {
     cluster.advance(3 * DAY);
     let store = &cluster.storage().store;
     finish(store.synchronize()).unwrap();
-    let (inner, [in_flight, most_in_flight]) = (cluster.network.clone(), Default::default());
+    let inner = cluster.network.clone();
+    let [in_flight, most_in_flight] = Default::default();
     let catalog = Arc::new(SlowCommits { inner, in_flight, most_in_flight });
     let random = StdRng::seed_from_u64(0);
     let store = Store::new(catalog.clone(), store.clock.clone(), String::new(), GRACE, random);

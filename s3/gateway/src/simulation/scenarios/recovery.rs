@@ -164,7 +164,8 @@ fn a_newer_bucket_gets_the_objects_of_its_namesake_only_on_request() {
     // As in the records of earlier releases.
     cluster.world().needles.values_mut().for_each(|(record, _)| record.bucket_created_ms = None);
     cluster.roll_back(BTreeMap::new());
-    let (store, created_ms) = (&cluster.storage().store, cluster.world().now_ms());
+    let store = &cluster.storage().store;
+    let created_ms = cluster.world().now_ms();
     let newer = Bucket { owner: "other".to_owned(), created_ms, ..Bucket::default() };
     finish(buckets::create(store, BUCKET, &newer)).unwrap();
     cluster.mark_outdated();
@@ -183,7 +184,8 @@ fn a_newer_bucket_gets_the_objects_of_its_namesake_only_on_request() {
 fn an_outdated_bucket_does_not_get_the_objects_of_its_successor() {
     let mut cluster = Simulation::new(UNVERSIONED);
     let recreate = |owner: &str, created_ms| {
-        let (store, owner) = (&cluster.storage().store, owner.to_owned());
+        let store = &cluster.storage().store;
+        let owner = owner.to_owned();
         finish(buckets::delete(store, BUCKET)).unwrap();
         finish(buckets::create(store, BUCKET, &Bucket { owner, created_ms, ..Bucket::default() }))
             .unwrap();
@@ -295,8 +297,10 @@ fn trusted_time_starts_no_later_than_the_clock_of_the_masters() {
 fn a_restore_on_a_clock_that_is_far_ahead_ends_no_retention() {
     let cluster = Simulation::new(LOCKED);
     cluster.put_retained(A);
-    let (store, key) = (&cluster.storage().store, Table::Clock.prefix());
-    let (exported, now_ms) = (cluster.rows()[&*key].value.clone(), cluster.world().now_ms());
+    let store = &cluster.storage().store;
+    let key = Table::Clock.prefix();
+    let exported = cluster.rows()[&*key].value.clone();
+    let now_ms = cluster.world().now_ms();
     let restored =
         |days| backup::restored_value(&key, exported.clone(), now_ms + days * DAY_MS).unwrap();
     assert_eq!(restored(3), None);
@@ -348,8 +352,8 @@ fn many_slow_downloads_of_one_object_hold_only_that_object() {
     let cluster = Simulation::new(UNVERSIONED);
     cluster.change(A, put("popular")).unwrap();
     cluster.change(B, put("deleted")).unwrap();
-    let (Storage { downloads, store, .. }, fid) =
-        (cluster.storage(), cluster.object(A).data[0].fid);
+    let Storage { downloads, store, .. } = cluster.storage();
+    let fid = cluster.object(A).data[0].fid;
     let _running: Vec<_> = (0..3_000).map(|_| downloads.begin(fid, store.clock.boot())).collect();
     cluster.change(B, Operation::Delete).unwrap();
     cluster.settle(3, GRACE);

@@ -225,7 +225,8 @@ fn a_stored_range_deletes_nothing_that_is_held_or_not_due() {
 fn a_range_lease_survives_a_migration_but_not_a_takeover() {
     let cluster = Cluster::new();
     let gateway = cluster.start(0);
-    let (store, work) = (&gateway.store, Work::Lifecycle);
+    let store = &gateway.store;
+    let work = Work::Lifecycle;
     let range = [RangeLease::large(keys::with_prefix(Table::Objects.prefix()))];
     finish(range_leases::add(store, work, &range)).unwrap();
     let stalled = finish(range_leases::take_next(store, work, None, &[])).unwrap();

@@ -88,7 +88,8 @@ impl Delivery {
             Some(_) => Window::fixed(clock.boot()),
             None => Window::new(RESPONSE_LIMIT, clock.boot()),
         });
-        let (mut lanes, mut running) = (Lanes::default(), FuturesUnordered::new());
+        let mut lanes = Lanes::default();
+        let mut running = FuturesUnordered::new();
         loop {
             while let Some(chain) = lanes.admit(&window, clock.boot()) {
                 running.push(self.deliver(chain, &window));
@@ -105,7 +106,8 @@ impl Delivery {
     async fn feed(&self, chains: UnboundedSender<Chain>, mut outcomes: UnboundedReceiver<Outcome>) {
         let store = &self.storage.store;
         let mut sender = Sender::new(store, &self.name, &self.target, SCAN_ENTRIES);
-        let (mut last_entry_at, mut last_error) = (store.clock.boot(), None);
+        let mut last_entry_at = store.clock.boot();
+        let mut last_error = None;
         loop {
             while let Ok(outcome) = outcomes.try_recv() {
                 sender.finish(outcome, store.clock.boot());
@@ -163,7 +165,8 @@ impl Delivery {
     }
 
     async fn deliver(&self, chain: Chain, window: &Mutex<Window>) -> Outcome {
-        let (clock, mut failure) = (&self.storage.store.clock, None);
+        let clock = &self.storage.store.clock;
+        let mut failure = None;
         let pause = || Some(window.lock().pause(clock.boot())).filter(|pause| !pause.is_zero());
         for (position, entry) in chain.entries.iter().enumerate() {
             while let Some(pause) = pause() {
@@ -207,9 +210,12 @@ impl Delivery {
     }
 
     async fn send(&self, entry: &Queued) -> Result<(), Failure> {
-        let failure = |CopyError { cause, is_rejection }| match is_rejection {
-            true => Fault::Rejected.because(cause),
-            false => Fault::Unavailable.because(cause),
+        let failure = |CopyError { cause, is_rejection }| {
+            if is_rejection {
+                Fault::Rejected.because(cause)
+            } else {
+                Fault::Unavailable.because(cause)
+            }
         };
         let sent = match &self.replicator {
             Some(replicator) => Box::pin(replicator.send(entry)).await.map_err(failure),

@@ -95,7 +95,8 @@ impl Nats {
         let connection = within_limit(self.connected()).await?;
         let mut headers = HeaderMap::new();
         headers.insert(NATS_MESSAGE_ID, id.replace('\0', "-"));
-        let (stream, subject) = (&connection.stream, self.subject.clone());
+        let stream = &connection.stream;
+        let subject = self.subject.clone();
         let published =
             async { stream.publish_with_headers(subject, headers, message.into()).await?.await };
         let result = within_limit(async { published.await.map(drop).map_err(failure_of) }).await;

@@ -275,7 +275,8 @@ impl Sender {
 
 /// In the order of their first entries.
 fn chains_of(entries: Vec<Queued>, backoff: &Backoff) -> Vec<Chain> {
-    let (mut chains, mut positions) = (Vec::new(), BTreeMap::new());
+    let mut chains = Vec::new();
+    let mut positions = BTreeMap::new();
     for entry in entries {
         let (_, hash) = keys::event_of(&entry.key);
         let position = *positions.entry(hash).or_insert_with(|| {

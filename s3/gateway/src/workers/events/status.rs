@@ -18,7 +18,8 @@ use dulse_shared::wire::EventTargetStatus;
 pub(super) const PAUSED: &str = "paused";
 
 pub async fn measure(store: &Store, target: &Stored<Target>) -> Result<EventTargetStatus> {
-    let (name, target) = (keys::name_of(&target.key), &target.value);
+    let name = keys::name_of(&target.key);
+    let target = &target.value;
     let counts = Counts::read(store, name).await?;
     let oldest_ms = queue::oldest_ms(store, name).await?;
     let now_ms = store.now().await?.latest_ms();

@@ -68,9 +68,10 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     pub(crate) fn new(storage: &Arc<Storage>, has_unique_name: bool) -> Self {
-        let holder = match has_unique_name {
-            true => storage.fids.gateway.clone(),
-            false => format!("{}/{:016x}", storage.fids.gateway, storage.fids.run),
+        let holder = if has_unique_name {
+            storage.fids.gateway.clone()
+        } else {
+            format!("{}/{:016x}", storage.fids.gateway, storage.fids.run)
         };
         Self {
             storage: storage.clone(),
@@ -135,13 +136,12 @@ impl Supervisor {
     }
 
     fn ability(&mut self, name: &str, target: &Target, metrics: &EventMetrics) -> Ability {
-        let (keyring, owner) = (&self.storage.store.keyring, Owner::Target(name));
+        let keyring = &self.storage.store.keyring;
+        let owner = Owner::Target(name);
         let lacks_key = target.token.as_ref().is_some_and(|it| it.open(keyring, owner).is_err());
         let counters = metrics.counters_of(name, target.link.is_some());
-        let (attempts, now) = (
-            self.first_attempts.entry(name.to_owned()).or_default(),
-            self.storage.store.clock.boot(),
-        );
+        let attempts = self.first_attempts.entry(name.to_owned()).or_default();
+        let now = self.storage.store.clock.boot();
         let has_only_failed = counters.deliveries.get() == 0
             && attempts.have_failed(self.leases.holds(name, now), now);
         if lacks_key || has_only_failed { Ability::Unable } else { Ability::Able }
@@ -153,7 +153,8 @@ impl Supervisor {
         metrics: &EventMetrics,
         tasks: &Tasks,
     ) -> Result<()> {
-        let (storage, store) = (&self.storage, &self.storage.store);
+        let storage = &self.storage;
+        let store = &self.storage.store;
         self.running.retain(|(key, generation), task| {
             !task.is_closed()
                 && active.iter().any(|it| it.key == *key && it.value.generation == *generation)
@@ -163,8 +164,8 @@ impl Supervisor {
             return targets::pause_outdated(store).await;
         }
         for target in active {
-            let (name, id) =
-                (keys::name_of(&target.key), (target.key.clone(), target.value.generation));
+            let name = keys::name_of(&target.key);
+            let id = (target.key.clone(), target.value.generation);
             if self.running.contains_key(&id) {
                 continue;
             }
@@ -208,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_gateway_tries_a_target_again_after_it_has_left_it_to_others() {
-        let (mut attempts, start) = (FirstAttempts::default(), Clock::System.boot());
+        let mut attempts = FirstAttempts::default();
+        let start = Clock::System.boot();
         let at = |secs| start.plus(Duration::from_secs(secs));
         attempts.failures.inc_by(4);
         assert!(!attempts.have_failed(true, at(0)));

@@ -28,7 +28,8 @@ struct Scene {
 impl Scene {
     /// With an old entry for each of these keys' hashes, numbered from 0.
     async fn new(page_entries: usize, hashes: impl IntoIterator<Item = u64>) -> Self {
-        let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(0));
+        let catalog = Arc::new(MemoryCatalog::default());
+        let random = StdRng::seed_from_u64(0);
         let store = Store::new(catalog, Clock::manual(NOW_NS), String::new(), SECOND, random);
         let settings = TargetSettings::new(TargetEndpoint::Webhook { url: String::new() });
         targets::put(&store, "hook", &settings, None, false).await.unwrap();

@@ -149,8 +149,11 @@ mod tests {
     /// Returns the final size, and how many of the first 1,000 attempts succeeded.
     fn drain(mut respond: impl FnMut(u64, BootTime) -> BootTime) -> (usize, u32) {
         let mut now = Clock::manual(0).boot();
-        let (mut window, mut running) = (Window::new(LIMIT, now), Vec::new());
-        let (mut next, mut attempts, mut delivered) = (0, 0, 0);
+        let mut window = Window::new(LIMIT, now);
+        let mut running = Vec::new();
+        let mut next = 0;
+        let mut attempts = 0;
+        let mut delivered = 0;
         while attempts < 1_000 {
             while window.has_room(Lane::First) || window.is_probe_due(now) {
                 window.begin(next, Lane::First, now);

@@ -164,9 +164,10 @@ impl Check<'_> {
             return Ok(Verdict::Pending);
         }
         let requeue = key.set_state(row, ReplicationStatus::Pending, copy.as_deref());
-        Ok(match self.repairs && requeue.await? {
-            true => Verdict::Requeued(cause),
-            false => Verdict::Different(cause),
+        Ok(if self.repairs && requeue.await? {
+            Verdict::Requeued(cause)
+        } else {
+            Verdict::Different(cause)
         })
     }
 }

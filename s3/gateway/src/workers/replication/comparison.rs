@@ -57,7 +57,8 @@ pub(super) fn compare<'a>(
         (Found::Marker(_) | Found::Absent, false) => return stale("missing at the destination"),
         (Found::Version(replica), false) => replica,
     };
-    let (gap, theirs) = (Gap::of(version, &replica, now_ms), &replica.description);
+    let gap = Gap::of(version, &replica, now_ms);
+    let theirs = &replica.description;
     let id = Some(&*replica.version_id);
     let is_same_version = recorded == id || (origin == id && version.size == theirs.size);
     if !is_same_version && gap.differences.iter().any(|it| !is_editable(*it)) {
@@ -86,7 +87,8 @@ pub(super) fn is_editable(difference: Difference) -> bool {
 
 impl<'a> Gap<'a> {
     pub(super) fn of(version: &'a Object, replica: &Replica, now_ms: u64) -> Self {
-        let (mut wanted, found) = (describe(version, now_ms), &replica.description.metadata);
+        let mut wanted = describe(version, now_ms);
+        let found = &replica.description.metadata;
         let in_force = found.retention.filter(|retention| retention.until_ms > now_ms);
         let retention = wanted.metadata.retention;
         if retention.is_none_or(|wanted| in_force.is_some_and(|found| covers(found, wanted))) {

@@ -166,7 +166,8 @@ async fn update(
         }
     };
     let gap = Gap::of(&version.value, &replica, key.store.now().await?.latest_ms());
-    let (copy, mut refusal) = (&replica.version_id, gap.is_lasting().then(|| gap.to_string()));
+    let copy = &replica.version_id;
+    let mut refusal = gap.is_lasting().then(|| gap.to_string());
     for edit in gap.edits {
         match destination.edit(key.path.key, copy, edit).await {
             Err(error) if error.is_rejection => refusal = Some(error.cause),
@@ -202,7 +203,8 @@ async fn conclude(
     let Some(refusal) = refusal else {
         return Ok(key.record(version, Completed, Some(copy)).await?);
     };
-    let (path, id) = (key.path, version.value.version());
+    let path = key.path;
+    let id = version.value.version();
     tracing::warn!("S3: the copy of {path} (version {id}) lacks some attributes: {refusal}");
     Ok(key.record(version, Failed, Some(copy)).await?)
 }

@@ -30,7 +30,9 @@ impl ListingCheck<'_> {
     ) -> Result<Option<u64>, CopyError> {
         let RemoteBucket { remote, endpoint } = self.bucket;
         let mut ours = self.store.walk(Table::Objects.in_bucket(&endpoint.source_bucket));
-        let (mut next, mut token, mut only_there) = (ours.next().await?, None, 0);
+        let mut next = ours.next().await?;
+        let mut token = None;
+        let mut only_there = 0;
         loop {
             let page = match remote.list_keys(&endpoint.bucket, "", token.as_deref()).await {
                 Err(error) if error.status() == Some(StatusCode::FORBIDDEN) => return Ok(None),
@@ -69,7 +71,8 @@ impl ListingCheck<'_> {
 
     /// MinIO does not list `a/b` while `a` has any version.
     async fn is_hidden(&self, row: &StoredVersion) -> Result<bool, CopyError> {
-        let (RemoteBucket { remote, endpoint }, key) = (self.bucket, key_of(row));
+        let RemoteBucket { remote, endpoint } = self.bucket;
+        let key = key_of(row);
         if self.replication.copy_of(&row.value).is_none()
             || !matches!(self.bucket.find(key, None).await?, Found::Version(_))
         {

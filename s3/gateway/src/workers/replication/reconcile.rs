@@ -32,7 +32,8 @@ pub(super) async fn reconcile(
     newest: &StoredVersion,
     destination: &impl Destination,
 ) -> Result<Outcome, CopyError> {
-    let (version, is_pending) = (&newest.value, key.is_pending(newest));
+    let version = &newest.value;
+    let is_pending = key.is_pending(newest);
     // One without any state may be at the destination already, as after a failback.
     if is_pending && (key.replication.has_state(version) || version.needs_customer_key()) {
         return Ok(Outcome::Pending);
@@ -41,7 +42,8 @@ pub(super) async fn reconcile(
         return Ok(Outcome::Incomplete);
     }
     let found = destination.find(key.path.key, None).await?;
-    let (recorded, now_ms) = (key.copy_of(newest), key.store.now().await?.latest_ms());
+    let recorded = key.copy_of(newest);
+    let now_ms = key.store.now().await?.latest_ms();
     let status = key.replication.status(key.path.key, version);
     let mut outcome = Outcome::Settled;
     let is_unchanged = match compare(version, recorded, found, now_ms) {

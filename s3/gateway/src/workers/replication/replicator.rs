@@ -107,12 +107,14 @@ impl Replicator {
         path: ObjectPath<'_>,
         version: &Object,
     ) -> Result<Added, CopyError> {
-        let (storage, encryption) = (&*self.storage, version.encryption.as_deref());
+        let storage = &*self.storage;
+        let encryption = version.encryption.as_deref();
         if encryption.is_some() && !bucket.remote.is_tls() {
             return Err(CopyError::new("it is encrypted, so the target needs https://"));
         }
         let data_key = envelope::unlock(&storage.store.keyring, path, encryption, None)?;
-        let (throttle, to) = (self.throttle.as_ref(), bucket.key(path.key));
+        let throttle = self.throttle.as_ref();
+        let to = bucket.key(path.key);
         Upload { storage, throttle, path, version, data_key: data_key.as_ref(), to }.send().await
     }
 }
@@ -133,12 +135,10 @@ impl Destination for Replicator {
         let bucket = self.verified().await?;
         let to = bucket.key(path.key);
         to.check_name().await.map_err(CopyError::of_key)?;
-        let added = match version.is_marker {
-            true => Added {
-                version_id: to.add_marker().await.map_err(CopyError::of_key)?,
-                refusal: None,
-            },
-            false => Box::pin(self.upload(bucket, path, version)).await?,
+        let added = if version.is_marker {
+            Added { version_id: to.add_marker().await.map_err(CopyError::of_key)?, refusal: None }
+        } else {
+            Box::pin(self.upload(bucket, path, version)).await?
         };
         // Either versioning has just been suspended, or the key is one that MinIO does not version.
         if added.version_id == NULL_VERSION {

@@ -91,13 +91,13 @@ pub async fn step(store: &Store, name: &str, destination: &impl Destination) -> 
         }
         None => return Ok(false),
     };
-    let (backlog, is_urgent) =
-        (Counts::read(store, name).await?.backlog(), scans.ended_ms.is_none());
+    let backlog = Counts::read(store, name).await?.backlog();
+    let is_urgent = scans.ended_ms.is_none();
     if restore::is_unfinished(&mut store.begin()).await? || backlog >= MAX_BACKLOG {
         return Ok(false);
     }
-    let (mut progress, mut scan) =
-        (Progress { writes: Writes::default(), scans, outage: None }, None);
+    let mut progress = Progress { writes: Writes::default(), scans, outage: None };
+    let mut scan = None;
     if let Some(replication) = &configuration::find(store, &endpoint.source_bucket, name).await? {
         let step =
             Step { store, replication, destination, queues_pending: is_urgent || backlog == 0 };
@@ -143,8 +143,8 @@ impl<D: Destination> Step<'_, D> {
         let Progress { writes, scans, outage } = progress;
         let Self { store, replication, .. } = *self;
         let table = if Table::Versions.contains(&from) { Table::Versions } else { Table::Objects };
-        let (mut walk, mut rows) =
-            (store.walk(table.in_bucket(bucket)).starting_at(from), Vec::new());
+        let mut walk = store.walk(table.in_bucket(bucket)).starting_at(from);
+        let mut rows = Vec::new();
         while rows.len() <= ROWS_PER_STEP
             && let Some((key, row)) = walk.next_row().await?
         {

@@ -58,7 +58,8 @@ impl Upload<'_> {
     /// The bytes matter most, so attributes that the destination refuses are left out.
     pub(super) async fn send(&self) -> Result<Added, CopyError> {
         let whole = describe(self.version, self.storage.store.now().await?.latest_ms());
-        let (mut result, mut refusal) = (self.attempt(&whole).await, None);
+        let mut result = self.attempt(&whole).await;
+        let mut refusal = None;
         let mut reductions = reductions(&whole);
         while let Err(Failure::Remote(error)) = &result
             && let Some(reduced) = reductions.find(|reduced| may_help(error, &whole, reduced))
@@ -123,7 +124,8 @@ impl Upload<'_> {
 
     /// With their numbers.
     async fn parts(&self, upload: &CompletedUpload) -> Result<Vec<(u32, Span)>> {
-        let (mut spans, mut offset) = (Vec::new(), 0);
+        let mut spans = Vec::new();
+        let mut offset = 0;
         for (number, mut part) in uploads::parts(&self.storage.store, &upload.id).await? {
             digests::reveal_part(&mut part, self.data_key)?;
             let is_digest =

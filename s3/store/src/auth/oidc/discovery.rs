@@ -30,9 +30,10 @@ struct Configuration {
 /// Whoever could change a response could issue tokens.
 pub(crate) fn secure_url(text: &str) -> Result<Url, String> {
     let url = parse_url(text, ["http", "https"])?;
-    match url.scheme() == "https" || url.host_str().is_some_and(is_loopback) {
-        true => Ok(url),
-        false => Err("a URL must begin with https://, except on loopback".to_owned()),
+    if url.scheme() == "https" || url.host_str().is_some_and(is_loopback) {
+        Ok(url)
+    } else {
+        Err("a URL must begin with https://, except on loopback".to_owned())
     }
 }
 

@@ -62,7 +62,8 @@ impl KeyCache {
         if let Some(pinned) = &provider.keys {
             return KeySet::parse(pinned.as_bytes()).map(Arc::new).map_err(Error::Corrupt);
         }
-        let (entry, key_id) = (self.entry(provider), token.key_id.as_deref());
+        let entry = self.entry(provider);
+        let key_id = token.key_id.as_deref();
         let cached = |max_age| entry.state.lock().with_key(key_id, clock.boot(), max_age);
         // A provider that hangs delays one request, and those that have no other way.
         let is_busy = entry.fetching.available_permits() == 0;
@@ -79,7 +80,8 @@ impl KeyCache {
         match &*entry.state.lock() {
             State { failure: None, keys: Some((_, keys)), .. } => Ok(keys.clone()),
             State { failure, .. } => {
-                let (url, cause) = (&provider.url, failure.as_deref().unwrap_or_default());
+                let url = &provider.url;
+                let cause = failure.as_deref().unwrap_or_default();
                 let message = format!("cannot fetch the keys of the provider {url}: {cause}");
                 Err(Error::WebIdentity(TokenFault::ProviderUnreachable, message))
             }
@@ -87,7 +89,8 @@ impl KeyCache {
     }
 
     fn entry(&self, provider: &Provider) -> Arc<Entry> {
-        let (mut entries, trust) = (self.0.lock(), (provider.id, provider.certificates.clone()));
+        let mut entries = self.0.lock();
+        let trust = (provider.id, provider.certificates.clone());
         if let Some(entry) = entries.get(&provider.url).filter(|entry| entry.trust == trust) {
             return entry.clone();
         }

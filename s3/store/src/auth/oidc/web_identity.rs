@@ -88,8 +88,8 @@ impl WebIdentity {
     /// For the log, where an administrator finds the names to map. Empty if the role makes no use of groups.
     pub fn describe_groups(&self, role: &Entity, joined: &Memberships) -> String {
         let Some(claim) = group_mapping::claim(role) else { return String::new() };
-        let (theirs, ours) =
-            (Vec::from_iter(self.token.values(claim)), Vec::from_iter(joined.keys()));
+        let theirs = Vec::from_iter(self.token.values(claim));
+        let ours = Vec::from_iter(joined.keys());
         format!("; its claim {claim:?} has {theirs:?}, so it joins the groups {ours:?}")
     }
 
@@ -101,7 +101,8 @@ impl WebIdentity {
             return Err(invalid(format_args!("the claim {claim:?} {cause}")));
         }
         let names = group_mapping::joined(role, self.token.values(claim));
-        let (names, mut groups) = (Vec::from_iter(names), Memberships::new());
+        let names = Vec::from_iter(names);
+        let mut groups = Memberships::new();
         for names in names.chunks(GROUPS_PER_READ) {
             let keys: Vec<String> =
                 names.iter().map(|name| IdentityKind::Group.key(name)).collect();
@@ -111,11 +112,10 @@ impl WebIdentity {
                 groups.extend(group.map(|group| ((*name).to_owned(), group.id)));
             }
         }
-        match groups.len() <= MAX_GROUPS {
-            true => Ok(groups),
-            false => {
-                Err(invalid(format_args!("{claim} names more than {MAX_GROUPS} existing groups")))
-            }
+        if groups.len() <= MAX_GROUPS {
+            Ok(groups)
+        } else {
+            Err(invalid(format_args!("{claim} names more than {MAX_GROUPS} existing groups")))
         }
     }
 }

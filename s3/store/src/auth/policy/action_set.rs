@@ -23,7 +23,8 @@ impl Expansions {
     /// The actions that a name with wildcards means. Names are not case-sensitive.
     pub(super) fn expand(&mut self, name: &str) -> ActionSet {
         *self.0.entry(name.to_ascii_lowercase()).or_insert_with_key(|name| {
-            let (pattern, required) = (Pattern::wildcards(name), alphabet(name));
+            let pattern = Pattern::wildcards(name);
+            let required = alphabet(name);
             let known = Action::ALL.iter().zip(&*NAMES);
             let possible = known.filter(|(_, (_, present))| required & !present == 0);
             possible

@@ -123,9 +123,10 @@ impl Condition {
     }
 
     fn evaluate(&self, query: &Query<'_>) -> bool {
-        match self.key.has_several_values() {
-            true => self.holds_for(query.values(&self.key), query),
-            false => self.holds_for(query.value(&self.key).as_deref().into_iter(), query),
+        if self.key.has_several_values() {
+            self.holds_for(query.values(&self.key), query)
+        } else {
+            self.holds_for(query.value(&self.key).as_deref().into_iter(), query)
         }
     }
 

@@ -77,9 +77,10 @@ impl Policy {
             if statement.principals.is_none() {
                 return Err("Principal is required".to_owned());
             }
-            match statement.resources.items.iter().all(is_in_bucket) {
-                true => Ok(Some(statement)),
-                false => Err(format!("every resource must be {arn} or begin with {arn}/")),
+            if statement.resources.items.iter().all(is_in_bucket) {
+                Ok(Some(statement))
+            } else {
+                Err(format!("every resource must be {arn} or begin with {arn}/"))
             }
         })
     }
@@ -192,7 +193,8 @@ impl Policy {
             let counts = |it: &Statement| counts(it) && may_decide(it);
             self.first_applying(action, &Query { action: keys_of, arn: &arn, ..*query }, counts)
         };
-        let (action, denies) = (query.action, |it: &Statement| it.effect == Effect::Deny);
+        let action = query.action;
+        let denies = |it: &Statement| it.effect == Effect::Deny;
         let by_counterpart = match query.on_minio.action_for(action) {
             Some(asked) => ask(asked, &|_| true),
             None => ask(Action::PutBucketPolicy, &denies).or_else(|| ask(action, &denies)),

@@ -76,8 +76,8 @@ fn of_condition(condition: &Condition) -> Vec<&'static str> {
 }
 
 fn of_statement(statement: &Statement) -> Vec<&'static str> {
-    let (covers, is_deny) =
-        (|action| statement.actions.contains(action), statement.effect == Effect::Deny);
+    let covers = |action| statement.actions.contains(action);
+    let is_deny = statement.effect == Effect::Deny;
     // Where either of two actions suffices there, only the first does here.
     let relies_on_other = |first: bool, other: bool| first != other && first == is_deny;
     let cases: [(bool, &[&str]); 3] = [

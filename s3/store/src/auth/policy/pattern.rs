@@ -120,9 +120,10 @@ impl Pattern {
 
     /// For short texts that no request supplies.
     pub(super) fn matches_plain(&self, text: &str) -> bool {
-        match self.is_fixed() {
-            true => self.literal_start() == text,
-            false => self.run(text, None, &Work::default()),
+        if self.is_fixed() {
+            self.literal_start() == text
+        } else {
+            self.run(text, None, &Work::default())
         }
     }
 
@@ -185,7 +186,8 @@ impl Token {
 /// The first position from which `tokens` may match: where the first and the last byte of their literal do.
 fn skip_to_candidate<'a>(text: &'a str, tokens: &[Token], work: &Work) -> Option<&'a str> {
     let [Token::Literal(literal), ..] = tokens else { return Some(text) };
-    let (bytes, literal) = (text.as_bytes(), literal.as_bytes());
+    let bytes = text.as_bytes();
+    let literal = literal.as_bytes();
     let wanted = (literal.first()?, literal.last()?);
     let found = bytes.iter().zip(bytes.get(literal.len() - 1..)?).position(|ends| ends == wanted);
     work.spend(found.unwrap_or(text.len()));

@@ -131,8 +131,9 @@ impl<'a> Query<'a> {
 
 pub(super) fn equals_ignoring_case(left: &str, right: &str, work: &Work) -> bool {
     let bytes = left.len() + right.len();
-    match left.is_ascii() && right.is_ascii() {
-        true => work.spend(6 + bytes / 2) && left.eq_ignore_ascii_case(right),
-        false => work.spend(60 + 20 * bytes) && left.to_lowercase() == right.to_lowercase(),
+    if left.is_ascii() && right.is_ascii() {
+        work.spend(6 + bytes / 2) && left.eq_ignore_ascii_case(right)
+    } else {
+        work.spend(60 + 20 * bytes) && left.to_lowercase() == right.to_lowercase()
     }
 }

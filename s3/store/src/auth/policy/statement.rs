@@ -162,9 +162,12 @@ impl Statement {
             return self.conditions.iter().all(|condition| condition.holds(query));
         }
         let there = self.conditions.iter().all(|condition| condition.holds_on_minio(query));
-        let holds_here = |condition: &Condition| match condition.key.describes_caller() {
-            true => condition.holds_on_minio(query),
-            false => condition.holds(query),
+        let holds_here = |condition: &Condition| {
+            if condition.key.describes_caller() {
+                condition.holds_on_minio(query)
+            } else {
+                condition.holds(query)
+            }
         };
         match self.effect {
             Effect::Allow => there && self.conditions.iter().all(holds_here),
@@ -218,16 +221,18 @@ fn covered_actions(
     let is_admin = |name: &str| name.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("admin:"));
     let names_admin = !names.is_negated && names.items.iter().any(|(name, _)| is_admin(name));
     let is_global = !resources.is_negated && resources.items.iter().any(Pattern::is_everything);
-    let covered = match effect == Effect::Deny || names_admin || is_global {
-        true => covered,
-        false => covered.without(Action::SetBucketQuota),
+    let covered = if effect == Effect::Deny || names_admin || is_global {
+        covered
+    } else {
+        covered.without(Action::SetBucketQuota)
     };
     // A wildcard allows managing the cluster only to whoever could make itself an administrator.
     let is_manage = |name: &str| name.eq_ignore_ascii_case(&Action::ManageCluster.to_string());
     let names_manage = !names.is_negated && names.items.iter().any(|(name, _)| is_manage(name));
-    match effect == Effect::Deny || names_manage || covered.contains(Action::PutUserPolicy) {
-        true => covered,
-        false => covered.without(Action::ManageCluster),
+    if effect == Effect::Deny || names_manage || covered.contains(Action::PutUserPolicy) {
+        covered
+    } else {
+        covered.without(Action::ManageCluster)
     }
 }
 

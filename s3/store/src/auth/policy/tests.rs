@@ -22,7 +22,8 @@ fn request(context: &[(&str, &str)]) -> Described {
 }
 
 fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &Described) -> bool {
-    let (user, work) = (Some(user), request.work());
+    let user = Some(user);
+    let work = request.work();
     let query = Query {
         generation: 0,
         service_account: None,
@@ -93,11 +94,10 @@ fn null_tests_presence_and_every_condition_must_hold() {
 
 #[test]
 fn set_operators_quantify_over_the_request_tags() {
-    let (all, any) = (
-        r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#,
-        r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#,
-    );
-    let (a, c) = (("s3:RequestObjectTag/a", ""), ("s3:RequestObjectTag/c", ""));
+    let all = r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#;
+    let any = r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#;
+    let a = ("s3:RequestObjectTag/a", "");
+    let c = ("s3:RequestObjectTag/c", "");
     for (tags, expected) in [
         (&[][..], (true, false)),
         (&[a], (true, true)),
@@ -186,7 +186,8 @@ fn a_thousand_keys_under_the_largest_ordinary_policies_take_under_a_third_of_the
 fn matching_stops_at_the_work_limit() {
     let policy =
         policy_of((0..170).map(|n| statement("Deny", &format!("*${{aws:Referer}}a?a?a?a?a?{n}*"))));
-    let (request, key) = (request(&[("aws:Referer", &"a".repeat(500))]), "a".repeat(1_000));
+    let request = request(&[("aws:Referer", &"a".repeat(500))]);
+    let key = "a".repeat(1_000);
     allows(
         &policy,
         "bob",

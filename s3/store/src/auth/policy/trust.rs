@@ -184,7 +184,8 @@ fn parse_trusted(json: Json) -> Result<Vec<String>, String> {
     if matches!(&json, Json::Text(text) if text == "*") {
         return Ok(vec!["*".to_owned()]);
     }
-    let (mut names, mut has_provider) = (Vec::new(), false);
+    let mut names = Vec::new();
+    let mut has_provider = false;
     for (kind, values) in json.into_object("a Principal other than \"*\"")? {
         has_provider |= kind == "Federated";
         for value in values.into_texts("Principal")? {

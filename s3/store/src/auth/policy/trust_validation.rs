@@ -77,11 +77,12 @@ pub(super) fn check_callers(statement: &Statement) -> Result<(), String> {
                 None => !COMMON_CLAIMS.contains(&&*claim),
             }
     };
-    match statement.conditions.iter().any(limits_callers) {
-        true => Ok(()),
-        false => Err(format!(
+    if statement.conditions.iter().any(limits_callers) {
+        Ok(())
+    } else {
+        Err(format!(
             "it admits the jobs of anyone's project: require {provider}:sub, with the owner's whole name before any wildcard"
-        )),
+        ))
     }
 }
 
@@ -111,11 +112,12 @@ fn check_keys(statement: &Statement, condition: &Condition) -> Result<(), String
         }
         _ => false,
     };
-    match condition.keys().all(exists) {
-        true => Ok(()),
-        false => Err(format!(
+    if condition.keys().all(exists) {
+        Ok(())
+    } else {
+        Err(format!(
             "its callers have no condition key {:?}, or lack a variable in its value",
             condition.key_name
-        )),
+        ))
     }
 }

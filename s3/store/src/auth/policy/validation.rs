@@ -27,7 +27,8 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
             "it has more than {MAX_WILDCARD_ACTIONS} different actions with wildcards"
         ));
     }
-    let (mut unknown_at_level_2, mut checked) = (None, BTreeSet::new());
+    let mut unknown_at_level_2 = None;
+    let mut checked = BTreeSet::new();
     for (statement, position) in policy.statements.iter().zip(1..) {
         let located = |cause| format!("statement {position}: {cause}");
         let unknown = check_names(statement, &mut checked).map_err(located)?;
@@ -68,7 +69,8 @@ fn check_names<'a>(
     statement: &'a Statement,
     checked: &mut BTreeSet<&'a str>,
 ) -> Result<Option<&'a str>, String> {
-    let (mut unknown_at_level_2, is_on_bucket) = (None, statement.principals.is_some());
+    let mut unknown_at_level_2 = None;
+    let is_on_bucket = statement.principals.is_some();
     for (name, actions) in &statement.action_names.items {
         if !checked.insert(name) || actions.iter().any(|action| action.is_s3() || !is_on_bucket) {
             continue;

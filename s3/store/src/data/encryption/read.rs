@@ -95,8 +95,10 @@ struct Span {
 
 /// The spans of a range, and where their segments lie in the object's ciphertext.
 fn plan(bodies: &[BodyId], range: &Range<u64>) -> (VecDeque<Span>, Range<u64>) {
-    let (mut spans, mut stored) = (VecDeque::new(), 0..0);
-    let (mut offset, mut stored_offset) = (0, 0);
+    let mut spans = VecDeque::new();
+    let mut stored = 0..0;
+    let mut offset = 0;
+    let mut stored_offset = 0;
     for &body in bodies {
         let within = |position: u64| position.saturating_sub(offset).min(body.size);
         let wanted = within(range.start)..within(range.end);

@@ -86,7 +86,8 @@ pub(crate) struct Encryptor {
 
 impl Encryptor {
     pub(crate) fn new(key: &DataKey, body: BodyId) -> Result<Box<Self>> {
-        let (cipher, size) = (body.cipher(key)?, body.size);
+        let cipher = body.cipher(key)?;
+        let size = body.size;
         Ok(Box::new(Self { cipher, size, segment: 0, frame: Vec::new(), finished: Bytes::new() }))
     }
 
@@ -135,7 +136,8 @@ impl Encryptor {
 
 /// Decrypts consecutive segments in place. No byte is returned unless all of them are authentic.
 pub(crate) fn decrypt(cipher: &LessSafeKey, first: u64, mut frame: Vec<u8>) -> Result<Bytes> {
-    let (stride, mut len) = (STORED_SEGMENT_BYTES as usize, 0);
+    let stride = STORED_SEGMENT_BYTES as usize;
+    let mut len = 0;
     for (index, start) in (first..).zip((0..frame.len()).step_by(stride)) {
         let end = frame.len().min(start + stride);
         // The plaintext moves up over the earlier tags as it is decrypted.

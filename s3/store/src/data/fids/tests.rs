@@ -58,9 +58,11 @@ impl NeedleStore for Masters {
 
 #[tokio::test]
 async fn large_batches_end_by_their_bytes_but_outlast_an_outage_of_the_masters() {
-    let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(1));
+    let catalog = Arc::new(MemoryCatalog::default());
+    let random = StdRng::seed_from_u64(1);
     let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
-    let (fids, masters) = (Fids::new("gateway".to_owned(), 1), Masters::default());
+    let fids = Fids::new("gateway".to_owned(), 1);
+    let masters = Masters::default();
     let take = async || fids.take(&store, &masters, SizeClass::Large, NEEDLE_BYTES).await;
     let mut bytes = HashMap::new();
     for _ in 0..40 {
@@ -75,11 +77,14 @@ async fn large_batches_end_by_their_bytes_but_outlast_an_outage_of_the_masters()
 
 #[tokio::test]
 async fn an_upload_outlasts_a_migration_of_its_batch_but_not_a_seal() {
-    let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(1));
+    let catalog = Arc::new(MemoryCatalog::default());
+    let random = StdRng::seed_from_u64(1);
     let store = Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random);
-    let (fids, masters) = (Fids::new("gateway".to_owned(), 1), Masters::default());
+    let fids = Fids::new("gateway".to_owned(), 1);
+    let masters = Masters::default();
     let mut needles = [fids.take(&store, &masters, SizeClass::Small, 1).await.unwrap()];
-    let (open, mut migration) = (needles[0].batch.clone(), store.begin());
+    let open = needles[0].batch.clone();
+    let mut migration = store.begin();
     migration.writes.put(open.fence.key.clone(), &open.fence.batch).unwrap();
     migration.commit().await.unwrap();
     for is_committed in [false, true] {

@@ -64,10 +64,11 @@ pub(crate) fn require_unchanged(earlier: &Bucket, current: &Bucket) -> Result<()
 }
 
 pub fn require_level(store: &Store) -> Result<()> {
-    match store.has_level(FeatureLevel::PROTECTED_S3) {
-        true => Ok(()),
-        false => Err(Error::InvalidRequest(
+    if store.has_level(FeatureLevel::PROTECTED_S3) {
+        Ok(())
+    } else {
+        Err(Error::InvalidRequest(
             "server-side encryption needs feature level 2: run `dulse cluster finalize-upgrade`",
-        )),
+        ))
     }
 }

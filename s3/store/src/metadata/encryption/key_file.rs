@@ -127,7 +127,8 @@ impl fmt::Display for KeyVersion {
 
 /// Writes in the file's own encoding, and leaves no partial line after a failure.
 fn append(file: &mut File, text: &str) -> io::Result<()> {
-    let (len, mut mark) = (file.metadata()?.len(), Vec::new());
+    let len = file.metadata()?.len();
+    let mut mark = Vec::new();
     Read::by_ref(file).take(2).read_to_end(&mut mark)?;
     let bytes = match mark[..] {
         [0xFF, 0xFE] => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -174,9 +175,10 @@ fn parse_line(line: &str) -> Result<Option<(KeyVersion, Secret)>, String> {
 
 pub fn check_name(name: &str) -> Result<(), &'static str> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte);
-    match (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(()),
-        false => Err("the name of a master key must have 1 to 64 letters, digits or any of -_./"),
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) {
+        Ok(())
+    } else {
+        Err("the name of a master key must have 1 to 64 letters, digits or any of -_./")
     }
 }
 

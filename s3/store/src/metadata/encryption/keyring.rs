@@ -28,7 +28,8 @@ impl Keyring {
 
     /// Follows a change of the file.
     pub fn replace_file(&self, file: KeyFile) {
-        let (mut current, mut removed) = (self.file.write(), self.removed.write());
+        let mut current = self.file.write();
+        let mut removed = self.removed.write();
         removed.extend(current.take().into_iter().flat_map(|earlier| earlier.keys));
         removed.retain(|key| !file.keys.contains(key));
         *current = Some(file);

@@ -63,7 +63,8 @@ pub(crate) fn random_bytes() -> Result<[u8; 32]> {
 impl Secret {
     pub(crate) fn derive(&self, purpose: Purpose, salt: &[u8], context: &[u8]) -> Result<Self> {
         let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(&self.0);
-        let (info, mut derived) = ([purpose.label(), context], [0; SECRET_BYTES]);
+        let info = [purpose.label(), context];
+        let mut derived = [0; SECRET_BYTES];
         let expanded = extracted.expand(&info, hkdf::HKDF_SHA256);
         expanded.and_then(|key| key.fill(&mut derived)).map_err(Error::internal)?;
         Ok(Self(derived))
@@ -81,7 +82,8 @@ impl Secret {
 
     /// Encrypts a short message: a random salt, the ciphertext, and its tag.
     pub fn seal(&self, purpose: Purpose, context: &[u8], message: &[u8]) -> Result<Blob> {
-        let (salt, mut sealed) = (random_bytes()?, message.to_vec());
+        let salt = random_bytes()?;
+        let mut sealed = message.to_vec();
         self.cipher(purpose, &salt, context)?
             .seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut sealed)
             .map_err(Error::internal)?;
@@ -91,8 +93,8 @@ impl Secret {
     /// None unless the message is intact, and was sealed by this secret for this purpose and context.
     pub fn open(&self, purpose: Purpose, context: &[u8], sealed: &Blob) -> Option<Vec<u8>> {
         let (salt, ciphertext) = sealed.0.split_at_checked(size_of::<Salt>())?;
-        let (cipher, mut message) =
-            (self.cipher(purpose, salt, context).ok()?, ciphertext.to_vec());
+        let cipher = self.cipher(purpose, salt, context).ok()?;
+        let mut message = ciphertext.to_vec();
         let len = cipher.open_in_place(only_nonce(), Aad::empty(), &mut message).ok()?.len();
         message.truncate(len);
         Some(message)

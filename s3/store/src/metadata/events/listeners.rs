@@ -88,7 +88,8 @@ pub struct Expiry(BTreeMap<(String, u64), BootTime>);
 impl Expiry {
     /// An error starts the waiting anew: the gateways may have been unable to renew too.
     pub async fn remove_abandoned(&mut self, store: &Store) -> Result<()> {
-        let (earlier, now) = (std::mem::take(&mut self.0), store.clock.boot());
+        let earlier = std::mem::take(&mut self.0);
+        let now = store.clock.boot();
         let mut walk = store.walk(Table::Targets.key(keys::LISTENER));
         while let Some(Stored { key, revision, value }) = walk.next::<Listener>().await? {
             let since = earlier.get(&(key.clone(), revision)).copied().unwrap_or(now);

@@ -126,11 +126,10 @@ async fn enqueue(
 ) -> Result<()> {
     let mut admitted = Vec::new();
     for rule in rules {
-        match take_room(store, &rule.queue, 1).await? {
-            true => admitted.push(rule),
-            false => {
-                Counts { dropped: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue)
-            }
+        if take_room(store, &rule.queue, 1).await? {
+            admitted.push(rule)
+        } else {
+            Counts { dropped: 1, ..Counts::default() }.record(&mut txn.writes, &rule.queue)
         }
     }
     if admitted.is_empty() {

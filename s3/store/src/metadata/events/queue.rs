@@ -90,7 +90,8 @@ pub async fn confirm(store: &Store, entries: &[Queued]) -> bool {
 /// Deletes delivered entries, except those that another reader has deleted. It can be repeated.
 pub async fn acknowledge(store: &Store, queue: &str, entries: &[Queued]) -> Result<()> {
     for chunk in entries.chunks(PAGE_ENTRIES) {
-        let (mut txn, mut left) = (store.begin(), chunk.to_vec());
+        let mut txn = store.begin();
+        let mut left = chunk.to_vec();
         while !left.is_empty() {
             txn.claim_all(&left);
             let count = left.len() as i64;

@@ -69,7 +69,8 @@ fn unavailable(rule: &Rule) -> Error {
 }
 
 fn check_kind(rule: &Rule, target: &Target) -> Result<()> {
-    let (name, kind) = (&rule.queue, target.settings.endpoint.kind());
+    let name = &rule.queue;
+    let kind = target.settings.endpoint.kind();
     if target.link.is_some() {
         let message = format!("the target {name} replicates a bucket, and takes no events");
         return Err(Error::EventSetting(message));

@@ -114,7 +114,8 @@ impl TargetLeases {
                 row.value.holder == self.gateway || row.value.next_holder() == self.gateway
             });
 
-        let (mut txn, began) = (store.begin(), store.clock.boot());
+        let mut txn = store.begin();
+        let began = store.clock.boot();
         for (name, row) in &rows {
             if has_gc_lease && !targets.contains_key(name) {
                 txn.claim(row);
@@ -138,7 +139,8 @@ impl TargetLeases {
     async fn read(&mut self, store: &Store) -> Result<Rows> {
         let prefix = keys::target_lease("");
         let stored = store.walk(prefix.clone()).all::<TargetLease>().await?;
-        let (earlier, now) = (std::mem::take(&mut self.seen), store.clock.boot());
+        let earlier = std::mem::take(&mut self.seen);
+        let now = store.clock.boot();
         let mut rows = Rows::new();
         for row in stored {
             let name = row.key.strip_prefix(&prefix).unwrap_or_default().to_owned();
@@ -159,7 +161,8 @@ impl TargetLeases {
     ) -> Vec<(String, TargetLease)> {
         // All are renewed together, so that many targets cost no more commits than one.
         let is_renewing = self.held.values().any(|at| store.clock.since(*at) >= RENEW_INTERVAL);
-        let (is_alone, mut changes) = (store.is_only_gateway(), Vec::new());
+        let is_alone = store.is_only_gateway();
+        let mut changes = Vec::new();
         for (name, ability) in targets {
             let own = TargetLease::new(store, &self.gateway, *ability);
             let change = match rows.get(name).map(|row| &row.value) {
@@ -204,7 +207,8 @@ impl TargetLeases {
     ) -> Option<(String, TargetLease)> {
         let load =
             |gateway: &str| rows.values().filter(|row| row.value.next_holder() == gateway).count();
-        let (own_load, mut candidates) = (load(&self.gateway), Vec::new());
+        let own_load = load(&self.gateway);
+        let mut candidates = Vec::new();
         for (name, Stored { value: lease, .. }) in rows {
             if targets.get(name) == Some(&Ability::Able)
                 && lease.holder != self.gateway

@@ -56,7 +56,8 @@ impl ReplicatedKey<'_> {
             let mut older = (self.store.walk(keys::versions(self.path)))
                 .starting_at(keys::version(self.path, newest_stamp) + "\0")
                 .page_size(PAGE_ROWS);
-            let (mut next, mut stamps) = (Some(newest), Vec::new());
+            let mut next = Some(newest);
+            let mut stamps = Vec::new();
             while let Some(version) = next.take_if(|it| self.copy_of(it).is_none()) {
                 if self.is_pending(&version) {
                     stamps.push(version.value.stamp);
@@ -87,7 +88,8 @@ impl ReplicatedKey<'_> {
         status: ReplicationStatus,
         copy: Option<&str>,
     ) -> Result<()> {
-        let (mut txn, mut found) = (self.store.begin(), Some(sent.clone()));
+        let mut txn = self.store.begin();
+        let mut found = Some(sent.clone());
         // Another sender may have recorded its own outcome.
         let is_open =
             |it: &StoredVersion| self.is_pending(it) && self.copy_of(it) == self.copy_of(sent);

@@ -54,8 +54,8 @@ pub async fn stage(
         return enqueue_as(store, writes, replication, path, version, COMPARISON).await;
     }
     let Some(state) = next_state(replication, kind, path.key, version) else { return Ok(()) };
-    let (noncurrent, version) =
-        (keys::version(path, version.stamp), version.with_replication(state));
+    let noncurrent = keys::version(path, version.stamp);
+    let version = version.with_replication(state);
     let is_noncurrent = writes.staged::<Object>(&noncurrent)?.is_some();
     writes.put(if is_noncurrent { noncurrent } else { keys::object(path) }, &version)?;
     match replication.filter(|it| it.is_pending(path.key, &version)) {
@@ -107,7 +107,8 @@ pub async fn enqueue_as(
     version: &Object,
     kind: Kind,
 ) -> Result<()> {
-    let (now, queue) = (store.now().await?, &replication.target);
+    let now = store.now().await?;
+    let queue = &replication.target;
     let entry = Entry {
         kind,
         dialect: Dialect::Aws,

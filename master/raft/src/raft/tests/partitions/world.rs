@@ -92,7 +92,8 @@ impl World {
         if self.running.contains_key(&machine) {
             return;
         }
-        let (tasks, address) = (Tasks::new(), self.addresses[machine].clone());
+        let tasks = Tasks::new();
+        let address = self.addresses[machine].clone();
         let listener = TcpListener::bind(address.cluster()).await.unwrap();
         let config = RaftConfig {
             dir: self.dir(machine),
@@ -109,7 +110,9 @@ impl World {
             deliver(request, next, machine, network.clone())
         }));
         let router = without_calls(router);
-        let (node, history, stop) = (raft.clone(), self.history.clone(), tasks.clone());
+        let node = raft.clone();
+        let history = self.history.clone();
+        let stop = tasks.clone();
         tasks.spawn_contained(async move {
             tokio::select! {
                 _ = axum::serve(listener, router) => {}

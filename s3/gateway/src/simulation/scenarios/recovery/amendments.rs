@@ -47,7 +47,8 @@ fn a_rebuild_that_is_interrupted_anywhere_restores_the_newest_amendment() {
 fn an_amendment_that_a_rollback_lost_is_restored_on_request() {
     for is_first_collected in [false, true] {
         let mut cluster = Simulation::with_amended_object();
-        let (earlier, first) = (cluster.rows(), cluster.object(A));
+        let earlier = cluster.rows();
+        let first = cluster.object(A);
         cluster.change(A, amend("second")).unwrap();
         let second = cluster.object(A);
         if is_first_collected {
@@ -110,7 +111,8 @@ fn an_amendment_restarts_the_days_of_a_lifecycle_rule() {
 #[test]
 fn backups_and_checks_need_an_amendment_and_reads_do_not() {
     let cluster = Simulation::with_amended_object();
-    let (key, fid) = (keys::object(A), cluster.object(A).amendment.unwrap());
+    let key = keys::object(A);
+    let fid = cluster.object(A).amendment.unwrap();
     let needed = backup::References::default().add(&key, &cluster.rows()[&*key].value);
     assert!(needed.unwrap().contains(&fid));
     cluster.world().needles.remove(&fid);

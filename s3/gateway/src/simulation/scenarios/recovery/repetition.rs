@@ -36,7 +36,8 @@ impl Simulation {
 
     /// An upload with `If-None-Match: *` that another one overtakes, so that only its commit can fail.
     fn start_overtaken_upload(&self) -> impl Future<Output = Result<()>> {
-        let (body, attributes) = ("rejected".to_owned(), Attributes::default());
+        let body = "rejected".to_owned();
+        let attributes = Attributes::default();
         let operation = Operation::Put { body, attributes, if_absent: true };
         let mut upload = Box::pin(change(self.storage(), A, operation));
         while self.world().needles.is_empty() {
@@ -201,7 +202,8 @@ fn what_an_outdated_catalog_released_is_counted_and_can_be_undeleted_by_name() {
         assert_eq!(cluster.rebuild(OnConflict::Replace).quarantined_garbage, 2);
         cluster.settle(2, 3 * DAY);
 
-        let (storage, mut listed) = (cluster.storage(), 0);
+        let storage = cluster.storage();
+        let mut listed = 0;
         finish(retained::list(storage, |_| listed += 1)).unwrap();
         finish(status::publish(&storage.store)).unwrap();
         let status = finish(status::read(&storage.store)).unwrap().status;
@@ -281,9 +283,10 @@ fn no_client_destroys_the_parts_that_an_interrupted_rebuild_was_restoring() {
             }
             clean_up(&cluster, &upload);
             cluster.settle(2, 3 * DAY);
-            match is_declined {
-                true => cluster.undelete(OnConflict::Keep, ""),
-                false => cluster.rebuild(OnConflict::Keep),
+            if is_declined {
+                cluster.undelete(OnConflict::Keep, "");
+            } else {
+                cluster.rebuild(OnConflict::Keep);
             };
             cluster.purge_and_settle();
             assert_eq!(cluster.get(B).as_deref(), Ok("lost"), "after {steps} steps");
