@@ -1,6 +1,7 @@
-//! Appends a volume's new records to its copy, in place.
+//! Appends a volume's new records to its copy in the backup, in place.
 //!
-//! They count only once a manifest has the new lengths. Until then, opening the directory removes them.
+//! The records become part of the backup only once a manifest has the new file lengths. Until then,
+//! opening the directory truncates them.
 
 use std::{
     fs::File,
@@ -18,22 +19,24 @@ use super::{BackupDir, FileEntry, VolumeEntry, digest, download::Download, files
 /// index. Returns the digest of the volume's live needles, or `InvalidData` if the records are unusable.
 pub type IndexTail = fn(&VolumeEntry, &Path) -> io::Result<u64>;
 
-/// A copy that may grow.
+/// Appends new records to the backup's copy of one volume.
 pub(crate) struct Appender {
     pub(crate) entry: VolumeEntry,
     pub(crate) dir: PathBuf,
     pub(crate) index_tail: IndexTail,
-    /// Keeps the next run out while a thread of a cancelled one still writes.
+    /// The directory's lock. It keeps the next run out while a thread of a cancelled run still
+    /// writes.
     pub(crate) _lock: Arc<BackupDir>,
 }
 
 impl Appender {
-    /// Whether its files also belong to another backup, as after `cp -al`.
+    /// Whether the copy's files are hard-linked into another backup, as after `cp -al`.
     pub(crate) fn is_shared(&self) -> bool {
         self.entry.paths(&self.dir).iter().any(|path| is_shared(path))
     }
 
-    /// Returns the longer entry, and the result of its [`IndexTail`].
+    /// Appends and indexes `bytes` bytes of the download. Returns the entry with the new lengths,
+    /// and the digest from [`IndexTail`].
     pub(crate) async fn append(
         self,
         mut download: Download,

@@ -27,13 +27,15 @@ use super::{
 pub(crate) struct OpenFile {
     pub(crate) path: PathBuf,
     file: File,
-    /// The length when it was opened.
+    /// The file's length when it was opened.
     len: u64,
-    /// Present while the file is being verified.
+    /// The checksums that reads have computed so far. Present only while the file is being
+    /// verified.
     checksums: Option<Mutex<PrefixChecksums>>,
 }
 
-/// The released `CatalogRows` holds such files and is unwind safe. None of its files has `checksums`.
+/// Keeps the released `CatalogRows`, which holds an `OpenFile`, unwind safe. The mutex in
+/// `checksums` is never present in the files that it holds.
 impl RefUnwindSafe for OpenFile {}
 
 /// The checksums of some prefixes of a file. They are computed from whatever is read in order, so that a scan of
@@ -41,7 +43,7 @@ impl RefUnwindSafe for OpenFile {}
 #[derive(Debug)]
 struct PrefixChecksums {
     read: FileDigest,
-    /// The checksum of each wanted length that has been read.
+    /// The checksum for each wanted prefix length, or `None` until that prefix has been read.
     by_length: BTreeMap<u64, Option<u32>>,
 }
 
@@ -84,7 +86,8 @@ impl OpenFile {
     }
 }
 
-/// A file of one generation. Clones share the descriptor, and may read at the same time.
+/// An open backup file, limited to the length that it has in one generation. Clones share the
+/// descriptor, and may read concurrently.
 #[derive(Clone, Debug)]
 pub struct BackupFile {
     file: Arc<OpenFile>,
@@ -102,18 +105,18 @@ impl BackupFile {
         Ok(Self { file, entry })
     }
 
-    /// The start of a file that later runs may have appended to.
+    /// Wraps the first `entry.bytes` bytes of a file that later runs may have appended to.
     pub(crate) fn prefix(file: Arc<OpenFile>, entry: FileEntry) -> io::Result<Self> {
         entry.check_found_length(file.len.min(entry.bytes)).map_err(at(&file.path))?;
         Ok(Self { file, entry })
     }
 
-    /// The length and checksum in the manifest.
+    /// The file's length and checksum, as the manifest records them.
     pub fn entry(&self) -> FileEntry {
         self.entry
     }
 
-    /// Where the file was when it was opened.
+    /// The path at which the file was opened. A run may have moved it since.
     pub fn path(&self) -> &Path {
         &self.file.path
     }
@@ -127,12 +130,14 @@ impl BackupFile {
         }
     }
 
-    /// A reader from an offset to the generation's length.
+    /// Returns a sequential reader from `offset` to the length that the file has in this
+    /// generation.
     pub fn reader(&self, offset: u64) -> FileReader {
         FileReader { file: self.clone(), offset }
     }
 
-    /// Checks the file's checksum. In a watched file, it reads only what no earlier read has covered.
+    /// Verifies the file's length and checksum against the manifest. If earlier reads have already
+    /// checksummed a prefix, only the rest is read.
     pub fn verify(&self) -> io::Result<FileDigest> {
         let mut found = FileDigest::default();
         if let Some(checksums) = &self.file.checksums {

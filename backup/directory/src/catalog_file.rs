@@ -42,7 +42,7 @@ pub(crate) async fn write(dir: &Path, mut export: Export) -> io::Result<CatalogE
 }
 
 impl CatalogRows {
-    /// Opens the export in a directory, after verifying its checksums.
+    /// Opens the catalog export in a backup directory, after verifying its checksums.
     pub fn open(dir: &Path, entry: &CatalogEntry) -> io::Result<Self> {
         let increments = match read_manifest(dir) {
             // A staged export has no manifest yet.

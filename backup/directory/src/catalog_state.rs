@@ -1,4 +1,5 @@
-//! What a run needs in order to update the previous backup's catalog, and leaves for the next run.
+//! The state that each backup run leaves for the next, so that the catalog's copy can be updated
+//! incrementally.
 
 use std::{
     io,
@@ -12,12 +13,13 @@ use super::{BackupDir, CatalogEntry, layers::Layers, manifest::Increments, names
 pub struct CatalogState {
     pub catalog: Layers,
     pub references: Layers,
-    /// Opaque here, like the rows.
+    /// The JSON summary that the caller keeps for the next run. This crate does not interpret it.
     pub summary: serde_json::Value,
 }
 
 impl CatalogState {
-    /// From the files in `location`, which is the directory or its staging area.
+    /// Opens the state's files in `location`, which is the backup directory or its staging
+    /// directory.
     pub(crate) fn open(
         dir: &Arc<BackupDir>,
         location: &Path,

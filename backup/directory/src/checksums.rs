@@ -15,12 +15,14 @@ use super::{
     selection::At,
 };
 
-/// A file's name, and if it is retired, the generation that created it.
+/// Identifies a backup file by its name and, if the file is retired, the generation that created
+/// it.
 type FileId = (String, Option<u64>);
 
 /// The files of all generations, open for reading. Its methods block.
 pub struct AllGenerations {
-    /// What is read through this generation in order is not read again for its checksum.
+    /// The latest generation. Bytes that are read sequentially through it need not be read again to
+    /// verify checksums.
     pub latest: Generation,
     pub older: Vec<GenerationInfo>,
     files: BTreeMap<FileId, SharedFile>,
@@ -29,11 +31,11 @@ pub struct AllGenerations {
 
 struct SharedFile {
     opened: Opened,
-    /// Oldest first.
+    /// The generations that use this file, oldest first.
     uses: Vec<Use>,
 }
 
-/// A file as one generation has it.
+/// One generation's use of a file, with the length and checksum that it expects.
 struct Use {
     generation: u64,
     entry: FileEntry,
@@ -44,14 +46,14 @@ struct Use {
 enum Part {
     Volume(VolumeId),
     Catalog,
-    /// Only the next run needs the index of references.
+    /// A file of the index of needle references, which only the next run needs.
     References,
 }
 
 /// A file that is missing, unreadable or corrupt.
 pub struct Mismatch {
     pub error: io::Error,
-    /// The generations that it affects, oldest first.
+    /// The generations that the bad file affects, oldest first.
     pub generations: Vec<u64>,
 }
 
@@ -129,7 +131,8 @@ impl AllGenerations {
         retired.filter_map(|(_, file)| Some(file.uses.last()?.entry.bytes)).sum()
     }
 
-    /// Reads what is left to read. `on_retired` gets the size of each retired file that is done.
+    /// Verifies all checksums, reading whatever has not been read yet. `on_retired` is called with
+    /// the size of each retired file once it is verified.
     pub fn verify(self, on_retired: impl Fn(u64)) -> (Vec<Mismatch>, Damage) {
         let mut damage = Damage { latest: self.latest.number, ..Damage::default() };
         let mut mismatches = Vec::new();

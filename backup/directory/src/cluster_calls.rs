@@ -15,10 +15,12 @@ use dulse_shared::{
     },
 };
 
-/// The leader commits one command; a volume server reads a file for each volume.
+/// The timeout of one call, in which the leader commits a command, or a volume server reads a file
+/// for each of its volumes.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// The cluster's settings and volumes; none if the leader's version cannot report them.
+/// Fetches the cluster's settings and volumes. Returns `None` if the leader's version is too old to
+/// report them.
 pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError> {
     match client.post_to_the_leader(route::INVENTORY, &(), CALL_LIMIT).await {
         Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
@@ -26,7 +28,8 @@ pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError
     }
 }
 
-/// `retained` are the volumes that only the backup has.
+/// Fetches the operator decisions that a restore must reproduce. `retained` lists the volumes that
+/// only the backup still has.
 pub(crate) async fn intent(
     client: &Client,
     retained: Vec<VolumeId>,
@@ -34,7 +37,7 @@ pub(crate) async fn intent(
     client.post_to_the_leader(route::INTENT, &retained, CALL_LIMIT).await
 }
 
-/// Makes a backup's settings what the cluster converges to. It can be repeated.
+/// Commits a backup's settings as the cluster's desired state. The call is idempotent.
 pub async fn restore_settings(
     client: &Client,
     settings: &[RestoredSetting],
@@ -45,7 +48,8 @@ pub async fn restore_settings(
     Ok(())
 }
 
-/// Without an inventory: the volumes on reachable servers, and how many more the cluster has.
+/// Lists volumes by asking each reachable server, for a leader that has no inventory. Also returns
+/// how many of the cluster's volumes were not found.
 pub(crate) async fn volumes_of_servers(
     client: &Client,
     health: &ClusterHealth,
@@ -68,7 +72,7 @@ pub(crate) async fn volumes_of_servers(
     (volumes.into_values().collect(), unlisted)
 }
 
-/// Keeps the cluster from handing out lower ids.
+/// Prevents the cluster from assigning volume ids and needle keys below `ids`.
 pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
     client.post_to_the_leader(route::RESERVE_IDS, &ids, CALL_LIMIT).await
 }
@@ -86,13 +90,14 @@ pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(),
 pub async fn record_backup(client: &Client, took: Duration) -> Result<(), ClientError> {
     let report = BackupReport { round_ms: took.as_millis() as u64, ..BackupReport::default() };
     match client.post_to_the_leader(BackupReport::ROUTE, &report, CALL_LIMIT).await {
-        // The status of an older leader shows no backups.
+        // An older leader lacks this route, because its status shows no backups.
         Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(()),
         response => response,
     }
 }
 
-/// Has the leader choose a server for a volume, unless one has a replica.
+/// Asks the leader to choose a server for a volume that is being restored, unless a server already
+/// has a replica.
 pub async fn assign_volume(
     client: &Client,
     request: &RestoreVolume,

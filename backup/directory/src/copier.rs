@@ -1,6 +1,8 @@
-//! One pass over a cluster's volumes: appends new records to the copies, then replaces those that cannot grow.
+//! One pass of a backup over a cluster's volumes: it appends new records to the backup's copies,
+//! then downloads in full those that cannot be appended to.
 //!
-//! A volume that has lost records never changes its copy, unless the operator accepts that.
+//! If a volume has lost records that its copy has, the copy stays unchanged unless the operator
+//! accepts the loss.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,20 +32,25 @@ use super::{
 
 pub(crate) type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
 
-/// Hides the round trips to a distant site.
+/// How many volumes fetch their new records concurrently, to hide the latency to a distant site.
 const PARALLEL_TAILS: usize = 8;
-/// A copy keeps the garbage that a vacuum removes, until it is this many times the volume's size.
+/// The size ratio of a copy to its vacuumed volume above which the copy is downloaded again, to
+/// drop its garbage.
 const MAX_BLOAT: u64 = 2;
-/// A corrupt volume is downloaded again after this many times the duration of the attempt.
+/// The pause before a corrupt volume is downloaded again, as a multiple of the failed attempt's
+/// duration.
 const CORRUPT_BACKOFF: u32 = 10;
 
-/// How a run treats the volumes. A mirror uses clones of one value for all its rounds.
+/// Options for how a backup run copies volumes. A mirror uses clones of one value for all its
+/// rounds, because clones share the backoff of corrupt volumes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CopyOptions {
-    /// Without it, a volume that changed is copied in full.
+    /// The function that verifies and indexes appended records. If `None`, a volume that changed is
+    /// copied in full.
     pub index_tail: Option<IndexTail>,
-    /// Whether that returns only what the new records add to the digest, which takes no map of all needles.
+    /// Whether `index_tail` returns only the change to the digest, which it can compute without a
+    /// map of all needles.
     #[doc(hidden)]
     pub is_digest_relative: bool,
     /// Volumes that are copied in full, even if they have lost records.
@@ -60,7 +67,7 @@ struct Backoff {
     cause: String,
 }
 
-/// The bytes that a volume's copy received, or why it is out of date.
+/// The number of bytes downloaded for a volume, or the error that left its copy out of date.
 pub(crate) type Transferred = io::Result<u64>;
 
 /// The result of asking for a volume's new records.
@@ -83,7 +90,8 @@ impl<'a> Copier<'a> {
     pub(crate) async fn update(mut self, specs: &[VolumeSpec]) -> BTreeMap<VolumeId, Transferred> {
         let this = &self;
         let follow = |spec: VolumeSpec| async move { (this.follow_any(&spec).await, spec) };
-        // Each append checks the free space only for itself, and together they must spare another's reserve.
+        // Each append checks the free space only for itself, so concurrent appends could use up the
+        // space that must be left free.
         let parallel = if self.set.left_free_bytes > 0 { 1 } else { PARALLEL_TAILS };
         let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(parallel);
         let mut tails: Vec<_> = tails.collect().await;
@@ -124,8 +132,9 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Only publishing or expiry frees the old copy, and publishing needs space for new records. So this comes
-    /// last, and leaves as much as it takes.
+    /// Replaces a bloated copy with a new download. The old copy is freed only by publishing or
+    /// expiry, and publishing needs space for new records, so this step runs last and leaves as
+    /// much space free as it takes.
     async fn shed_garbage(&mut self, spec: &VolumeSpec, volume_bytes: u64) -> Transferred {
         let replaced = match self.set.require_space(volume_bytes.saturating_mul(2)) {
             Ok(()) => self.replace_from_any(spec).await,
@@ -140,7 +149,8 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// The servers that clients are sent to: other replicas may be stale.
+    /// The servers to which the masters send clients for this volume. Replicas on other servers may
+    /// be stale.
     async fn holders(&self, id: VolumeId) -> io::Result<Vec<&'a HealthyServer>> {
         let locations = self.client.ask(id).await.map_err(io::Error::other)?;
         let is_holder = |server: &&HealthyServer| locations.iter().any(|it| server.is_at(it));
@@ -152,7 +162,8 @@ impl<'a> Copier<'a> {
         TailRequest { cluster: self.cluster, volume, copy, whole }
     }
 
-    /// Replicas are vacuumed, and rot, independently. So one may have the records that another lacks.
+    /// Fetches a volume's new records, trying each replica in turn. Replicas are vacuumed and
+    /// corrupted independently, so one may have records that another lacks.
     async fn follow_any(&self, spec: &VolumeSpec) -> io::Result<Tail> {
         let request = self.request(spec.id, false);
         let has_full_index = request.copy.is_some_and(|copy| copy.cursor.digest.is_some());
@@ -269,7 +280,8 @@ impl<'a> Copier<'a> {
         Ok(bytes)
     }
 
-    /// How an unchanged volume is recognized if its server or its copy is from before cursors.
+    /// Whether the existing copy has the same snapshot header and length. This detects an unchanged
+    /// volume if its server or its copy predates cursors.
     fn has_same_snapshot(&self, entry: &VolumeEntry, header: &SnapshotHeader) -> bool {
         self.set.reusable(entry.id).is_some_and(|(known, _)| {
             (&known.collection, &known.snapshot, known.files[0].bytes)
@@ -314,7 +326,7 @@ fn diverged(id: VolumeId) -> io::Error {
     ))
 }
 
-/// Adds the server to an error.
+/// Returns a function that adds the server's address to an error's message.
 fn from(server: &HealthyServer) -> impl Fn(io::Error) -> io::Error {
     move |error| {
         io::Error::new(error.kind(), format!("cannot copy the volume from {}: {error}", server.url))

@@ -1,6 +1,8 @@
-//! `backup.damage.json`: the note in which verification tells the next run what to copy again.
+//! The damage note, `backup.damage.json`, in which verification tells the next run what to copy
+//! again.
 //!
-//! The note also keeps the damaged generations. Each verification replaces it, so no false alarm lasts.
+//! The note also lists the damaged generations. Each verification replaces it, so a false alarm
+//! does not persist.
 
 use std::{
     collections::BTreeSet,
@@ -20,24 +22,25 @@ use super::{
 };
 
 const NOTE: &str = "backup.damage.json";
-/// The run may be another user's. The note has no secret.
+/// The file mode of the damage note, which holds no secret. The next run may belong to another
+/// user.
 const READABLE_BY_ALL: u32 = 0o644;
 
 /// What verification has found damaged in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Damage {
-    /// The generation that was the latest then.
+    /// The generation that was the latest at the time of verification.
     pub(crate) latest: u64,
-    /// The damaged volumes of that generation.
+    /// The damaged volumes in the generation `latest`.
     pub(crate) volumes: BTreeSet<VolumeId>,
-    /// Whether a `.jsonl` file of that generation is damaged.
+    /// Whether a catalog or reference file (`.jsonl`) of the generation `latest` is damaged.
     pub(crate) catalog: bool,
     /// The generations that cannot be restored in full.
     pub(crate) generations: BTreeSet<u64>,
 }
 
 impl Damage {
-    /// Records a volume of the latest generation.
+    /// Records that a volume of the latest generation is damaged.
     pub fn add_volume(&mut self, id: VolumeId) {
         self.volumes.insert(id);
         self.generations.insert(self.latest);
@@ -85,7 +88,8 @@ impl Damage {
         Some(format!("verification has found damage in {parts}"))
     }
 
-    /// Replaces this note by one with what a run has not repaired. A newer note stays.
+    /// Replaces this note on disk with `remaining`, the damage that a run has not repaired. If
+    /// verification has written a newer note meanwhile, that note stays.
     pub(crate) fn replace_after_run(&self, dir: &Path, remaining: &Self) {
         let replaced = Self::load(dir)
             .and_then(|note| if note == *self { remaining.save(dir) } else { Ok(()) });
@@ -94,7 +98,7 @@ impl Damage {
         }
     }
 
-    /// The directory's note. It is empty if there is none.
+    /// Reads the directory's damage note. Returns an empty note if the file does not exist.
     pub(crate) fn load(dir: &Path) -> io::Result<Self> {
         let path = dir.join(NOTE);
         let loaded = match fs::read(&path) {

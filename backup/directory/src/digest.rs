@@ -22,7 +22,7 @@ pub(crate) fn of_file(path: &Path) -> io::Result<FileDigest> {
     of_grown_file(path, FileDigest::default())
 }
 
-/// Reads only what follows the bytes that `digest` covers.
+/// Extends `digest` to the whole file, reading only the bytes that it does not cover yet.
 pub(crate) fn of_grown_file(path: &Path, mut digest: FileDigest) -> io::Result<FileDigest> {
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
     file.seek(SeekFrom::Start(digest.bytes))?;

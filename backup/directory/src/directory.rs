@@ -1,13 +1,17 @@
-//! A backup directory that is locked for changes, and how one backup in it succeeds another.
+//! A backup directory that is locked for changes, and the atomic replacement of one backup by the
+//! next.
 //!
-//! A run appends to volumes, and writes all else below `backup.next/`. A crash leaves one of two states:
+//! A run appends to volumes in place, and writes everything else under `backup.next/`. A crash
+//! leaves one of two states:
 //!
-//! 1. `backup.next/` has no manifest. Opening the directory truncates the volumes to the
-//!    lengths in the manifest, which gives the previous backup.
-//! 2. It has one: that rename published the new backup, whose files are all synced. Opening the directory
-//!    retires the files that older generations need, and moves the new ones up, the manifest last.
+//! 1. `backup.next/` has no manifest. Opening the directory truncates the volumes to the lengths in
+//!    the published manifest, which restores the previous backup.
+//! 2. `backup.next/` has a manifest. Renaming it there published the new backup, whose files are
+//!    all synced. Opening the directory retires the files that older generations need, and moves
+//!    the new files to the top level, the manifest last.
 //!
-//! Pruning publishes the previous backup without some volumes in the same way, from `backup.pruned/`.
+//! Pruning uses the same steps, from `backup.pruned/`, to publish the previous backup without some
+//! volumes.
 
 use std::{
     fs::{self, File},
@@ -29,9 +33,10 @@ use super::{
     published::{read_manifest, read_staged},
 };
 
-/// Where a server that starts on the directory leaves the volumes that the cluster had deleted.
+/// The subdirectory into which a server that starts on a backup moves the volumes that the cluster
+/// had deleted.
 const DELETED: &str = "backup.deleted";
-/// The manifest's name in a directory that has become a server's.
+/// The name that the manifest gets once a server has finished restoring from the directory.
 const RESTORED_MANIFEST: &str = "backup.restored.json";
 
 /// A backup directory, locked against servers and other commands until it is dropped.
@@ -102,12 +107,12 @@ impl BackupDir {
         self.path.join(STAGING)
     }
 
-    /// Whether a server was ever started on it, and so may have changed its volumes.
+    /// Whether a server was ever started on this directory, and so may have changed its volumes.
     pub fn is_served(&self) -> bool {
         self.path.join(SERVER_IDENTITY).exists()
     }
 
-    /// The published manifest; `NotFound` if no run has finished.
+    /// Reads the published manifest. Fails with `NotFound` if no run has finished.
     pub fn manifest(&self) -> io::Result<Manifest> {
         self.manifest_with_annex().map(|(manifest, _)| manifest)
     }
@@ -121,7 +126,8 @@ impl BackupDir {
         read_manifest(&self.path)
     }
 
-    /// Makes the staged files the backup. Nothing else may be staged.
+    /// Publishes the staged files as the new backup. The staging directory must contain no other
+    /// files.
     pub(crate) fn publish(&self, manifest: &Manifest, annex: &Annex) -> io::Result<()> {
         self.publish_from(&self.staging(), manifest, annex)
     }
@@ -177,7 +183,8 @@ impl BackupDir {
         disk::fsync_dir(&self.path)
     }
 
-    /// Unlocks the directory for a server that restores from it, and removes what is in its way.
+    /// Unlocks the directory for a server that restores from it in place. First sets deleted
+    /// volumes aside, breaks hard links, and removes the version guard and the staging directory.
     pub fn hand_over(self) -> io::Result<()> {
         let (Manifest { mut volumes, .. }, annex) = match self.manifest_with_annex() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
@@ -188,7 +195,8 @@ impl BackupDir {
             self.set_aside(&volume)?;
         }
         for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
-            // The other backup would get the server's writes, and truncate them as an unfinished run's.
+            // A backup that shares the file would get the server's writes, and truncate them as
+            // those of an unfinished run.
             if is_shared(&path) {
                 unshare(&path, u64::MAX).map_err(at(&path))?;
             }
@@ -200,7 +208,8 @@ impl BackupDir {
         remove(&self.staging())
     }
 
-    /// Once a server has run, such files are there because the operator has moved them back.
+    /// Moves the files of a deleted volume to `backup.deleted/`. Does nothing once a server has run
+    /// here, because the operator must then have moved the files back.
     fn set_aside(&self, volume: &VolumeEntry) -> io::Result<()> {
         let aside = self.path.join(DELETED);
         for (from, to) in volume.paths(&self.path).iter().zip(volume.paths(&aside)) {

@@ -33,18 +33,21 @@ use super::{
     snapshot_header::SnapshotHeader,
 };
 
-/// The download fails if the server sends nothing for this long.
+/// How long the server may send nothing before a download fails.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
-/// A download is synced after this many bytes. One sync of a whole volume on a slow disk would look like a hang.
+/// The number of bytes after which a download is synced. A single sync of a whole volume on a slow
+/// disk would look like a hang.
 const SYNC_INTERVAL_BYTES: u64 = 256 << 20;
-/// A header with the longest history of epochs has 40 KB.
+/// The maximum size of a response's JSON header. A header with the longest history of epochs is 40
+/// KB.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
-/// A response of which only the header was read.
+/// The rest of a download's response body, after its header has been read.
 pub(crate) struct Download(Box<dyn AsyncRead + Send + Unpin>);
 
 impl Download {
-    /// None if the server's version lacks the route.
+    /// Requests a volume's new records or its whole file, and reads the response's header. Returns
+    /// `None` if the server's version lacks the route.
     pub(crate) async fn tail(
         client: &Client,
         cluster_url: &str,
@@ -64,7 +67,8 @@ impl Download {
         Ok(Some((serde_json::from_str(&header)?, download)))
     }
 
-    /// A whole volume with its snapshot header, from a server of any version.
+    /// Requests a whole volume, by a route that servers of all versions have. Returns the snapshot
+    /// header and the rest of the download.
     pub(crate) async fn snapshot(
         client: &Client,
         cluster_url: &str,
@@ -98,7 +102,8 @@ impl Download {
         bar.clear();
         let dat = dat?;
         let idx = self.append_to(&idx_path, empty, idx_len, drop).await?;
-        // The index alone does not tell the width of its offsets while records are being written.
+        // The `.vif` file records the offset width, which the index alone does not reveal while
+        // records are being written.
         let width = if is_large { 5 } else { 4 };
         replace_file(&vif_path, format!("{{\"bytesOffset\": {width}}}\n").as_bytes())?;
         Ok([dat, idx, digest::of_file(&vif_path)?].map(FileEntry::from))
@@ -134,7 +139,8 @@ impl Download {
             Ok(())
         };
         let received: io::Result<()> = received.await;
-        // Also after a failure: the last write must have ended before the file is truncated.
+        // Flush even after a failure, because the last write must finish before the file is
+        // truncated.
         file.flush().await.map_err(at(path))?;
         received?;
         file.sync_all().await.map_err(at(path))?;

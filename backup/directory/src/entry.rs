@@ -1,4 +1,4 @@
-//! What a manifest records of a volume and of a file, and the checks of the files against that.
+//! The manifest's entries for volumes and files, and the checks that the files on disk match them.
 
 use std::{
     fs, io,
@@ -23,13 +23,14 @@ pub struct VolumeEntry {
     pub id: VolumeId,
     /// The volume's collection.
     pub collection: Collection,
-    /// The volume's replication. If none, its superblock decides.
+    /// The volume's replication setting. If `None`, the setting in its superblock applies.
     pub placement: Option<ReplicaPlacement>,
     /// The volume's disk type.
     pub disk: DiskType,
-    /// The header that its server sent with the last whole copy. None if it did not verify.
+    /// The snapshot header that the server sent with the last full copy. `None` if that copy failed
+    /// verification.
     pub snapshot: Option<String>,
-    /// `.dat`, `.idx` and `.vif`.
+    /// The entries of the volume's `.dat`, `.idx` and `.vif` files, in that order.
     pub files: [FileEntry; 3],
 }
 
@@ -38,7 +39,7 @@ pub struct VolumeEntry {
 pub struct FileEntry {
     /// The file's length.
     pub bytes: u64,
-    /// The file's checksum. Format 1 has none.
+    /// The file's checksum. `None` in backup format 1.
     pub crc32c: Option<u32>,
 }
 
@@ -59,12 +60,12 @@ impl VolumeEntry {
         ["dat", "idx", "vif"].map(|suffix| format!("{collection}{separator}{id}.{suffix}"))
     }
 
-    /// Checks that its files exist and have their lengths.
+    /// Checks that the volume's files exist and have the recorded lengths.
     pub fn check_lengths(&self, dir: &Path) -> io::Result<()> {
         self.files.iter().zip(self.paths(dir)).try_for_each(|(file, path)| file.check_length(&path))
     }
 
-    /// Removes what was appended to its files beyond their lengths.
+    /// Truncates the volume's files to their recorded lengths.
     pub(crate) fn truncate(&self, dir: &Path) -> io::Result<()> {
         for (entry, path) in self.files.iter().zip(self.paths(dir)) {
             if fs::metadata(&path).is_ok_and(|found| found.len() > entry.bytes) {
@@ -74,7 +75,7 @@ impl VolumeEntry {
         Ok(())
     }
 
-    /// Reads its files and checks their checksums.
+    /// Reads the volume's files and verifies their checksums.
     pub fn verify(&self, dir: &Path) -> io::Result<[FileDigest; 3]> {
         let [dat, idx, vif] = self.files;
         let [dat_path, idx_path, vif_path] = self.paths(dir);

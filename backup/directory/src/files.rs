@@ -9,10 +9,11 @@ use std::{
 
 use dulse_shared::disk;
 
-/// A file's copy until it replaces the file. One name will do, because only the holder of the lock copies.
+/// The temporary name of the copy that replaces a hard-linked file. One name suffices, because only
+/// the holder of the directory's lock makes such copies.
 pub(crate) const UNSHARED: &str = ".dulse-unshared";
 
-/// Adds the path to an error.
+/// Returns a function that adds the path to an error's message.
 pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
@@ -30,7 +31,8 @@ pub(crate) fn is_shared(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.nlink() > 1)
 }
 
-/// Shortens a file durably. The backup that it is shared with may have published the bytes that go.
+/// Truncates a file durably. A hard-linked file is replaced by a shorter copy instead, because the
+/// other backup may have published the bytes that are removed.
 pub(crate) fn truncate(path: &Path, len: u64) -> io::Result<()> {
     if is_shared(path) {
         return unshare(path, len);
@@ -40,7 +42,7 @@ pub(crate) fn truncate(path: &Path, len: u64) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Replaces a file by a copy of its first `len` bytes, which has no other hard link.
+/// Replaces a file with a copy of its first `len` bytes, so that it no longer shares a hard link.
 pub(crate) fn unshare(path: &Path, len: u64) -> io::Result<()> {
     let copy_path = path.with_file_name(UNSHARED);
     remove(&copy_path)?;

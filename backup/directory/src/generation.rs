@@ -25,13 +25,14 @@ use super::{
     selection::At,
 };
 
-/// `ENFILE` and `EMFILE`, on Linux and macOS.
+/// The error numbers `ENFILE` and `EMFILE`, which are the same on Linux and macOS.
 const TOO_MANY_OPEN_FILES: [i32; 2] = [23, 24];
 
 /// An open file, or why it could not be opened.
 pub(crate) type Opened = Result<Arc<OpenFile>, Arc<io::Error>>;
 
-/// A state of the cluster that a run has published. Its methods block.
+/// The state of the cluster that one backup run has published, with its files open for reading. All
+/// methods block.
 #[derive(Debug)]
 pub struct Generation {
     pub number: u64,
@@ -56,7 +57,7 @@ impl Generation {
     pub fn open(dir: &Path, at: Option<At>) -> io::Result<Self> {
         Published::with(dir, |published| {
             let history = &published.history;
-            // A note that cannot be read must not keep data from being read.
+            // An unreadable damage note must not prevent reading the data.
             let damage = Damage::load(dir).unwrap_or_default().applied_to(published);
             let generations = history.with_damaged(&damage.generations);
             let info = at.unwrap_or(At::Number(history.latest())).select(dir, &generations)?;
@@ -98,7 +99,7 @@ impl Generation {
         self.files.insert(name, file);
     }
 
-    /// The generation as the directory lists it.
+    /// The generation's number, start time and state.
     pub fn info(&self) -> GenerationInfo {
         GenerationInfo {
             number: self.number,
@@ -112,12 +113,14 @@ impl Generation {
         &self.dir
     }
 
-    /// The name and fingerprint of each version of a master key that its S3 data is encrypted with.
+    /// The name and fingerprint of each master key version with which this generation's S3 data is
+    /// encrypted.
     pub fn master_keys(&self) -> impl Iterator<Item = (&str, &str)> {
         self.annex.master_keys.iter().map(|key| (&*key.name, &*key.fingerprint))
     }
 
-    /// A volume's `.dat`, `.idx` and `.vif`. Only their lengths are checked.
+    /// Returns a volume's `.dat`, `.idx` and `.vif` files. Their lengths are checked, but not their
+    /// checksums.
     pub fn volume_files(&self, volume: &VolumeEntry) -> io::Result<[BackupFile; 3]> {
         let [dat, idx, vif] = volume.file_names();
         let open = |name: &str, entry| self.volume_file(volume, name, entry);
@@ -135,7 +138,8 @@ impl Generation {
         entry: FileEntry,
     ) -> io::Result<BackupFile> {
         let [dat, ..] = volume.paths(&self.dir);
-        // Runs append only to volumes that have a cursor. Any other growth is a server's.
+        // Runs append only to volumes that have a cursor. Any other growth means that a server has
+        // written to the file.
         let may_have_grown = !self.is_latest
             || (self.annex.cursors.contains_key(&volume.id)
                 && !dat.with_extension(SIDECAR).try_exists()?);
@@ -147,14 +151,16 @@ impl Generation {
         }
     }
 
-    /// The catalog, after verifying its checksums. None in a backup of volumes only.
+    /// Returns the catalog's files, after verifying their checksums. `None` if the backup has no
+    /// catalog.
     pub fn catalog(&self) -> io::Result<Option<CatalogFiles>> {
         let files = self.unverified_catalog()?;
         files.as_ref().map(CatalogFiles::verify).transpose()?;
         Ok(files)
     }
 
-    /// The catalog, of which only the lengths are checked.
+    /// Returns the catalog's files, after checking only their lengths. `None` if the backup has no
+    /// catalog.
     pub fn unverified_catalog(&self) -> io::Result<Option<CatalogFiles>> {
         if self.manifest.catalog.is_none() {
             return Ok(None);
@@ -190,7 +196,7 @@ pub(crate) fn read_older_manifest(
     Ok((manifest, annex))
 }
 
-/// Finds a generation's files, also while a run moves them.
+/// Finds a generation's files, even while a run is moving them.
 pub(crate) struct Locator<'a> {
     dir: &'a Path,
     published: &'a Published,
@@ -206,12 +212,14 @@ impl<'a> Locator<'a> {
         Self { dir, published, retired }
     }
 
-    /// None if the generation's file of this name is the latest generation's too.
+    /// The retired file that `generation` uses under this name. `None` if that generation shares
+    /// the file with the latest one.
     pub(crate) fn retired(&self, name: &str, generation: u64) -> Option<&'a RetiredFile> {
         self.retired.get(name)?.iter().copied().find(|file| file.is_used_by(generation))
     }
 
-    /// The outer error is the process's, and the inner one the file's.
+    /// Opens a generation's file. The inner error concerns only this file. The outer error ends the
+    /// whole operation, as when the process is out of descriptors.
     pub(crate) fn open(
         &self,
         name: &str,
@@ -230,7 +238,8 @@ impl<'a> Locator<'a> {
             (Some(retired), Some(staging))
                 if retired.last + 1 == self.published.history.latest() =>
             {
-                // The top level has the retiring file, or none, for as long as its replacement is staged.
+                // While its replacement is still staged, the top level has either the file that is
+                // being retired or no file.
                 let opened = try_open(&top)?.ok();
                 let is_retiring = is_pending(staging, name)?;
                 (opened.filter(|_| is_retiring).map(Ok), retired.path(self.dir))

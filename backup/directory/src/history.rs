@@ -18,14 +18,14 @@ use super::{
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) retention: Retention,
-    /// Oldest first. The last one is at the top level.
+    /// The directory's generations, oldest first. The files of the last one are at the top level.
     pub(crate) generations: Vec<GenerationInfo>,
     /// The generation that created each of the latest generation's files.
     pub(crate) created: BTreeMap<String, u64>,
     pub(crate) retired: Vec<RetiredFile>,
 }
 
-/// A file that only the generations `first` to `last` use.
+/// A file that a run has replaced or pruned, and that only the generations `first` to `last` use.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct RetiredFile {
     pub(crate) name: String,
@@ -48,7 +48,8 @@ impl RetiredFile {
 }
 
 impl History {
-    /// The history of a directory that keeps one generation, with the names of its files.
+    /// Builds the history of a directory that keeps only one generation. `files` are the names of
+    /// that generation's files.
     pub(crate) fn of_single(
         generation: GenerationInfo,
         files: impl Iterator<Item = String>,
@@ -57,7 +58,7 @@ impl History {
         Self { generations: vec![generation], created, ..Self::default() }
     }
 
-    /// The number of the generation at the top level. 0 before the first run.
+    /// The number of the latest generation, or 0 before the first run.
     pub(crate) fn latest(&self) -> u64 {
         self.generations.last().map_or(0, |generation| generation.number)
     }
@@ -72,8 +73,8 @@ impl History {
         self.retired.iter().filter(|file| file.last + 1 == self.latest())
     }
 
-    /// Adds a generation, and returns the numbers of those that it expires. `files` has the names of its files,
-    /// each with whether the run has written it anew.
+    /// Adds a generation, and returns the numbers of the generations that expire as a result.
+    /// `files` yields the name of each of its files, and whether this run created that file.
     pub(crate) fn add(
         &mut self,
         started_ms: u64,
@@ -113,8 +114,8 @@ impl History {
         }
     }
 
-    /// The generations, of which these are damaged. That state is not stored, because a later verification
-    /// may find the files intact again.
+    /// Returns the generations, with those in `damaged` marked as damaged. That state is not
+    /// stored, because a later verification may find the files intact.
     pub(crate) fn with_damaged(&self, damaged: &BTreeSet<u64>) -> Vec<GenerationInfo> {
         let mut generations = self.generations.clone();
         for generation in generations.iter_mut().filter(|it| damaged.contains(&it.number)) {

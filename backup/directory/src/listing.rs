@@ -17,9 +17,9 @@ use super::{
 /// The generations of a directory. `dulse cluster generations --json` prints it.
 #[derive(Debug, Serialize)]
 pub struct Listing {
-    /// None if the directory keeps one generation.
+    /// The directory's retention rules. `None` if it keeps only one generation.
     pub retention: Option<Retention>,
-    /// Oldest first.
+    /// The generations, oldest first.
     pub generations: Vec<ListedGeneration>,
     /// The size of all files that the latest generation does not use.
     pub older_bytes: u64,
@@ -34,7 +34,7 @@ pub struct ListedGeneration {
 }
 
 impl Listing {
-    /// Takes no lock, and changes nothing.
+    /// Lists the generations of a directory, without locking or changing it.
     pub fn read(dir: &Path) -> io::Result<Self> {
         Published::with(dir, |published| Self::of(dir, published))
     }
@@ -70,7 +70,8 @@ impl Listing {
     }
 }
 
-/// Deletes older generations, or none if one of the numbers is wrong. It needs no free space.
+/// Deletes the older generations with these numbers. Deletes nothing if a number is unknown or is
+/// the latest. Works on a full disk.
 pub fn forget_generations(path: &Path, numbers: &[u64]) -> io::Result<()> {
     refuse_replaced_manifest(path)?;
     let _lock = BackupDir::open(path)?;

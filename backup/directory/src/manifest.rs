@@ -25,57 +25,58 @@ use super::{
 };
 
 const FORMAT: u32 = 6;
-/// The release before feature level 6 reads it.
+/// The newest format that the release before feature level 6 can read.
 const FORMAT_WITHOUT_HISTORY: u32 = 5;
-/// The release before feature level 5 reads it.
+/// The newest format that the release before feature level 5 can read.
 const FORMAT_WITHOUT_INCREMENTS: u32 = 4;
-/// The release before feature level 4 reads it.
+/// The newest format that the release before feature level 4 can read.
 const FORMAT_WITHOUT_DECISIONS: u32 = 3;
-/// Its files are never longer than it says, and the release before feature level 3 reads it.
+/// The newest format that the release before feature level 3 can read. In this format, files are
+/// never longer than the manifest says.
 const FORMAT_WITHOUT_CURSORS: u32 = 2;
 
 /// Each volume's log position in the backup. Servers of earlier releases provide no cursors.
 pub(crate) type Cursors = BTreeMap<VolumeId, TailCursor>;
 
-/// What a backup consists of.
+/// The description of a backup: its cluster, settings, catalog and volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Manifest {
     /// The id of the cluster that was backed up.
     pub cluster: String,
     /// When the run started, in milliseconds since 1970; 0 in format 1.
     pub started_ms: u64,
-    /// None if the leader could not report them.
+    /// The cluster's settings. `None` if the leader could not report them.
     pub settings: Option<ClusterSettings>,
-    /// None in a backup of volumes only.
+    /// The S3 catalog's export. `None` in a backup of volumes only.
     pub catalog: Option<CatalogEntry>,
-    /// None in a backup of volumes only.
+    /// The run's position in the directory's series of backups. `None` in a backup of volumes only.
     #[serde(default)]
     pub series: Option<Series>,
-    /// In the order of their ids.
+    /// The backup's volumes, sorted by id.
     pub volumes: Vec<VolumeEntry>,
-    /// Volumes that the run could not copy: they are absent, older or corrupt.
+    /// The volumes that the run could not copy. Their copies are absent, out of date or corrupt.
     pub failed_volumes: Vec<VolumeId>,
 }
 
 /// A run's position in its directory's series of backups. The catalog records it too, to detect a rollback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Series {
-    /// The same for all runs.
+    /// The id of the series, which all runs in the directory share.
     pub id: u64,
-    /// Grows with each run.
+    /// A counter that increases with each run.
     pub run: u64,
 }
 
-/// The catalog export.
+/// The manifest's entry for the export of the S3 catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogEntry {
-    /// Its file, without the increments.
+    /// The export's base file, without the increments.
     pub file: FileEntry,
-    /// How many rows it has.
+    /// The number of rows in the catalog.
     pub rows: u64,
-    /// How many needles they reference.
+    /// The number of needle references in the catalog's rows.
     pub references: u64,
-    /// How many of those the backup lacks.
+    /// The number of referenced needles that the backup lacks.
     pub missing: u64,
 }
 
@@ -98,14 +99,15 @@ pub(crate) struct MasterKeyEntry {
     pub(crate) fingerprint: String,
 }
 
-/// The keys of needles, by volume.
+/// A set of needles, as their keys grouped by volume.
 pub type NeedleSet = BTreeMap<VolumeId, BTreeSet<u64>>;
 
-/// What operators have decided about the cluster and its backup. Format 4.
+/// The decisions that operators have made about the cluster and its backup. Stored since backup
+/// format 4.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Decisions {
-    /// What a restore converges to.
+    /// The desired state that a restored cluster converges to.
     pub intent: ClusterIntent,
     /// Needles that the catalog references, and whose loss was accepted.
     pub accepted_missing: NeedleSet,
@@ -114,7 +116,7 @@ pub struct Decisions {
 /// The catalog's files after its base, and what the next run needs to continue them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Increments {
-    /// The catalog's files, without its base.
+    /// The catalog's increment files, without its base file.
     pub(crate) catalog: Vec<FileEntry>,
     pub(crate) references: Vec<FileEntry>,
     pub(crate) summary: serde_json::Value,
@@ -126,11 +128,12 @@ impl Increments {
     }
 }
 
-/// What the file has besides the [`Manifest`].
+/// The fields of `backup.json` that are not part of the public [`Manifest`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Annex {
-    /// They are listed for the operator: a restore does not need them.
+    /// The master key versions that encrypt the backup's S3 data. They are listed for the operator;
+    /// a restore does not need the list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) master_keys: Vec<MasterKeyEntry>,
     #[serde(skip_serializing_if = "Cursors::is_empty")]
@@ -139,13 +142,14 @@ pub(crate) struct Annex {
     pub(crate) decisions: Option<Decisions>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) increments: Option<Increments>,
-    /// None if the directory keeps one generation.
+    /// The directory's generations and their files. `None` if it keeps only one generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<History>,
 }
 
 impl Annex {
-    /// Leaves out what only the next run needs.
+    /// Returns the fields to store for an older generation, which omit what only the next run
+    /// needs.
     pub(crate) fn for_older_generation(&self) -> Self {
         let increments = self.increments.as_ref().map(|increments| Increments {
             catalog: increments.catalog.clone(),
@@ -209,7 +213,7 @@ impl Manifest {
         self.catalog.is_none() && self.volumes.iter().any(|volume| volume.collection.is_s3())
     }
 
-    /// The catalog's base and increments. Empty in a backup of volumes only.
+    /// The entries of the catalog's base file and increments. Empty in a backup of volumes only.
     pub(crate) fn catalog_layers(&self, annex: &Annex) -> Vec<FileEntry> {
         let increments = annex.increments.iter().flat_map(|increments| &increments.catalog);
         self.catalog.iter().map(|base| &base.file).chain(increments).copied().collect()
@@ -227,7 +231,8 @@ impl Manifest {
 
     /// Whether the run copied every volume, and every needle whose loss nobody has accepted.
     pub(crate) fn is_complete(&self, annex: &Annex) -> bool {
-        // A run that lacks further needles is published only if it accepts them too, or is the first.
+        // A run that lacks more needles than were accepted is published only if it accepts those
+        // too, or is the first run.
         let is_accepted =
             annex.decisions.as_ref().is_some_and(|it| !it.accepted_missing.is_empty());
         self.failed_volumes.is_empty()

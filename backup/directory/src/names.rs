@@ -6,33 +6,35 @@ pub(crate) const MANIFEST: &str = "backup.json";
 /// The name of a staged manifest that has a history. Earlier releases would promote a staged `backup.json`
 /// without retiring the files that it replaces.
 pub(crate) const STAGED_MANIFEST_WITH_HISTORY: &str = "backup.6.json";
-/// A second copy of a manifest that has a history, without which no generation could be found.
+/// The name of the spare copy of a manifest that has a history. If that manifest were lost, no
+/// generation could be found.
 pub(crate) const MANIFEST_COPY: &str = "backup.copy.json";
 pub(crate) const CATALOG: &str = "catalog.jsonl";
 pub(crate) const STAGING: &str = "backup.next";
 pub(crate) const PRUNING: &str = "backup.pruned";
 /// The directory with the manifests and the retired files of older generations.
 pub const GENERATIONS: &str = "backup.generations";
-/// A file in the place of `dulse server`'s master directory. It stops versions that would serve the volumes
-/// and ignore the catalog.
+/// The name of a file that blocks the path of `dulse server`'s master directory. It stops older
+/// versions, which would serve the volumes and ignore the catalog.
 pub(crate) const VERSION_GUARD: &str = "master";
-/// Only a server's directory has this file.
+/// The name of a server's identity file, which shows that a server has run in the directory.
 pub(crate) const SERVER_IDENTITY: &str = "dulse.json";
 /// The extension of the file that a server adds to each volume before it writes to it.
 pub(crate) const SIDECAR: &str = "dulse";
-/// The added extension of an empty staged file that stands for the removal of a published one.
+/// The extra extension of an empty staged file that orders the removal of the published file with
+/// the same name.
 pub(crate) const REMOVAL: &str = "removed";
 
-/// Which rows a stack of layers has.
+/// The kind of rows that a base file and its increments store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rows {
     Catalog,
-    /// The needles that the catalog references. A restore does not need them.
+    /// The index of the needles that the catalog references. A restore does not need it.
     References,
 }
 
 impl Rows {
-    /// The name of a layer. The base is number 0.
+    /// The file name of layer `number`. The base file is number 0.
     pub(crate) fn file_name(self, number: usize) -> String {
         let stem = match self {
             Self::Catalog => "catalog",
@@ -47,7 +49,7 @@ pub(crate) fn is_layer(file_name: &str) -> bool {
     [Rows::Catalog, Rows::References].iter().any(|rows| rows.file_name(number) == file_name)
 }
 
-/// The manifest of a generation other than the latest.
+/// The path of the manifest of a generation other than the latest.
 pub(crate) fn older_manifest(dir: &Path, generation: u64) -> PathBuf {
     dir.join(GENERATIONS).join(format!("{generation}.json"))
 }

@@ -16,8 +16,8 @@ use super::{
     published::Published,
 };
 
-/// Does all that takes space before a run publishes `next`: saves the previous generation's manifest, and creates
-/// the directories for its files.
+/// Does the steps that need disk space before a run publishes `next`: saves the previous
+/// generation's manifest, and creates the directories for its retired files.
 pub(crate) fn prepare(dir: &Path, previous: &Published, next: &History) -> io::Result<()> {
     let number = previous.history.latest();
     if next.older().last().is_none_or(|generation| generation.number != number) {
@@ -74,7 +74,8 @@ pub(crate) fn mark_forgotten(dir: &Path, generation: u64) -> io::Result<()> {
     disk::fsync_dir(disk::parent(&marker))
 }
 
-/// Deletes what no listed generation uses. No published run may be left to promote.
+/// Deletes the older manifests and retired directories that no listed generation uses. Every
+/// published run must already have been promoted.
 pub(crate) fn delete_unused(dir: &Path, history: &History, forgotten: &[u64]) -> io::Result<()> {
     let generations = dir.join(GENERATIONS);
     let entries = match fs::read_dir(&generations) {

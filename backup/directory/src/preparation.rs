@@ -13,7 +13,8 @@ use super::{
     volume_set::PART,
 };
 
-/// Returns the directory with its previous backup. Refuses one that contains unrelated files.
+/// Locks a directory for a run, and returns it with its previous backup. Refuses a directory that
+/// contains unrelated files.
 pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Published>)> {
     let refused = |why: &str| {
         let message =
@@ -45,8 +46,9 @@ pub(crate) fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Opti
     Ok((dir, previous))
 }
 
-/// Refuses a manifest from before the directory had generations, or an older generation's in the place of the
-/// latest. A run would truncate and delete what the real one names.
+/// Fails if `backup.json` was replaced by an older generation's manifest, or by one from before the
+/// directory had generations. A run would otherwise truncate and delete files that the real
+/// manifest lists.
 pub(crate) fn refuse_replaced_manifest(path: &Path) -> io::Result<()> {
     let lacks_history = Published::read(path).is_ok_and(|it| it.annex.history.is_none());
     if lacks_history && (path.join(MANIFEST_COPY).exists() || has_older_generations(path)?) {

@@ -9,7 +9,7 @@ pub fn advance() {
     STEPS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// The counter. Only its changes have a meaning.
+/// The current value of the progress counter. Only a change in the value has meaning.
 pub fn count() -> u64 {
     STEPS.load(Ordering::Relaxed)
 }

@@ -18,10 +18,10 @@ use super::{
 
 const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores its S3 catalog.\n";
 
-/// What a run has done to a directory that keeps generations.
+/// The outcome of a run in a directory that keeps generations: which were added, kept and expired.
 #[derive(Clone, Debug)]
 pub struct Retained {
-    /// The new generation.
+    /// The number of the new generation.
     pub number: u64,
     pub retention: Retention,
     /// The generations that the directory has now.
@@ -78,7 +78,8 @@ impl Publication<'_> {
         })
     }
 
-    /// A run may append to a copy and then replace it. No generation has those records in the old file.
+    /// Truncates the volume files that are about to be retired to their published lengths. A run
+    /// may append to a copy and then replace it, and no generation uses those appended records.
     fn remove_tails_of_retiring(&self, previous: &Published, history: &History) -> io::Result<()> {
         let retiring: BTreeSet<&str> = history.newly_retired().map(|file| &*file.name).collect();
         for volume in &previous.manifest.volumes {
@@ -90,7 +91,8 @@ impl Publication<'_> {
         Ok(())
     }
 
-    /// Leaves exactly the files that the new backup adds, replaces or removes.
+    /// Makes the staging directory contain exactly the files that the new backup adds or replaces,
+    /// and a marker for each file that it removes.
     fn complete_staging(&self) -> io::Result<()> {
         let staging = self.dir.staging();
         for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {

@@ -1,7 +1,7 @@
-//! Reads what a directory has published, without changing it.
+//! Reads the published state of a backup directory, without changing it.
 //!
-//! A run publishes by renaming a manifest into its staging directory. That manifest counts from then on, although
-//! some of its files may not have moved up yet.
+//! A run publishes by renaming a manifest into its staging directory. That manifest is in effect
+//! from then on, although some of its files may not have moved to the top level yet.
 
 use std::{
     collections::BTreeSet,
@@ -22,24 +22,25 @@ use super::{
     },
 };
 
-/// A volume takes about a kilobyte.
+/// The maximum size of a manifest, in which each volume takes about a kilobyte.
 const MAX_MANIFEST_BYTES: u64 = 1 << 30;
-/// How often a reader starts over because a run has published meanwhile.
+/// The maximum number of times that a reader starts over because a run has published meanwhile.
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Debug)]
 pub(crate) struct Published {
     pub(crate) manifest: Manifest,
     pub(crate) annex: Annex,
-    /// Without the forgotten generations. A directory that keeps one generation has only number 1.
+    /// The directory's generations, without the forgotten ones. A directory that keeps one
+    /// generation has only number 1.
     pub(crate) history: History,
     pub(crate) forgotten: Vec<u64>,
-    /// The directory with the files that have not moved up yet, if there is one.
+    /// The staging directory, if it still has published files that have not moved to the top level.
     pub(crate) staging: Option<PathBuf>,
 }
 
 impl Published {
-    /// `NotFound` if no run has finished.
+    /// Reads the directory's published state. Fails with `NotFound` if no run has finished.
     pub(crate) fn read(dir: &Path) -> io::Result<Self> {
         for staging in [dir.join(STAGING), dir.join(PRUNING)] {
             if let Some((_, manifest, annex)) = read_staged(&staging, dir)? {
@@ -74,7 +75,7 @@ impl Published {
         self.history.created.get(&dat).copied()
     }
 
-    /// The volumes of the latest generation of which an older one has an earlier copy.
+    /// The volumes of the latest generation for which an older generation keeps an earlier copy.
     pub(crate) fn volumes_with_retired_copy(&self) -> Vec<VolumeId> {
         let retired: BTreeSet<&str> = self.history.retired.iter().map(|file| &*file.name).collect();
         let volumes = self.manifest.volumes.iter();
@@ -102,7 +103,8 @@ impl Published {
     }
 }
 
-/// The manifest that has published a staging directory of the backup `dir`, with its file name.
+/// Reads the manifest in a staging directory of the backup `dir`, and returns it with its file
+/// name. `None` if nothing is published there.
 pub(crate) fn read_staged(
     staging: &Path,
     dir: &Path,
@@ -117,7 +119,7 @@ pub(crate) fn read_staged(
     Ok(None)
 }
 
-/// The manifest at the top level.
+/// Reads the manifest at the top level of a backup directory.
 pub(crate) fn read_manifest(dir: &Path) -> io::Result<(Manifest, Annex)> {
     read_top_manifest(dir).map_err(|error| {
         if read_manifest_file(&dir.join(MANIFEST_COPY), dir).is_err() {

@@ -11,10 +11,10 @@ use std::{
 
 use dulse_shared::id::{Fid, VolumeId};
 
-/// Four megabytes.
+/// The maximum number of fids that are buffered in memory, which take four megabytes.
 const MAX_BUFFERED: usize = 1 << 18;
 
-/// Fids that are added in any order and read by volume.
+/// A temporary file of fids, which are added in any order and read back grouped by volume.
 #[derive(Debug)]
 pub struct ReferenceSpool {
     file: File,
@@ -25,13 +25,13 @@ pub struct ReferenceSpool {
 }
 
 impl ReferenceSpool {
-    /// An empty spool, with an unnamed file in this directory.
+    /// Creates an empty spool, backed by an unnamed file in `dir`.
     pub fn new_in(dir: &Path) -> io::Result<Self> {
         let file = tempfile::tempfile_in(dir).map_err(super::files::at(dir))?;
         Ok(Self { file, buffered: BTreeMap::new(), count: 0, batches: BTreeMap::new() })
     }
 
-    /// Adds fids.
+    /// Adds fids to the spool, writing them to its file when the buffer is full.
     pub fn add(&mut self, fids: Vec<Fid>) -> io::Result<()> {
         for fid in fids {
             self.batches.entry(fid.volume).or_default();
@@ -56,7 +56,7 @@ impl ReferenceSpool {
         Ok(())
     }
 
-    /// The volumes that have fids.
+    /// The volumes for which the spool has fids.
     pub fn volumes(&self) -> impl Iterator<Item = VolumeId> {
         self.batches.keys().copied()
     }

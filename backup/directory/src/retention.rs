@@ -5,15 +5,16 @@ use std::{collections::BTreeSet, fmt};
 use chrono::{DateTime, Datelike, NaiveDate, Utc};
 use serde::{Deserialize, Serialize};
 
-/// An incomplete run expires nothing until this many generations have followed each other, so that a failing
-/// mirror cannot add them without limit.
+/// The number of most recent generations that an incomplete run keeps. Older incomplete ones may
+/// expire, so that a failing mirror cannot add generations without limit.
 const MAX_INCOMPLETE: u32 = 100;
 
-/// How many generations a directory keeps. One that any rule selects stays, and so does the latest.
+/// The rules for which generations a directory keeps. A generation stays if any rule selects it,
+/// and the latest always stays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Retention {
     pub keep_last: u32,
-    /// The last generation of this many days, in UTC. Only days with a backup count.
+    /// The number of days (UTC) whose last generation is kept. Only days with a backup count.
     pub keep_daily: u32,
     pub keep_monthly: u32,
 }
@@ -21,9 +22,9 @@ pub struct Retention {
 /// A generation as `backup.json` lists it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GenerationInfo {
-    /// Counts the directory's runs from 1, and is never reused.
+    /// The generation's number, which counts the directory's runs from 1 and is never reused.
     pub number: u64,
-    /// When its run started, in milliseconds since 1970.
+    /// When the generation's run started, in milliseconds since 1970.
     pub started_ms: u64,
     pub state: GenerationState,
 }
@@ -52,13 +53,13 @@ fn time_of(wall_ms: u64) -> DateTime<Utc> {
     i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default()
 }
 
-/// A time in RFC 3339, to the second, as `--at` takes it.
+/// Formats a time in RFC 3339, to the second, as `--at` accepts it.
 pub fn time_text(wall_ms: u64) -> String {
     time_of(wall_ms).to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
 }
 
 impl GenerationInfo {
-    /// The start of its run.
+    /// When the generation's run started.
     pub(crate) fn started(&self) -> DateTime<Utc> {
         time_of(self.started_ms)
     }
@@ -109,7 +110,7 @@ impl Retention {
     }
 }
 
-/// The flags that give this retention.
+/// Formats the retention as the `--keep` flags that produce it.
 impl fmt::Display for Retention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rules =

@@ -6,11 +6,11 @@ use chrono::{DateTime, NaiveDate};
 
 use super::retention::GenerationInfo;
 
-/// Which generation of a directory is meant.
+/// Selects one generation of a backup directory, by number or by time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum At {
     Number(u64),
-    /// The last generation that started no later than this second since 1970.
+    /// The last generation that started no later than this time, in seconds since 1970.
     Time(i64),
 }
 

@@ -23,7 +23,8 @@ struct LogExtent {
 }
 
 impl SnapshotHeader {
-    /// The cursor of a copy that was made without one. `ending` is that of its file.
+    /// Derives a cursor from the header, for a copy that was made without one. `ending` is the
+    /// checksum of the last bytes of the copy's `.dat` file.
     pub(crate) fn cursor(self, ending: Option<u32>) -> Option<TailCursor> {
         let LogExtent { history, begin, end } = self.log?;
         let epoch = history.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| *epoch);

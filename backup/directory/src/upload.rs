@@ -10,7 +10,8 @@ use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use super::{backup_file::BackupFile, digest::BUFFER_BYTES};
 
-/// After the last byte a server syncs the volume, and may have to read all of it.
+/// How long an upload may make no progress. After the last byte, the server syncs the volume and
+/// may have to read all of it.
 const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// Sends a volume's files to the server that it was assigned to.

@@ -29,36 +29,39 @@ use super::{
     snapshot_header::SnapshotHeader,
 };
 
-/// Where a volume is until it is complete and verified.
+/// The name of the directory that holds a volume's download until it is complete and verified.
 pub(crate) const PART: &str = ".dulse-part-volume";
 /// The extension of a file that describes a staged volume to the next run, should this one be interrupted.
 const RECEIPT: &str = "receipt";
-/// Where a volume's superblock has its TTL.
+/// The offset of the TTL in a volume's superblock.
 const TTL_OFFSET: u64 = 2;
-/// For the manifest and for index rows.
+/// The minimum free space that downloads leave for the manifest and for index rows.
 const MIN_RESERVE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct VolumeSet {
     dir: Arc<BackupDir>,
     cluster: String,
-    /// Each with the directory that has its files.
+    /// Each volume's entry, with the directory that has its files.
     pub(crate) copies: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
-    /// Also those of damaged copies, which a volume that lost records must not replace either.
+    /// Each copy's log position. Damaged copies keep theirs, so that a volume that lost records
+    /// cannot replace them either.
     pub(crate) cursors: Cursors,
-    /// The published volumes whose tails are removed after a crash.
+    /// The published volumes that may be appended to in place, because unpublished records in them
+    /// are truncated after a crash.
     growable: BTreeSet<VolumeId>,
     /// Volumes that were dropped on purpose.
     pub(crate) pruned: BTreeSet<VolumeId>,
-    /// The volumes whose published copy verification has found damaged, until they are copied again.
+    /// The volumes whose published copy failed verification, and that have not been copied again
+    /// yet.
     pub(crate) damaged: BTreeSet<VolumeId>,
     /// The published volumes whose files are missing or truncated.
     pub(crate) unusable: BTreeSet<VolumeId>,
-    /// The volumes of which older generations keep an earlier copy.
+    /// The volumes for which older generations keep an earlier copy.
     pub(crate) has_retired_copy: BTreeSet<VolumeId>,
-    /// Free space that belongs to others.
+    /// The free space that the backup must leave for other users of the disk.
     pub(crate) left_free_bytes: u64,
-    /// Free space that volumes leave, so that the run can still be published.
+    /// The free space that downloads must leave, so that the run can still be published.
     reserve_bytes: u64,
 }
 
@@ -145,7 +148,8 @@ impl VolumeSet {
     ) -> io::Result<()> {
         let staging = self.dir.staging();
         let receipt = staging.join(format!("{}.{RECEIPT}", entry.id));
-        // Nothing may describe staged files while they are replaced.
+        // Remove the entry and the receipt first, so that neither describes files that are being
+        // replaced.
         if self.copies.get(&entry.id).is_some_and(|(_, dir)| *dir == staging) {
             self.copies.remove(&entry.id);
         }
@@ -160,17 +164,19 @@ impl VolumeSet {
         Ok(())
     }
 
-    /// A volume's copy, if it verified.
+    /// Returns a volume's copy if it passed verification when it was downloaded.
     pub(crate) fn intact(&self, id: VolumeId) -> Option<&(VolumeEntry, PathBuf)> {
         self.copies.get(&id).filter(|(entry, _)| entry.snapshot.is_some())
     }
 
-    /// A volume's copy, if it verified and has not been found damaged since.
+    /// Returns a volume's copy if it passed verification when it was downloaded, and has not been
+    /// found damaged since.
     pub(crate) fn reusable(&self, id: VolumeId) -> Option<&(VolumeEntry, PathBuf)> {
         self.intact(id).filter(|_| !self.damaged.contains(&id))
     }
 
-    /// What a server needs to tell whether its volume descends from the copy.
+    /// Describes a volume's copy, so that a server can tell whether its replica continues that
+    /// copy's log.
     pub(crate) fn describe(&self, id: VolumeId) -> Option<KnownCopy> {
         let copy = self.copies.get(&id);
         let file = copy.and_then(|(entry, dir)| {
@@ -186,7 +192,8 @@ impl VolumeSet {
         Some(KnownCopy { cursor, file })
     }
 
-    /// None if the copy may only be replaced.
+    /// Returns an appender for a volume's copy, or `None` if the copy can only be replaced as a
+    /// whole.
     pub(crate) fn appender(&self, id: VolumeId, index_tail: IndexTail) -> Option<Appender> {
         let (entry, dir) = self.intact(id)?.clone();
         let may_grow = self.growable.contains(&id) || dir == self.dir.staging();
@@ -194,7 +201,7 @@ impl VolumeSet {
         (may_grow && !appender.is_shared()).then_some(appender)
     }
 
-    /// Refuses a download that cannot fit, before it is transferred.
+    /// Fails if a download of this size would not fit, so that it is refused before the transfer.
     pub(crate) fn require_space(&self, bytes: u64) -> io::Result<()> {
         let Space { total_bytes, free_bytes: free, .. } = space_at(self.dir.path())?;
         let needed = bytes.saturating_add(self.reserve_bytes).saturating_add(self.left_free_bytes);
@@ -209,7 +216,8 @@ impl VolumeSet {
         Err(io::Error::new(io::ErrorKind::StorageFull, message))
     }
 
-    /// Drops the volumes that the cluster no longer lists: all, or those whose TTL has passed.
+    /// Drops volumes that the cluster no longer lists: all of them if `all` is set, and otherwise
+    /// those whose TTL has passed.
     pub(crate) fn prune(&mut self, listed: &BTreeSet<VolumeId>, all: bool) -> io::Result<()> {
         let staging = self.dir.staging();
         let is_dropped = |id: &VolumeId, (entry, dir): &mut (VolumeEntry, PathBuf)| {
@@ -225,7 +233,8 @@ impl VolumeSet {
     }
 }
 
-/// No record is newer than its copy.
+/// Whether the volume's TTL has passed since its copy was last written, which no record in it
+/// postdates. `None` if the volume has no TTL or cannot be read.
 fn has_expired(entry: &VolumeEntry, dir: &Path) -> Option<bool> {
     let lifetime = Ttl::from_bytes(read_dat(entry, dir, TTL_OFFSET)?)?.volume_lifetime()?;
     let [dat, ..] = entry.paths(dir);

@@ -32,32 +32,33 @@ use super::{
     volume_set::VolumeSet,
 };
 
-/// Reads the volume in a directory; an error says what is wrong with it.
+/// A function that verifies the volume in a directory. Its error describes the corruption.
 pub type Verify = fn(&Path) -> Result<(), String>;
 
-/// A backup that is not published yet.
+/// Writes one backup run, which takes effect only when it is published.
 #[derive(Debug)]
 pub struct BackupWriter {
     client: Client,
     dir: Arc<BackupDir>,
     previous: Option<Published>,
-    /// None if the directory keeps one generation.
+    /// The directory's retention rules. `None` if it keeps only one generation.
     retention: Option<Retention>,
-    /// The note of damage as it was read, and what it means for the previous backup.
+    /// The damage note as it was read from disk. `damage` is the same note, applied to the previous
+    /// backup.
     damage_note: Damage,
     damage: Damage,
-    /// Its volumes are filled in when it is published.
+    /// The manifest of the new backup. Its volumes are filled in when it is published.
     next: Manifest,
     set: VolumeSet,
     options: CopyOptions,
-    /// The bytes that each changed volume has received.
+    /// The number of bytes downloaded for each volume that changed.
     received: BTreeMap<VolumeId, u64>,
-    /// Why volumes were not copied in the last pass.
+    /// The error of each volume that the last pass could not copy.
     errors: BTreeMap<VolumeId, io::Error>,
     master_keys: Vec<MasterKeyEntry>,
-    /// None before feature level 4.
+    /// The operator decisions to store in the manifest. `None` before feature level 4.
     decisions: Option<Decisions>,
-    /// None if the catalog is one staged export.
+    /// The catalog's base file and increments. `None` if the catalog is a single staged export.
     catalog_state: Option<CatalogState>,
 }
 
@@ -65,13 +66,13 @@ pub struct BackupWriter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct CopySummary {
-    /// Volumes in the backup.
+    /// The number of volumes in the backup.
     pub total: usize,
-    /// Those that this run downloaded, in full or in part.
+    /// The number of volumes that this run downloaded, in full or in part.
     pub copied: usize,
-    /// Those that the cluster no longer has.
+    /// The number of volumes in the backup that the cluster no longer has.
     pub retained: usize,
-    /// Volumes of the cluster that could not be copied.
+    /// The number of the cluster's volumes that could not be copied.
     pub failed: usize,
     /// The bytes that this run added to the volumes.
     pub bytes: u64,
@@ -124,7 +125,8 @@ impl BackupWriter {
         self.previous.as_ref().map(|previous| &previous.manifest)
     }
 
-    /// The retention that the directory remembers, or that was set. None if it keeps one generation.
+    /// The retention that is stored in the directory, or was set for this run. `None` if the
+    /// directory keeps only one generation.
     #[doc(hidden)]
     pub fn retention(&self) -> Option<Retention> {
         self.retention
@@ -148,7 +150,7 @@ impl BackupWriter {
         self.damage.describe()
     }
 
-    /// Lists a version of an S3 master key that the backup needs in its manifest.
+    /// Records in the manifest that the backup's S3 data needs this version of a master key.
     pub fn require_master_key(&mut self, name: &str, fingerprint: &str) {
         let name = name.to_owned();
         let fingerprint = fingerprint.to_owned();
@@ -160,7 +162,8 @@ impl BackupWriter {
         self.decisions.as_ref().map(|it| it.accepted_missing.clone()).unwrap_or_default()
     }
 
-    /// Replaces them. Those of a volume that could not be copied may still exist, and do not count.
+    /// Replaces the set of needles whose loss is accepted. A volume that could not be copied keeps
+    /// its previous set, because its needles may still exist.
     pub fn accept_missing(&mut self, mut needles: NeedleSet) {
         if let Some(Decisions { accepted_missing, .. }) = &mut self.decisions {
             for id in &self.next.failed_volumes {
@@ -176,12 +179,12 @@ impl BackupWriter {
         self.next.series = Some(series);
     }
 
-    /// The directory of staged files, the catalog among them.
+    /// The staging directory, which holds this run's new files, including the catalog's.
     pub fn staging(&self) -> PathBuf {
         self.dir.staging()
     }
 
-    /// The volumes so far, each with the directory that has its files.
+    /// The volumes that the backup has so far, each with the directory that has its files.
     pub fn volumes(&self) -> impl Iterator<Item = &(VolumeEntry, PathBuf)> {
         self.set.copies.values()
     }
@@ -191,10 +194,13 @@ impl BackupWriter {
         self.errors.iter().map(|(id, error)| (*id, error))
     }
 
-    /// Removes the volumes that this run drops from the previous backup at once, so that the run has their space.
-    /// S3's go only with `includes_s3`: the catalog may still need them, which shows only at the end.
-    /// A directory with generations keeps them all, because its latest one names them. The way out of a full
-    /// disk is to forget the others, and to pass `includes_s3`.
+    /// Removes the volumes that this run will drop from the previous backup right away, to free
+    /// their space for the run.
+    ///
+    /// S3 volumes are removed only if `includes_s3` is set, because only the end of the run shows
+    /// whether the catalog still needs them. A directory with generations keeps all volumes,
+    /// because its latest generation lists them. To recover from a full disk there, forget the
+    /// older generations and set `includes_s3`.
     pub async fn prune_early(&mut self, includes_s3: bool) -> Result<(), ClientError> {
         let has_older = self.previous.as_ref().is_some_and(|it| !it.history.older().is_empty());
         let gives_up_latest = self.options.prune && includes_s3 && !has_older;
@@ -228,7 +234,8 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Stages a catalog export. Its references are for the caller to count.
+    /// Writes a catalog export to the staging directory. The caller must fill in the returned
+    /// entry's reference counts.
     pub async fn write_catalog(&self, export: Export) -> Result<CatalogEntry, ClientError> {
         if self.set.left_free_bytes > 0 {
             self.set.require_space(0).map_err(sink(self.dir.path()))?;
@@ -236,7 +243,8 @@ impl BackupWriter {
         catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
     }
 
-    /// None unless the previous run left one.
+    /// Opens the catalog state that the previous run left for incremental updates. `None` if it
+    /// left none.
     #[doc(hidden)]
     pub fn previous_catalog_state(&self) -> Option<io::Result<CatalogState>> {
         let Published { manifest, annex, .. } = self.previous.as_ref()?;
@@ -248,7 +256,7 @@ impl BackupWriter {
         Some(CatalogState::open(&self.dir, self.dir.path(), &base, increments))
     }
 
-    /// That of an export which [`Self::write_catalog`] has staged.
+    /// Opens the catalog state of a new export that [`Self::write_catalog`] has staged.
     #[doc(hidden)]
     pub fn new_catalog_state(&self, base: &CatalogEntry) -> io::Result<CatalogState> {
         CatalogState::open(&self.dir, &self.staging(), base, Increments::default())
@@ -260,8 +268,8 @@ impl BackupWriter {
         self.catalog_state = Some(state);
     }
 
-    /// Lists the cluster's volumes and copies what changed. Failures of single volumes go to stderr. It can
-    /// be repeated to catch up.
+    /// Lists the cluster's volumes and copies what changed. The failure of a single volume is
+    /// printed to stderr. The call can be repeated to catch up.
     pub async fn copy_volumes(&mut self, verify: Verify) -> Result<CopySummary, ClientError> {
         self.copy_volumes_with(move |_, dir| verify(dir)).await
     }
@@ -310,7 +318,7 @@ impl BackupWriter {
             self.set.cursors.clear();
         }
         self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
-        // Read last, so that its ids are above all that were copied.
+        // Read the settings last, so that their next ids are above all ids that were copied.
         if let Some(listed) = inventory(&self.client).await? {
             self.check_cluster(&listed)?;
             if listed.settings.feature_level >= FeatureLevel::VERIFIED_COPIES {
@@ -326,7 +334,8 @@ impl BackupWriter {
         Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
     }
 
-    /// Damage in a volume that only the backup has cannot be repaired.
+    /// Marks as failed each damaged volume that only the backup has, because it cannot be copied
+    /// again.
     fn fail_damaged_without_source(&mut self, specs: &[VolumeSpec]) {
         for id in &self.set.damaged {
             if specs.iter().all(|spec| spec.id != *id) && !self.next.failed_volumes.contains(id) {
@@ -339,7 +348,8 @@ impl BackupWriter {
         }
     }
 
-    /// An S3 volume never counts as deleted, because the catalog may reference its needles.
+    /// Fetches the cluster's desired state for the manifest. An S3 volume never counts as deleted,
+    /// because the catalog may reference its needles.
     async fn record_intent(&mut self, listed: &BTreeSet<VolumeId>) -> Result<(), ClientError> {
         let entries = self.volumes().map(|(entry, _)| entry);
         let retained = entries.filter(|it| !listed.contains(&it.id) && !it.collection.is_s3());
@@ -348,7 +358,8 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// The volumes to copy, and how many more the cluster has. Prunes the others.
+    /// Returns the volumes to copy, and how many more of the cluster's volumes could not be listed.
+    /// Also prunes the copies of volumes that the cluster no longer has.
     async fn select_volumes(
         &mut self,
         listed: Option<Inventory>,
@@ -392,8 +403,8 @@ impl BackupWriter {
         sink(self.dir.path())(io::Error::other(message))
     }
 
-    /// A volume that lost only its index may be the last copy, so it is neither forgotten nor replaced by a
-    /// corrupt one.
+    /// Fails if the new backup would drop a volume that was not pruned, or replace it with a
+    /// corrupt copy. Its `.dat` file may be the last copy of the data, even if its index is lost.
     fn refuse_dropping_volumes(&self) -> io::Result<()> {
         for entry in self.previous().iter().flat_map(|previous| &previous.volumes) {
             let [dat, ..] = entry.paths(self.dir.path());
@@ -412,7 +423,8 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Fails if the previous backup has a catalog, whose needles newer volumes might lack.
+    /// Checks that a backup without a catalog may be written. Fails if the previous backup has a
+    /// catalog, because newer volumes might lack the needles that it references.
     pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
         if self.previous().is_some_and(|previous| previous.catalog.is_some()) {
             let message = "the existing backup has an S3 catalog and the new one would not: \

@@ -16,19 +16,22 @@ use serde::{Deserialize, Serialize};
 
 use super::reference_index;
 
-/// Changes are sorted in memory, in chunks of about this size.
+/// The approximate size of the chunks in which changes are sorted in memory.
 const CHUNK_BYTES: usize = 16 << 20;
-/// What a change is assumed to take beside its text: mostly the row that it replaces.
+/// The estimated memory that a change takes besides its key and value, mostly for the row that it
+/// replaces.
 const ROW_OVERHEAD_BYTES: usize = 400;
-/// A run rereads the previous copy to verify it as often as these limits on the cost allow, and at least once a week.
+/// The size up to which every run rereads the catalog's copy to verify it. A larger copy is
+/// verified as often as `VERIFIED_BYTES_PER_SEC` allows, and at least once a week.
 const VERIFIED_BYTES_PER_RUN: u64 = 512 << 10;
 const VERIFIED_BYTES_PER_SEC: u64 = 8 << 10;
 const MAX_VERIFY_INTERVAL_SECS: u64 = 7 * 86_400;
 
-/// The new value of each row.
+/// The new value of each changed row, or `None` if the row was deleted.
 type Changes = BTreeMap<String, Option<Arc<str>>>;
 
-/// What the manifest keeps for the next run.
+/// The totals and the change log position of the catalog's copy, which the manifest stores for the
+/// next run.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) position: Option<Position>,
@@ -36,7 +39,7 @@ pub(crate) struct Summary {
     verified_secs: u64,
     rows: u64,
     pub(crate) references: u64,
-    /// Sorted, each with the number of rows that need it.
+    /// The master key versions in use, sorted, each with the number of rows that need it.
     master_keys: Vec<(KeyVersion, u64)>,
     /// Whether a needle is missing whose loss was not accepted before.
     pub(crate) lacks_needles: bool,
@@ -47,7 +50,8 @@ impl Summary {
         self.master_keys.iter().map(|(version, _)| version.clone()).collect()
     }
 
-    /// Adds a row if `sign` is 1, and subtracts it if that is -1. Returns its needles.
+    /// Adds a row to the totals if `sign` is 1, or subtracts it if `sign` is -1. Returns the
+    /// needles that the row references.
     fn count(&mut self, key: &str, value: &str, sign: i64) -> io::Result<Vec<Fid>> {
         let invalid =
             |problem| io::Error::other(format!("cannot read catalog row {key:?}: {problem}"));
@@ -78,14 +82,15 @@ fn verify_interval_secs(copy_bytes: u64) -> u64 {
 pub(crate) struct CatalogCopy {
     pub(crate) state: CatalogState,
     pub(crate) summary: Summary,
-    /// The references of the rows that this run has written.
+    /// The needles that are referenced by the rows that this run has written.
     pub(crate) added: ReferenceSpool,
-    /// Whether it continues the previous backup's copy.
+    /// Whether this copy updates the previous backup's copy, instead of being a full export.
     pub(crate) is_incremental: bool,
 }
 
 impl CatalogCopy {
-    /// Indexes a new export. A temporary file goes into `scratch`.
+    /// Counts the rows of a new export and builds its index of references. Creates a temporary file
+    /// in `scratch`.
     pub(crate) fn of_export(mut state: CatalogState, scratch: &Path) -> io::Result<Self> {
         let mut summary = Summary::default();
         let mut added = ReferenceSpool::new_in(scratch)?;
@@ -109,7 +114,7 @@ impl CatalogCopy {
         Ok(Self { state, summary, added, is_incremental: true })
     }
 
-    /// Applies a file of JSON pairs, in any order.
+    /// Applies a file of changes, which are JSON pairs of key and value in any order.
     pub(crate) fn apply_all(&mut self, file: File) -> io::Result<()> {
         let mut changes = Changes::new();
         let mut bytes = 0;
@@ -127,13 +132,15 @@ impl CatalogCopy {
         }
         has_resealed |= self.apply(changes)?;
         if has_resealed || self.summary.master_keys() != keys_before {
-            // The replaced rows have secrets in plaintext, or under a key that is being retired.
+            // Drop the replaced rows, which hold secrets in plaintext or under a key that is being
+            // retired.
             self.state.catalog.compact()?;
         }
         Ok(())
     }
 
-    /// Returns whether a row other than an object's has changed its master key.
+    /// Applies one chunk of changes. Returns whether a row without needles has changed its master
+    /// key.
     fn apply(&mut self, mut changes: Changes) -> io::Result<bool> {
         let old = self.state.catalog.get(changes.keys().map(String::as_str).collect())?;
         changes.retain(|key, value| old.get(key) != value.as_ref());
@@ -158,7 +165,8 @@ impl CatalogCopy {
         self.added.add(added).map(|()| has_resealed)
     }
 
-    /// What is published. The entry's references are for the caller to count.
+    /// Returns the manifest entry and the state to publish. The caller must fill in the entry's
+    /// reference counts.
     pub(crate) fn finish(mut self) -> io::Result<(CatalogEntry, CatalogState)> {
         self.state.summary = serde_json::to_value(&self.summary)?;
         let file = self.state.catalog.entries().first().copied().unwrap_or_default();

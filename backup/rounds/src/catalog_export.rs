@@ -1,4 +1,5 @@
-//! Stages the catalog of one instant: as changes to the previous backup's if possible, and otherwise whole.
+//! Stages a consistent snapshot of the catalog: as changes to the previous backup's copy if
+//! possible, and otherwise in full.
 
 use std::{fs::File, io, path::Path, sync::Arc};
 
@@ -29,7 +30,8 @@ pub(crate) async fn stage(writer: &BackupWriter, reader: Reader<'_>) -> Result<C
         };
         match updated {
             Ok(copy) => return Ok(copy),
-            // A full copy needs more space, and would give up the position.
+            // A full copy would need even more space, and would give up the position in the change
+            // log.
             Err(error) if is_out_of_space(&error) => return Err(failed(error)),
             Err(error) => eprintln!("the whole S3 catalog is copied again: {error}"),
         }
@@ -43,7 +45,8 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The inner error says why this copy cannot be continued.
+/// Applies the catalog's changes to the previous copy. An inner error says why this copy cannot be
+/// updated incrementally.
 async fn update(
     copy: CatalogCopy,
     reader: Reader<'_>,
@@ -62,7 +65,8 @@ async fn update(
     spawn_blocking(move || copy.apply_all(changes).map(|()| copy)).await.map_err(failed)
 }
 
-/// Saves the changes in an unnamed file. A merge may take longer than the catalog keeps a snapshot open.
+/// Saves the snapshot's changes in an unnamed file, because merging them may take longer than the
+/// catalog keeps a snapshot open.
 async fn spool(snapshot: &mut Snapshot, scratch: &Path) -> io::Result<File> {
     let mut file = BufWriter::new(tokio::fs::File::from_std(tempfile::tempfile_in(scratch)?));
     let incomplete = |problem| io::Error::other(format!("the catalog export failed: {problem}"));
@@ -85,7 +89,8 @@ async fn confirm(
     Ok(copy)
 }
 
-/// The rows of a full snapshot, which is handed back after the last.
+/// Turns a full snapshot into a stream of rows. The receiver gets the snapshot back after the last
+/// row.
 fn as_export(snapshot: Snapshot) -> (Export, oneshot::Receiver<Snapshot>) {
     let (sender, finished) = oneshot::channel();
     let rows = stream::try_unfold((snapshot, sender), |(mut snapshot, sender)| async move {

@@ -19,23 +19,25 @@ use serde::{Deserialize, Serialize};
 
 use super::lifecycle_rules::with_rules_disabled;
 
-/// Three quarters of what a commit may hold.
+/// The maximum size of the rows in one batch: three quarters of what a commit may hold.
 const BATCH_BYTES: usize = 96 << 10;
-/// For one commit. It outlasts an election.
+/// The retry schedule for one commit. It lasts longer than a leader election.
 const BACKOFF: Backoff = Backoff::constant(10, Duration::from_millis(500));
 const SCAN_ROWS: usize = 1_000;
 
 /// The value of the progress row, and of the row that replaces it at the end.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Progress {
-    /// With `started_ms`, it identifies the backup.
+    /// The id of the cluster that was backed up. Together with `started_ms`, it identifies the
+    /// backup.
     cluster: String,
     started_ms: u64,
-    /// Lines of the export that are done, counted through both phases.
+    /// The number of export lines that have been processed, counted across both phases of the
+    /// restore.
     position: u64,
 }
 
-/// How far the restore of one backup is.
+/// How far the import of one backup's catalog has progressed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ImportState {
     NotStarted,
@@ -53,7 +55,7 @@ fn finished_key() -> String {
     format!("{RESTORE_KEY}-done")
 }
 
-/// The progress row and the final row, each with its revision.
+/// Reads the progress row and the row that marks a finished restore, each with its revision.
 async fn read_progress(catalog: &dyn Catalog) -> Result<[Option<(u64, Progress)>; 2], Exit> {
     let mut rows =
         catalog.get(&[RESTORE_KEY.to_owned(), finished_key()]).await.map_err(failed)?.into_iter();
@@ -89,7 +91,7 @@ fn unfinished(Progress { cluster, started_ms, .. }: &Progress) -> Exit {
 pub struct CatalogImport<'a> {
     pub catalog: &'a dyn Catalog,
     pub manifest: &'a Manifest,
-    /// None in a backup of volumes only.
+    /// The catalog's files in the backup. `None` in a backup of volumes only.
     pub files: Option<&'a CatalogFiles>,
     pub disables_lifecycle: bool,
 }
@@ -110,7 +112,8 @@ impl CatalogImport<'_> {
     /// Claims the catalog, unless this restore already has.
     pub async fn begin(&self) -> Result<(), Exit> {
         let mut rows = vec![(RESTORE_KEY.to_owned(), Some(self.encoded(0)?))];
-        // A backup without a record of its dialect has AWS's, whatever command has created this cluster.
+        // A backup without a dialect row uses AWS's dialect, regardless of the command that created
+        // this cluster.
         if self.files.is_some() {
             rows.insert(0, (Table::Dialect.prefix(), None));
         }
@@ -182,8 +185,8 @@ impl CatalogImport<'_> {
         self.advance(plan).await
     }
 
-    /// Deletes the access keys and identities that the backup does not have, unless it has no key. Returns how many
-    /// keys those were.
+    /// Deletes the cluster's access keys and identities that the backup does not have, unless the
+    /// backup has no access key at all. Returns the number of access keys deleted.
     async fn delete_own_identities(&self) -> Result<usize, Exit> {
         let keys = access_key_range();
         let others = identity_ranges();
@@ -264,7 +267,8 @@ impl CatalogImport<'_> {
     }
 }
 
-/// A commit that applies only while the progress row is as it was read.
+/// Builds a commit that applies only if the progress row is unchanged since it was read. `None`
+/// unless the import is running.
 fn fenced(state: ImportState, rows: Vec<(String, Option<Arc<str>>)>) -> Option<Commit> {
     let ImportState::Running { revision, .. } = state else { return None };
     Some(Commit { expect: vec![(RESTORE_KEY.to_owned(), revision)], rows, ..Commit::default() })

@@ -8,11 +8,11 @@ use dulse_shared::{id::VolumeId, plural::counted, wire::RestoredSetting};
 
 use super::lifecycle_rules::EnabledRules;
 
-/// Deleted volumes that a message names.
+/// The maximum number of deleted volumes that a message lists.
 const MAX_NAMED: usize = 20;
 
 pub struct Contents {
-    /// Without the deleted volumes.
+    /// The generation's manifest, without the volumes that an operator had deleted.
     pub manifest: Manifest,
     pub settings: Vec<RestoredSetting>,
     pub(crate) catalog: Option<CatalogFiles>,
@@ -20,7 +20,8 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Fails if a file of the catalog is missing or truncated.
+    /// Collects what a restore needs from a generation. Fails if a catalog file is missing or
+    /// truncated.
     pub fn of(generation: &Generation) -> io::Result<Self> {
         let mut manifest = generation.manifest.clone();
         let intent = &generation.decisions.intent;
@@ -45,7 +46,8 @@ impl Contents {
         self.settings.clear();
     }
 
-    /// Checks what can be checked without reading the volumes.
+    /// Verifies the catalog's checksums and the lengths of the volume files, without reading the
+    /// volumes.
     pub fn check_files(&self, generation: &Generation) -> io::Result<()> {
         self.catalog.iter().try_for_each(CatalogFiles::verify)?;
         self.manifest
@@ -54,7 +56,8 @@ impl Contents {
             .try_for_each(|volume| generation.volume_files(volume).map(drop))
     }
 
-    /// Reads the volumes if they are known to be damaged, so that a restore fails before it claims a cluster.
+    /// Verifies the volumes' checksums if the generation is known to be damaged, so that a restore
+    /// fails before it claims a cluster.
     pub fn check_known_damage(&self, generation: &Generation) -> io::Result<()> {
         if generation.state == GenerationState::Damaged {
             for volume in &self.manifest.volumes {
@@ -72,7 +75,7 @@ impl Contents {
         self.catalog.as_ref().map_or(Ok(Vec::new()), EnabledRules::in_backup)
     }
 
-    /// What the cluster had, and a restore does not bring back.
+    /// Returns a message for each part of the cluster's data that this backup cannot restore.
     pub fn gaps(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let not_copied = |id| format!("volume {id} is absent, older or corrupt in this backup");
@@ -90,7 +93,7 @@ impl Contents {
         gaps
     }
 
-    /// Names the volumes that are left out, if there are any.
+    /// A message that lists the deleted volumes which the restore omits. `None` if there are none.
     pub fn deleted_note(&self) -> Option<String> {
         let named: Vec<_> = self.deleted.iter().take(MAX_NAMED).map(VolumeId::to_string).collect();
         let count = self.deleted.len();

@@ -1,4 +1,4 @@
-//! `--at`, and opening the generation that it selects.
+//! The `--at` flag, and opening the generation that it selects.
 
 use std::{path::Path, sync::Arc};
 
@@ -9,7 +9,8 @@ use dulse_process::{Exit, failed, raise_open_files};
 /// Which generation a command reads.
 #[derive(Debug, Args)]
 pub struct GenerationArgs {
-    /// The generation: its number, or the last one up to a date (UTC) or an RFC 3339 time [default: the latest].
+    /// The generation to use: its number, or a date (UTC) or RFC 3339 time to select the last one
+    /// up to then [default: the latest].
     #[arg(long, value_name = "WHEN")]
     at: Option<At>,
 }
@@ -19,7 +20,7 @@ impl GenerationArgs {
         self.at.is_some()
     }
 
-    /// Blocks while it opens the generation's files.
+    /// Opens the selected generation. Blocks while it opens the generation's files.
     pub fn open(&self, dir: &Path) -> Result<Arc<Generation>, Exit> {
         prepare_to_read(dir)?;
         let generation = Generation::open(dir, self.at).map_err(failed)?;
@@ -37,7 +38,8 @@ impl GenerationArgs {
     }
 }
 
-/// Refuses a directory that a server has changed, and allows a descriptor for each file of a backup.
+/// Refuses a directory that a server has run in, and raises the limit of open files so that all
+/// files of a backup can be opened.
 pub fn prepare_to_read(dir: &Path) -> Result<(), Exit> {
     if is_served(dir) {
         return Err(Exit::Failed(format!(

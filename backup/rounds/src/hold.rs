@@ -1,8 +1,9 @@
-//! A run's hold on S3's garbage collection.
+//! The hold, a lease with which a backup run pauses S3 garbage collection.
 //!
-//! Its number is stored first, so that the next run can end the hold of one that was killed. Only progress
-//! renews it, so it lapses if the destination hangs. The work is not cancelled then: a write that still hangs could
-//! land in a file that the next run has truncated.
+//! The hold's id is stored before it is acquired, so that the next run can release the hold of a
+//! run that was killed. The hold is renewed only while the run makes progress, so it expires if the
+//! destination hangs. The work is not cancelled then, because a write that still hangs could land
+//! in a file that the next run has truncated.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -13,9 +14,11 @@ use dulse_s3::backup::GcHold;
 use futures_util::future::try_join;
 use tokio::{sync::oneshot, time::timeout};
 
-/// In the staging directory. It is not synced: a hold whose number is lost lapses by itself.
+/// The name of the file in the staging directory that stores the hold's id. It is not synced,
+/// because a hold whose id is lost expires by itself.
 const HOLDER: &str = "hold";
-/// Renewals go on for this long after the last progress, because one sync can take minutes on a slow disk.
+/// How long the hold is still renewed after the last progress. One sync can take minutes on a slow
+/// disk.
 const STALL_LIMIT: Duration = Duration::from_secs(10 * 60);
 const MAX_IDLE_RENEWALS: u64 = STALL_LIMIT.as_secs() / GcHold::RENEW_INTERVAL.as_secs();
 
@@ -26,7 +29,8 @@ pub(crate) async fn release_abandoned(catalog: &dyn Catalog, staging: &Path) -> 
     }
 }
 
-/// Succeeds only if the hold was in force throughout the work.
+/// Runs `work` with S3 garbage collection paused. Succeeds only if the hold was in force throughout
+/// the work.
 pub(crate) async fn while_held<T>(
     catalog: Arc<dyn Catalog>,
     staging: &Path,
@@ -44,8 +48,9 @@ pub(crate) async fn while_held<T>(
     done.and_then(|done| released.map(|()| done))
 }
 
-/// The work goes on during a renewal, which may wait for one of its catalog calls. A renewal is never cancelled: its
-/// outcome would be unknown.
+/// Runs `work`, and calls `renew` at each interval while it makes progress. The work continues
+/// during a renewal, which may be waiting for one of the work's catalog calls. A renewal is never
+/// cancelled, because its outcome would be unknown.
 async fn with_renewals<T>(
     work: impl Future<Output = T>,
     interval: Duration,

@@ -1,4 +1,5 @@
-//! The lifecycle rules that a restore brings back. A wrong rule may be the mistake that it is meant to undo.
+//! The lifecycle rules that a restore brings back. A wrong rule may have caused the very loss that
+//! the restore is meant to undo.
 
 use std::{fmt, sync::Arc};
 
@@ -12,7 +13,7 @@ use dulse_s3_store::metadata::{
     rows::Bucket,
 };
 
-/// Rules that a message names for one bucket, which may have a thousand.
+/// The maximum number of rules that a message lists for one bucket, which may have a thousand.
 const MAX_NAMED: usize = 20;
 
 /// The enabled lifecycle rules of one bucket.
@@ -22,7 +23,7 @@ pub struct EnabledRules {
 }
 
 impl EnabledRules {
-    /// The buckets of a backup that have enabled rules. Blocks.
+    /// Finds the buckets in a backup that have enabled lifecycle rules. Blocks on file reads.
     pub(crate) fn in_backup(catalog: &CatalogFiles) -> Result<Vec<Self>, Exit> {
         let mut found = Vec::new();
         for row in catalog.rows_from(&Table::Buckets.prefix()).map_err(failed)? {
@@ -32,7 +33,7 @@ impl EnabledRules {
             }
             let bucket: Bucket = codec::decode(&key, &value).map_err(failed)?;
             if lifecycle::has_enabled_rules(&bucket) {
-                // Rules that cannot be read have no names, and their bucket is still reported.
+                // A bucket whose rules cannot be parsed is still reported, without their ids.
                 let rules = lifecycle::rules(&bucket).unwrap_or_default();
                 let ids = rules.into_iter().map(|rule| rule.id).collect();
                 found.push(Self { bucket: keys::name_of(&key).to_owned(), ids });
@@ -57,7 +58,7 @@ impl fmt::Display for EnabledRules {
     }
 }
 
-/// A catalog row with its lifecycle rules disabled, if it is a bucket's.
+/// Returns a bucket's row with its lifecycle rules disabled. Any other row is returned unchanged.
 pub(crate) fn with_rules_disabled(key: &str, value: Arc<str>) -> Result<Arc<str>, Exit> {
     if !Table::Buckets.contains(key) {
         return Ok(value);

@@ -20,7 +20,7 @@ use dulse_volume::{
 
 use super::volume_files::{facts_of, open_files};
 
-/// Returns the first corruption in a volume.
+/// Reads and verifies every record of a backed-up volume. The error describes the first corruption.
 pub fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
     let scanned = open_files(volume, dir).and_then(|files| ScannedNeedles::read(volume, files));
     let scanned = scanned.map_err(|error| one_line(&error))?;
@@ -44,11 +44,12 @@ pub(crate) fn appended_needles(
     Ok(is_live)
 }
 
-/// A set of keys that may also contain others. It rules out most rows of an index at a fraction of a map's cost.
+/// An approximate set of needle keys, with false positives. It rules out most rows of an index at a
+/// fraction of a map's cost.
 pub(crate) struct KeyFilter(Vec<bool>);
 
 impl KeyFilter {
-    /// Few enough for the processor's cache.
+    /// The number of slots in the filter, small enough to fit in the CPU cache.
     const SLOTS: usize = 1 << 15;
 
     pub(crate) fn new() -> Self {
@@ -64,11 +65,12 @@ impl KeyFilter {
     }
 }
 
-/// Some of the needles that a volume's index names. The index of a snapshot may lack its last records.
+/// Selected needles, loaded from a volume's index. The index of a snapshot may lack the volume's
+/// last records.
 pub(crate) struct IndexedNeedles(NeedleMap);
 
 impl IndexedNeedles {
-    /// Reads the index as far as the entry says, and keeps the `wanted` needles.
+    /// Reads the index up to the length in `volume`, and keeps the `wanted` needles.
     pub(crate) fn read(volume: &VolumeEntry, dir: &Path, wanted: &KeyFilter) -> io::Result<Self> {
         let files = open_files(volume, dir)?;
         let mut loader = Loader::default();
@@ -82,7 +84,9 @@ impl IndexedNeedles {
         Ok(Self(loader.finish(|_, _, _| {})))
     }
 
-    /// What the latest entries of some wanted needles add to the digest with which replicas are compared.
+    /// Computes how much the volume's digest, by which replicas are compared, changes when the
+    /// `latest` entries replace the loaded ones. Their keys must have been among the wanted
+    /// needles.
     pub(crate) fn digest_change(&self, latest: &HashMap<NeedleKey, Entry>) -> u64 {
         let mut counters = Counters::default();
         for (key, entry) in latest {
@@ -108,7 +112,7 @@ impl ScannedNeedles {
     pub fn read(volume: &VolumeEntry, files: Files) -> io::Result<Self> {
         let checked = check_files(&files.subject(facts_of(volume)), &mut |_| progress::advance())?;
         let mut damage = checked.findings.as_slice().to_vec();
-        // A server rebuilds an index that lags behind.
+        // An index that lags behind is not damage, because a server rebuilds it.
         damage.retain(|finding| !matches!(finding, Finding::Index { .. }));
         Ok(Self { files, map: checked.map, count: checked.counters.live_needles, damage })
     }

@@ -1,7 +1,8 @@
-//! Which needles the catalog's copy references, by volume and key. A row lists the cookie of each reference.
+//! The index of the needles that the catalog's copy references, by volume and key. Each row lists
+//! the cookie of each reference.
 //!
-//! It also counts the parts of uploads that have ended, because a single row does not tell. So it can prove that no
-//! needle is missing, but not that one is.
+//! The index also includes the parts of multipart uploads that have ended, because a single catalog
+//! row does not show that. So it can prove that no needle is missing, but not that one is.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,7 +74,7 @@ pub(crate) fn update(index: &mut Layers, removed: &[Fid], added: &[Fid]) -> io::
     index.push(&mut rows.into_iter().map(|(key, cookies)| encode(key, &cookies)))
 }
 
-/// Adds the references to these needles of a volume.
+/// Adds to `found` the references to the needles of `volume` that have these keys.
 pub(crate) fn find(
     index: &Layers,
     volume: VolumeId,
@@ -88,7 +89,7 @@ pub(crate) fn find(
     rows.iter().try_for_each(|(key, value)| found.add(decode(volume, key, value)?))
 }
 
-/// Adds all references to a volume.
+/// Adds to `found` all references to needles of `volume`.
 pub(crate) fn find_all(
     index: &Layers,
     volume: VolumeId,

@@ -11,9 +11,10 @@ use super::{
     volume_files::open_files,
 };
 
-/// Missing needles that are named; the others are counted.
+/// The maximum number of missing needles that a report lists. The others are only counted.
 const MAX_EXAMPLES: usize = 5;
-/// The manifest lists them.
+/// The maximum number of missing needles whose loss can be accepted, because the manifest lists
+/// each one.
 const MAX_ACCEPTED: u64 = 1_000_000;
 
 pub struct ReferenceCheck {
@@ -28,9 +29,9 @@ pub struct ReferenceCheck {
 pub struct ReferenceReport {
     pub references: u64,
     pub missing: u64,
-    /// Those of them whose loss had not been accepted before.
+    /// The number of missing needles whose loss had not been accepted before.
     pub newly_missing: u64,
-    /// Those whose loss is accepted from now on.
+    /// The missing needles whose loss is accepted from now on.
     pub(crate) accepted: NeedleSet,
     pub(crate) master_keys: Vec<KeyVersion>,
     examples: Vec<String>,
@@ -53,7 +54,7 @@ impl ReferenceCheck {
         Ok(Self { report, ..Self::of(spool, accepted) })
     }
 
-    /// Checks only these references.
+    /// Creates a check of only the references in `spool`.
     pub(crate) fn of(spool: ReferenceSpool, accepted: NeedleSet) -> Self {
         let unchecked = spool.volumes().collect();
         let report = ReferenceReport::default();
@@ -64,7 +65,8 @@ impl ReferenceCheck {
         self.accepts_more = true;
     }
 
-    /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.
+    /// Checks the references to one volume. Its index suffices if the copy passed verification and
+    /// the index has every referenced needle. Otherwise the whole volume is scanned.
     pub(crate) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
         if !self.unchecked.contains(&volume.id) {
             return Ok(());
@@ -95,7 +97,7 @@ impl ReferenceCheck {
         self.unchecked.remove(&volume);
         for fids in self.spool.batches(volume) {
             let mut fids = fids?;
-            // Roughly the order of the file.
+            // Key order roughly matches the order in the file.
             fids.sort_unstable_by_key(|fid| fid.key);
             for fid in fids {
                 self.report.references += 1;
@@ -116,7 +118,7 @@ impl ReferenceCheck {
         Ok(())
     }
 
-    /// The needles of volumes that were not checked are missing.
+    /// Returns the report. All references to volumes that were never checked count as missing.
     pub fn finish(mut self) -> io::Result<ReferenceReport> {
         while let Some(volume) = self.unchecked.pop_first() {
             self.check(volume, |_| Ok(false))?;
@@ -129,7 +131,7 @@ impl ReferenceReport {
     fn add_newly_missing(&mut self, fid: Fid) {
         self.newly_missing += 1;
         if self.examples.len() < MAX_EXAMPLES {
-            // Without the cookie, which is a secret.
+            // Omit the cookie, which is a secret.
             self.examples.push(format!("needle {} of volume {}", fid.key, fid.volume));
         }
     }

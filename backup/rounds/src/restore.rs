@@ -22,19 +22,22 @@ use super::{
     contents::Contents,
 };
 
-/// A volume is admitted within a few heartbeats.
+/// How long to wait for a restored volume to become available, which normally takes a few
+/// heartbeats.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Far more than the volumes that the old cluster can have created since the backup, as in a recovery.
+/// The number of volume ids that a restore skips, as a recovery does. It far exceeds the volumes
+/// that the old cluster can have created since the backup.
 const VOLUME_ID_MARGIN: u32 = 10_000;
-/// The same for needle keys.
+/// The number of needle keys that a restore skips, because the old cluster may have assigned them
+/// after the backup.
 const KEY_MARGIN: u64 = 1 << 32;
 
-/// The steps that do not depend on how the volumes reach their servers.
+/// The steps of a restore that do not depend on how the volumes reach their servers.
 pub struct Restore {
     pub client: Client,
     pub manifest: Manifest,
-    /// Whether the buckets come back with their lifecycle rules disabled.
+    /// Whether the buckets are restored with their lifecycle rules disabled.
     pub disables_lifecycle: bool,
     catalog_files: Option<CatalogFiles>,
     settings: Vec<RestoredSetting>,
@@ -56,7 +59,8 @@ impl Restore {
         }
     }
 
-    /// Claims the cluster, and gives it the backup's settings. From then on, a volume with an id of the backup's is the backup's.
+    /// Claims the cluster for this restore, and applies the backup's settings. From then on, any
+    /// volume whose id occurs in the backup is known to come from the backup.
     pub async fn begin(&self) -> Result<(), Exit> {
         let claimed = async {
             self.check_cluster().await?;
@@ -66,7 +70,8 @@ impl Restore {
             self.import().begin().await
         };
         let claimed = claimed.await;
-        // An earlier or parallel run of this restore is why the cluster may not be empty.
+        // The claim may have failed only because an earlier or parallel run of this restore has
+        // filled the cluster.
         match self.import().state().await? {
             ImportState::NotStarted => claimed,
             ImportState::Running { .. } => {
@@ -112,7 +117,8 @@ impl Restore {
     }
 }
 
-/// Clients may still have fids that were assigned after the backup. Those must never name another file.
+/// Advances the ids by a safety margin. Clients may still have fids that were assigned after the
+/// backup, and those must never name another file.
 fn with_margin(NextIds { needle_key, volume_id }: NextIds) -> NextIds {
     // 0 means that no id is left.
     let skipped = volume_id.checked_add(VOLUME_ID_MARGIN).filter(|_| volume_id != 0);

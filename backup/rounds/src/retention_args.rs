@@ -4,13 +4,15 @@ use clap::{Args, value_parser};
 use dulse_backup_directory::Retention;
 use dulse_process::Exit;
 
-/// `backup.json` lists every generation, and verification opens the files of all.
+/// The maximum value of a `--keep` flag, because `backup.json` lists every generation and
+/// verification opens the files of all.
 const MAX_KEPT: i64 = 1_000;
-/// What a named backup keeps unless it is told otherwise.
+/// The default retention of a named backup.
 pub(crate) const NAMED_DEFAULT: Retention =
     Retention { keep_last: 3, keep_daily: 7, keep_monthly: 0 };
 
-/// A directory remembers these flags. A run that gives any of them replaces all three.
+/// The `--keep` flags, which the backup directory remembers. A run that gives any of them replaces
+/// all three.
 #[derive(Debug, Args)]
 pub struct RetentionArgs {
     /// Keep the last N complete generations. The directory remembers the --keep flags; new ones replace all three.

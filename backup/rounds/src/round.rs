@@ -1,6 +1,8 @@
-//! One round of a backup or mirror: hold garbage collection → export → copy volumes → check → publish.
+//! One round of a backup or mirror: pause garbage collection → export the catalog → copy volumes →
+//! check → publish.
 //!
-//! The hold precedes the export, so every needle that the export references outlives the copying.
+//! Garbage collection is paused before the export, so every needle that the export references
+//! outlives the copying.
 
 use std::{str::FromStr, sync::Arc, time::Duration};
 
@@ -34,7 +36,7 @@ use super::{
 pub const OUTDATED: &str =
     "the S3 catalog is older than the volumes: run `dulse s3 rebuild --replace`";
 
-/// The losses of the cluster that a round may pass on to the backup.
+/// The flags that let a round carry the cluster's data losses over into the backup.
 #[derive(Debug, Args)]
 pub struct LossArgs {
     /// Replace the previous backup even if the data of some S3 objects is missing. Later runs accept that loss.
@@ -83,24 +85,27 @@ impl LossArgs {
     }
 }
 
-/// What the rounds of one command share.
+/// The settings and state that all rounds of one backup or mirror command share.
 pub struct Rounds {
     catalog: Arc<dyn Catalog>,
     options: CopyOptions,
     allow_missing: bool,
-    /// A service must not accept a loss that nobody has looked at.
+    /// Whether an operator runs the command. An unattended service must not accept a loss that
+    /// nobody has reviewed.
     is_attended: bool,
-    /// It holds for the catalog that the command first meets.
+    /// Whether `--accept catalog` is still unused. It applies only to the catalog that the command
+    /// sees first.
     may_accept_catalog: bool,
-    /// The series that began with that acceptance.
+    /// The new series that began when `--accept catalog` took effect.
     accepted_series: Option<Series>,
-    /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
+    /// The series for a directory that has no backup yet. Its id is chosen once, because each
+    /// attempt with a different id would leave a row in the catalog.
     new_series: Series,
     /// The id of the series that this round continues.
     series_id: u64,
-    /// Replaces the retention that the directory remembers.
+    /// The retention from the `--keep` flags, which replaces the one stored in the directory.
     retention: Option<Retention>,
-    /// For a directory that remembers none.
+    /// The retention to use if neither the flags nor the directory specify one.
     default_retention: Option<Retention>,
     /// How long the last round paused garbage collection.
     pub held: Duration,
@@ -111,7 +116,7 @@ pub struct Published {
     pub summary: CopySummary,
     pub is_outdated: bool,
     report: ReferenceReport,
-    /// None if the directory keeps one generation.
+    /// Which generations were kept and expired. `None` if the directory keeps only one generation.
     retained: Option<Retained>,
 }
 
@@ -132,7 +137,8 @@ impl Rounds {
         }
     }
 
-    /// Makes the directory keep generations, which needs feature level 6. A named backup keeps some without flags.
+    /// Sets the retention of generations, which needs feature level 6. Without flags, a named
+    /// backup gets a default retention.
     pub fn keeping(self, flags: &RetentionArgs, is_named_backup: bool) -> Self {
         let default_retention = is_named_backup.then_some(NAMED_DEFAULT);
         Self { retention: flags.retention(), default_retention, ..self }
@@ -149,10 +155,11 @@ impl Rounds {
         writer.prune_early(self.allow_missing).await.map_err(failed)
     }
 
-    /// Copies the volumes without a hold, so that little is left to copy with one.
+    /// Copies the volumes before garbage collection is paused, so that little is left to copy
+    /// during the pause.
     pub async fn prefetch(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
-        // That may have taken days, and a rollback to any of them must be noticed.
+        // The copying may have taken days, and a rollback to any time within it must be detected.
         self.continue_series(writer).await
     }
 
@@ -188,7 +195,7 @@ impl Rounds {
         let is_catalog_complete = report.newly_missing == 0 && !is_outdated;
         let (manifest, retained) =
             writer.publish_generation(Some(export), is_catalog_complete).map_err(failed)?;
-        // Gateways trim the log too, but a cluster may have none.
+        // Gateways trim the change log too, but a cluster may have no gateway.
         if position.is_some()
             && let Err(error) = reader.keep_only(position).and_then(|()| trim(catalog)).await
         {
@@ -223,7 +230,8 @@ impl Rounds {
         Err(Exit::Failed(message))
     }
 
-    /// Refuses unless the cluster's catalog descends from the previous backup's.
+    /// Records the next run of the backup series in the catalog. Fails unless the cluster's catalog
+    /// descends from the previous backup's.
     async fn continue_series(&mut self, writer: &mut BackupWriter) -> Result<(), Exit> {
         let previous = writer.previous().and_then(|previous| previous.series);
         let mut next =
@@ -250,7 +258,7 @@ impl Published {
         &self.report.master_keys
     }
 
-    /// Says which generations the directory has now. None if it keeps one.
+    /// A message that says which generations the directory has now. `None` if it keeps only one.
     pub fn retention_note(&self) -> Option<String> {
         let Retained { number, retention, kept, expired } = self.retained.as_ref()?;
         let kept = counted(kept.len(), "generation");
@@ -263,7 +271,8 @@ impl Published {
         Some(note)
     }
 
-    /// What it lacks of the writes that were acknowledged before the round.
+    /// A message that says what the backup lacks of the writes acknowledged before the round.
+    /// `None` if it is complete.
     pub fn shortfall(&self) -> Option<String> {
         if let Some(first) = self.manifest.failed_volumes.first() {
             let volumes = counted(self.summary.failed, "volume");
@@ -282,7 +291,8 @@ pub fn remind_of_master_key(version: &KeyVersion) {
     eprintln!("note: the backup does not contain {version}; keep the key file for a restore");
 }
 
-/// Returns whether the catalog is outdated, which only a first backup accepts.
+/// Returns whether the catalog is older than the volumes. If it is and a previous backup exists,
+/// fails instead.
 async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<bool, Exit> {
     let is_outdated = is_catalog_outdated(catalog).await.map_err(failed)?;
     if is_outdated && writer.previous().is_some() {

@@ -1,7 +1,8 @@
-//! Checks a run's references at the cost of its changes.
+//! Checks that a run has every referenced needle, at a cost proportional to what changed.
 //!
-//! If the previous backup had all its needles, only these can be missing now: those of changed rows, those that were
-//! deleted since, and those of volumes that were replaced or dropped. If one is, every row is checked.
+//! If the previous backup had all its needles, only three kinds can be missing now: needles of
+//! changed rows, needles deleted since then, and needles in volumes that were replaced or dropped.
+//! If any of these suspects is missing, every row is checked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,11 +20,12 @@ use super::{
     references::{ReferenceCheck, ReferenceReport},
 };
 
-/// A run's volumes, and what they were before. Its methods block.
+/// The volumes that a run has copied, and the previous backup's manifest to compare them with. All
+/// methods block.
 pub(crate) struct CopiedVolumes {
     staging: PathBuf,
     previous: Manifest,
-    /// Each with the directory that has its files.
+    /// Each volume's entry, with the directory that has its files.
     volumes: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
     accepted: NeedleSet,
 }

@@ -1,6 +1,7 @@
 //! Verifies and indexes the records that were appended to a backed-up volume.
 //!
-//! The rows are not the server's: after a vacuum, the same record has another offset there.
+//! The index rows are computed here instead of copied, because after a vacuum the same record has a
+//! different offset on the server.
 
 use std::{
     collections::HashMap,

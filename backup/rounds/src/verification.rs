@@ -1,6 +1,8 @@
-//! Verifies a backup: the checksums of all generations, and every needle and reference of the latest.
+//! Verifies a backup: the checksums of all generations, and every needle and reference of the
+//! latest.
 //!
-//! A run has checked each needle that it copied, so the checksums prove that an older generation is as it was.
+//! Each run verified the needles that it copied, so file checksums suffice to prove that an older
+//! generation is intact.
 
 use std::{env, io, path::Path};
 
@@ -18,20 +20,21 @@ pub struct Verification {
     started_ms: u64,
     pub volumes: usize,
     pub needles: u64,
-    /// None without a catalog.
+    /// The number of rows in the catalog. `None` if the backup has no catalog.
     pub catalog_rows: Option<u64>,
     pub references: u64,
-    /// Referenced needles whose loss an operator has accepted.
+    /// The number of referenced needles whose loss an operator has accepted.
     pub accepted_missing: u64,
     pub findings: Vec<String>,
     pub generations: usize,
-    /// Older generations that their run could not complete. They are no findings.
+    /// The older generations that their run could not complete. They do not count as findings.
     pub incomplete_generations: Vec<u64>,
     pub damaged_generations: Vec<u64>,
 }
 
 impl Verification {
-    /// Reads the backup in `dir`, and changes nothing. Blocks.
+    /// Verifies the backup in `dir` without changing it, and returns the report and the damage
+    /// found. Blocks.
     pub fn run(dir: &Path) -> io::Result<(Self, Damage)> {
         let all = AllGenerations::open(dir)?;
         let manifest = &all.latest.manifest;
@@ -60,9 +63,11 @@ impl Verification {
         Ok((report, damage))
     }
 
-    /// Returns the volumes that were intact when they were copied, and now have a corrupt needle.
+    /// Scans every needle of the latest generation. Returns the volumes that were intact when they
+    /// were copied, and now have a corrupt needle.
     ///
-    /// A file that cannot be opened, or that fails its checksum, is left for the check of all files to report.
+    /// A file that cannot be opened, or that fails its checksum, is left for the later check of all
+    /// files to report.
     fn scan_latest(&mut self, latest: &Generation, bar: &Bar) -> io::Result<Vec<VolumeId>> {
         let mut check = match latest.catalog() {
             Ok(Some(catalog)) => {

@@ -15,10 +15,10 @@ use dulse_volume::{
     format::{OffsetWidth, vif},
 };
 
-/// A `.vif` file has one short line.
+/// The maximum number of bytes read from a `.vif` file, which has one short line.
 const MAX_VIF_BYTES: usize = 4 << 10;
 
-/// A file that ends where its generation ends.
+/// Presents a backup file to the volume engine, with the length that it has in its generation.
 #[derive(Debug)]
 struct Bounded(BackupFile);
 
@@ -36,7 +36,7 @@ fn name_of(volume: &VolumeEntry) -> VolumeName {
     VolumeName { collection: volume.collection.clone(), id: volume.id }
 }
 
-/// A volume as a generation has it.
+/// Opens a volume read-only, in the state that it has in `generation`.
 pub fn open_volume(generation: &Generation, volume: &VolumeEntry) -> io::Result<Files> {
     let [dat, idx, vif] = generation.volume_files(volume)?;
     let mut text = [0; MAX_VIF_BYTES];
@@ -49,15 +49,17 @@ pub fn open_volume(generation: &Generation, volume: &VolumeEntry) -> io::Result<
     Files::read_only(&dat_path, &name_of(volume), files, width).map_err(io::Error::other)
 }
 
-/// A volume's whole files in a directory that a run has locked, with its unpublished records.
+/// Opens a volume's whole files, including unpublished records, in a directory that a run has
+/// locked.
 pub(crate) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     Files::open(&disk, dir, &name_of(volume), OffsetWidth::default(), OpenMode::Read)
         .map_err(io::Error::other)
 }
 
-/// What stands in for the sidecar that a backup lacks. Without it, all records would count as another
-/// program's, whose metadata has no checksum.
+/// Derives from the snapshot header the facts that a sidecar would hold, because a backup has no
+/// sidecars. Without them, all records would count as written by another program, with no checksum
+/// of their metadata.
 pub fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
     let snapshot: Snapshot = serde_json::from_str(volume.snapshot.as_ref()?).ok()?;
     Some(FileFacts { checkpoint: Checkpoint::of_copy(volume.files[0].bytes), ..snapshot.file })

@@ -11,19 +11,20 @@ use dulse_volume::http::archive::DAMAGE_ADVICE;
 use futures_util::future::BoxFuture;
 use tokio::task::spawn_blocking;
 
-/// No row ever changes.
+/// The revision of every row, because a backup's rows never change.
 const REVISION: u64 = 1;
-/// A page ends once its keys and values are this long. A thousand usual rows fit.
+/// The size of keys and values at which a page of a scan ends. A thousand typical rows fit.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) struct ServedCatalog {
-    /// `None` if the cluster had no S3 data. With an error, files can still be read by fid.
+    /// The catalog's files, or `None` if the cluster had no S3 data. After an error here, needles
+    /// can still be read by fid.
     files: Result<Option<CatalogFiles>, Problem>,
     level: FeatureLevel,
 }
 
 impl ServedCatalog {
-    /// Reads the files once, to verify them. Blocks.
+    /// Opens a generation's catalog, reading its files once to verify them. Blocks.
     pub(crate) fn open(generation: &Generation) -> Self {
         let manifest = &generation.manifest;
         let files = if manifest.lacks_catalog() {
@@ -37,12 +38,13 @@ impl ServedCatalog {
         Self { files, level: level.unwrap_or_default() }
     }
 
-    /// Why every read fails, if it does.
+    /// The error with which every read fails, if the catalog is missing or unreadable.
     pub(crate) fn failure(&self) -> Option<&Problem> {
         self.files.as_ref().err()
     }
 
-    /// `None` without a catalog.
+    /// Runs `read` on the catalog's files, on the blocking pool. Returns `None` if the backup has
+    /// no catalog.
     async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&CatalogFiles) -> io::Result<T> + Send + 'static,
@@ -91,7 +93,8 @@ impl Catalog for ServedCatalog {
     }
 }
 
-/// `rows_from` gives the rows from a key on, in order. It is called again to skip each common prefix.
+/// Computes one page of a scan. `rows_from` returns the rows from a key onward, in order, and is
+/// called again to skip each common prefix.
 fn page_of<R: Iterator<Item = io::Result<(String, Arc<str>)>>>(
     scan: &Scan,
     rows_from: impl Fn(&str) -> io::Result<R>,

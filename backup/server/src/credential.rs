@@ -1,16 +1,17 @@
-//! The key of a served backup. Its prefix lets `dulse s3 import` tell such a source from another store.
+//! The access key of a served backup. Its prefix lets `dulse s3 import` distinguish a served backup
+//! from other S3 stores.
 
 use dulse_s3::Keys;
 
 const PREFIX: &str = "DULSEBACKUP";
 
-/// A new key for one served backup.
+/// Generates a random access key and secret key for one served backup.
 pub fn new_key() -> Keys {
     let random = Keys::random();
     Keys { access_key: random.access_key.replacen("DULSE", PREFIX, 1), ..random }
 }
 
-/// Whether [`new_key`] has returned this access key.
+/// Whether this access key has the prefix of those that [`new_key`] generates.
 pub fn is_key_of_served_backup(access_key: &str) -> bool {
     access_key.starts_with(PREFIX)
 }

@@ -33,18 +33,19 @@ use super::{
     volumes::Volumes,
 };
 
-/// A server may queue an upload for a minute before it reports that it is overloaded.
+/// The timeout of a request, before time is added for its body. A server may queue an upload for a
+/// minute before it reports that it is overloaded.
 const BASE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The lowest assumed rate of an upload.
+/// The lowest upload rate that a request's timeout allows for.
 const MIN_BYTES_PER_SEC: u64 = 128 << 10;
 const UNDER_A_NEW_FID: &str = "download the file from `dulse cluster serve-backup`, and store it \
                                under a new fid with `dulse put`";
 
 /// The result of a restore that succeeded.
 pub enum Restored {
-    /// The cluster has the backup's content already.
+    /// Nothing was written, because the cluster already has the backup's content.
     Unchanged,
-    /// The file's TTL, if it has one, runs from now.
+    /// The file was written. Its TTL, if it has one, starts again now.
     Written { ttl: Ttl },
 }
 
@@ -52,7 +53,7 @@ pub struct FidRestore {
     backup: ArchivePort,
     client: Client,
     tokens: TokenKeys,
-    /// Whether content that differs from the backup's is replaced.
+    /// Whether to overwrite a needle whose content differs from the backup's.
     may_overwrite: bool,
 }
 
@@ -73,7 +74,7 @@ struct Compared {
 /// Why a needle was not restored.
 struct Failure {
     message: String,
-    /// Whether repeating the command may succeed. A write may then have taken effect.
+    /// Whether repeating the command may succeed. If so, the failed write may have taken effect.
     is_transient: bool,
 }
 
@@ -89,7 +90,8 @@ impl FidRestore {
         Self { backup, client, tokens, may_overwrite }
     }
 
-    /// The error says why the file is not restored, and what works instead.
+    /// Restores the file with this fid, and its chunks. An error says why that failed, and what to
+    /// do instead.
     pub async fn restore(&self, fid: Fid) -> Result<Restored, String> {
         let chunks = self.backup.chunks(fid).await.map_err(|problem| problem.message)?;
         let file = self.compare(fid).await.map_err(|failure| failure.message)?;
@@ -112,7 +114,8 @@ impl FidRestore {
                 return Ok(Restored::Unchanged);
             }
         }
-        // A chunk that kept its TTL would expire before its manifest. The file's metadata may have changed.
+        // Also rewrite unchanged chunks that have a TTL, which would otherwise expire before their
+        // manifest, and the file itself, whose metadata may have changed.
         needles.retain(|needle| {
             needle.current != Current::Same
                 || !needle.ttl.is_none()
@@ -141,7 +144,8 @@ impl FidRestore {
         Ok(Compared { fid, current, ttl: needle.meta().ttl })
     }
 
-    /// After a lasting failure, it deletes the chunks that it has created: no manifest will ever list them.
+    /// Writes the needles in order. After a permanent failure, deletes the chunks that it has
+    /// created, because no manifest will ever list them.
     async fn write_all(&self, needles: &[Compared]) -> Result<(), String> {
         for (position, needle) in needles.iter().enumerate() {
             let Err(Failure { mut message, is_transient }) = self.write(needle.fid).await else {
@@ -189,7 +193,8 @@ impl FidRestore {
         let NeedleRequest { query, mut headers, body, body_bytes } = request;
         let locations = self.client.lookup(fid.volume).await?;
         let server = locations.first().ok_or(ClientError::NotFound(fid))?;
-        // A master issues no token that lets an existing fid become a manifest.
+        // Sign the token here, because no master issues one that lets an existing fid become a
+        // chunk manifest.
         let key = if method.is_safe() { &self.tokens.read } else { &self.tokens.write };
         let claim = Claim { may_list: true, ..fid.into() };
         headers.extend(key.as_ref().and_then(|key| key.header(claim, Clock::System.wall_secs())));
@@ -242,7 +247,8 @@ impl Failure {
     }
 }
 
-/// The ETag of a needle is the CRC-32C of its stored bytes.
+/// Whether the response's ETag, which is the CRC-32C of the stored bytes, matches the backup's
+/// needle.
 fn has_content_of(response: &Response, needle: &Found) -> bool {
     let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
     let crc = etag.and_then(|etag| u32::from_str_radix(etag.trim_matches('"'), 16).ok());

@@ -25,14 +25,16 @@ use super::{catalog::ServedCatalog, volumes::Volumes};
 pub struct BackupPort {
     s3: S3Port,
     fids: ArchivePort,
-    /// Of `ACCESS_KEY:SECRET_KEY`. The time that a comparison of digests takes reveals nothing about the key.
+    /// The SHA-256 digest of `ACCESS_KEY:SECRET_KEY`. Comparing digests keeps the comparison's
+    /// timing from revealing the key.
     credential: Digest,
-    /// What the generation lacks, or cannot be served.
+    /// Messages about data that the generation lacks, or that cannot be served.
     pub warnings: Vec<String>,
 }
 
 impl BackupPort {
-    /// Verifies the catalog's files, and reads no volume yet. Blocks.
+    /// Prepares to serve a generation. Verifies the catalog's files, but reads no volume yet.
+    /// Blocks.
     pub fn open(generation: Arc<Generation>, keys: Keys, key_file: Option<KeyFile>) -> Self {
         let catalog = ServedCatalog::open(&generation);
         let mut warnings = gaps(&generation);
@@ -47,7 +49,8 @@ impl BackupPort {
         config.key_file = key_file;
         let credential = format!("{}:{}", keys.access_key, keys.secret_key);
         let mut port = PortConfig::default();
-        // The first segment of a path is then a bucket's name, which has no comma.
+        // Without virtual-hosted domains, an S3 path begins with a bucket name, which unlike a fid
+        // has no comma.
         port.domains.clear();
         let s3 = S3Port::with_config(Gateway::open_backup(config, keys), port);
         Self { s3, fids, credential: digest(&SHA256, credential.as_bytes()), warnings }
@@ -82,7 +85,7 @@ impl Answer for BackupPort {
     }
 }
 
-/// `None` unless the request uses Basic authentication.
+/// The decoded `user:password` of a request. `None` unless it uses Basic authentication.
 fn basic_credential(request: &Request) -> Option<Vec<u8>> {
     let authorization = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = authorization.split_once(' ')?;

@@ -24,13 +24,14 @@ pub(crate) struct NeedleRequest {
 }
 
 impl NeedleRequest {
-    /// Addresses a needle itself, and not the chunks that it may list.
+    /// A request that addresses the needle itself, and not the chunks that it may list.
     pub(crate) fn for_itself() -> Self {
         Self { query: "cm=false".to_owned(), ..Self::default() }
     }
 }
 
-/// The body of a corrupt needle breaks off, so no server stores it.
+/// Builds the upload request for a backup's needle. If the needle is corrupt, the body ends with an
+/// error, so no server stores it.
 pub(crate) async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError> {
     let (start, body_bytes, body) = match needle {
         Found::Whole(whole) => {
@@ -44,7 +45,8 @@ pub(crate) async fn upload_of(needle: &Found) -> Result<NeedleRequest, ReadError
     let meta = needle.meta();
     let mut headers = headers_of(meta);
     headers.insert(header::CONTENT_LENGTH, body_bytes.into());
-    // Other programs flag some data that is no gzip, and servers serve that as it is.
+    // Other programs flag some data as gzipped although it is not, and servers serve such data
+    // unchanged.
     if meta.is_gzipped && start.starts_with(&GZIP_MAGIC) {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
@@ -58,7 +60,8 @@ fn query_of(meta: &NeedleMeta) -> String {
     parameters.join("&")
 }
 
-/// A type or a pair that no header can express is left out. No server has ever returned it either.
+/// Converts a needle's metadata to upload headers. A content type or pair that is not a valid
+/// header is omitted; no server could have returned it either.
 fn headers_of(meta: &NeedleMeta) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &[u8]| {

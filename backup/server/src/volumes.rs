@@ -13,13 +13,13 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
-/// A key takes four to ten bytes.
+/// The maximum number of needle keys in all cached volumes. Each key takes four to ten bytes.
 const MAX_CACHED_KEYS: usize = 16_000_000;
 
 pub(crate) struct Volumes {
     generation: Arc<Generation>,
     cache: Arc<Mutex<Cache<Arc<ArchivedVolume>>>>,
-    /// One map is loaded at a time, so that concurrent readers of a volume load it once.
+    /// Held while a needle map is loaded, so that concurrent readers of a volume load it only once.
     loading: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -84,7 +84,8 @@ impl Archive for Volumes {
 }
 
 fn load(generation: &Generation, entry: &VolumeEntry) -> Result<ArchivedVolume, Problem> {
-    // Format 1 records no time, so nothing in it has expired.
+    // Needles expire as of the backup's start. Format 1 records no start time, so nothing in it has
+    // expired.
     let now_secs = generation.manifest.started_ms / 1_000;
     let [_, idx, _] = entry.files;
     let loaded = open_volume(generation, entry)
@@ -96,7 +97,8 @@ fn load(generation: &Generation, entry: &VolumeEntry) -> Result<ArchivedVolume, 
     })
 }
 
-/// Holds volumes with `max_keys` keys in all, or one volume that has more.
+/// An LRU cache of volumes with at most `max_keys` needle keys in total. A single volume may exceed
+/// that limit.
 struct Cache<V> {
     max_keys: usize,
     keys: usize,
@@ -122,7 +124,7 @@ impl<V: Clone> Cache<V> {
         Some(cached.volume.clone())
     }
 
-    /// Adds a volume that is not cached.
+    /// Adds a volume that is not cached yet, and evicts the least recently used ones to make space.
     fn insert(&mut self, id: VolumeId, volume: V, keys: usize) {
         self.keys += keys;
         while self.keys > self.max_keys

@@ -1,4 +1,4 @@
-//! One sorted file. Keys are found by bisection, so it needs no index.
+//! One sorted file of rows. Keys are found by binary search, so the file needs no index.
 
 use std::{
     fs::File,
@@ -18,19 +18,21 @@ use crate::{
     digest::{self, BUFFER_BYTES},
 };
 
-/// The files contain secret keys and cookies.
+/// The mode of catalog and reference files, which contain secret keys and cookies.
 pub(crate) const OWNER_ONLY: u32 = 0o600;
-/// Far more than the largest commit with every character escaped.
+/// The maximum length of a line. It far exceeds the largest commit, even with every character
+/// escaped.
 const MAX_LINE_BYTES: u64 = 16 << 20;
-/// About two keys.
+/// The buffer size for one probe of the binary search, which fits about two keys.
 const PROBE_BYTES: usize = 128;
-/// A range with at most this many bytes for each wanted key is read whole.
+/// The threshold for scanning: a range with at most this many bytes per wanted key is read whole
+/// instead of searched.
 const SCAN_BYTES_PER_KEY: u64 = 512;
 
-/// A key and its value. None if the row was deleted.
+/// A row's key and value. The value is `None` if the row was deleted.
 pub type Line = (String, Option<Arc<str>>);
 
-/// Creates and syncs a file.
+/// Writes the lines to a new file and syncs it. Returns the file's length and checksum.
 pub(super) fn write(
     path: &Path,
     lines: &mut dyn Iterator<Item = io::Result<Line>>,
@@ -48,12 +50,13 @@ pub(super) fn write(
     Ok(written.into())
 }
 
-/// Consecutive lines.
+/// A reader of consecutive lines of a sorted file.
 #[derive(Debug)]
 pub(super) struct Lines {
     reader: BufReader<FileReader>,
     offset: u64,
-    /// What the whole file must match, and the digest of the lines so far.
+    /// The entry that the whole file must match, and the digest of the lines read so far. `None` if
+    /// the file is not verified.
     verification: Option<(FileEntry, FileDigest)>,
 }
 
@@ -63,13 +66,13 @@ impl Lines {
         Self { reader, offset, verification: None }
     }
 
-    /// All lines. They end with an error unless the file matches its entry.
+    /// Opens a reader of all lines, which fails at the end unless the file matches its checksum.
     pub(super) fn verifying(file: &BackupFile) -> Self {
         let verification = Some((file.entry(), FileDigest::default()));
         Self { verification, ..Self::at(file, 0, BUFFER_BYTES) }
     }
 
-    /// From shortly before a key to the end of the file.
+    /// Opens a reader that starts at or shortly before `key`, and continues to the end of the file.
     pub(super) fn near(file: &BackupFile, key: &str) -> io::Result<Self> {
         let mut range = 0..file.entry().bytes;
         while let Some((middle, found)) = middle_key(file, &range)? {
@@ -114,7 +117,7 @@ fn middle_key(file: &BackupFile, range: &Range<u64>) -> io::Result<Option<(u64, 
     Ok(Some((start, key.map_err(invalid)?)))
 }
 
-/// Adds those lines of a range to `found` that have one of the sorted `keys`.
+/// Searches a byte range of the file for the sorted `keys`, and adds the matching lines to `found`.
 pub(super) fn find(
     file: &BackupFile,
     range: Range<u64>,

@@ -1,19 +1,19 @@
-//! The lines of several files as one sequence.
+//! Merges the lines of several sorted files into one sequence.
 
 use std::{io, sync::Arc};
 
 use super::file::{Line, Lines};
 use crate::{backup_file::BackupFile, files::at};
 
-/// The newest line of each key, in key order.
+/// An iterator over several sorted files that yields the newest line of each key, in key order.
 #[derive(Debug)]
 pub(crate) struct Merge {
-    /// Oldest first, each with its next line.
+    /// The reader and the next line of each file, oldest file first.
     files: Vec<(Lines, Option<Line>)>,
 }
 
 impl Merge {
-    /// Begins at a key. The files are oldest first.
+    /// Starts a merge at the key `from`. `files` must be ordered oldest first.
     pub(super) fn open(files: &[BackupFile], from: &str) -> io::Result<Self> {
         let open = |file| {
             let mut lines = Lines::near(file, from)?;
@@ -28,7 +28,8 @@ impl Merge {
         Ok(Self { files: files.collect::<io::Result<_>>()? })
     }
 
-    /// Reads each file once. Its lines can be trusted only after the last, because a wrong checksum shows at the end.
+    /// Starts a merge that verifies each file as it reads it. A checksum mismatch shows only at the
+    /// end, so no line can be trusted until the last has been read.
     pub(super) fn verifying(files: &[BackupFile]) -> io::Result<Self> {
         let files = files.iter().map(|file| {
             let mut lines = Lines::verifying(file);
@@ -58,7 +59,7 @@ impl Iterator for Merge {
     }
 }
 
-/// The keys and values of an export, with its increments applied.
+/// An iterator over the keys and values of a catalog export, with its increments applied.
 #[derive(Debug)]
 pub struct CatalogRows(pub(crate) Merge);
 

@@ -1,6 +1,7 @@
-//! Rows in a base file and increments. Each file has one `["key", "value"]` per line, in key order, and never changes.
+//! Stores rows in a base file and increments. Each file has one `["key", "value"]` per line, in key
+//! order, and never changes.
 //!
-//! The newest file that has a key decides, and `null` means that the row was deleted.
+//! The newest file that has a key gives its value, and `null` means that the row was deleted.
 
 mod file;
 mod merge;

@@ -25,7 +25,7 @@ impl CatalogFiles {
         files.collect::<io::Result<_>>().map(Self)
     }
 
-    /// The base and its increments.
+    /// The base file, followed by its increments.
     pub fn files(&self) -> &[BackupFile] {
         &self.0
     }
@@ -35,7 +35,8 @@ impl CatalogFiles {
         self.0.iter().try_for_each(|file| file.verify().map(drop))
     }
 
-    /// The values of those of the sorted `keys` that have a row. Nothing is verified.
+    /// Looks up `keys`, which must be sorted, and returns the rows that exist. Checksums are not
+    /// verified.
     pub fn get(&self, mut keys: Vec<&str>) -> io::Result<BTreeMap<String, Arc<str>>> {
         let mut newest = BTreeMap::new();
         for layer in self.0.iter().rev() {
@@ -48,12 +49,12 @@ impl CatalogFiles {
         Ok(newest.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
     }
 
-    /// The rows from a key on. Nothing is verified.
+    /// Returns the rows from `key` onward. Checksums are not verified.
     pub fn rows_from(&self, key: &str) -> io::Result<CatalogRows> {
         Merge::open(&self.0, key).map(CatalogRows)
     }
 
-    /// All rows, after verifying the checksums.
+    /// Verifies the checksums, then returns all rows.
     pub fn verified_rows(&self) -> io::Result<CatalogRows> {
         self.verify()?;
         self.rows_from("")

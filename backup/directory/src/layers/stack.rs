@@ -1,4 +1,5 @@
-//! A base and its increments during a run. New and merged files are staged, so the published ones stay intact.
+//! A base file and its increments, as a run updates them. New and merged files are staged, so the
+//! published files stay intact.
 
 use std::{
     collections::BTreeMap,
@@ -19,23 +20,26 @@ use crate::{
     names::Rows,
 };
 
-/// A file is merged with the newer ones unless it is more than this many times as large as they are together. So
-/// their number is logarithmic, and so is the number of times that a row is rewritten.
+/// The size ratio that triggers a merge: a file is merged with all newer files unless it is more
+/// than this many times their total size. This keeps both the number of files and the rewrites of
+/// each row logarithmic.
 const SIZE_RATIO: u64 = 2;
 const UNFINISHED: &str = "layer.tmp";
 
-/// All methods block.
+/// A sorted map of rows, stored as a base file and increments, that a run can update. All methods
+/// block.
 #[derive(Clone, Debug)]
 pub struct Layers {
     rows: Rows,
-    /// Oldest first.
+    /// The base file and the increments, oldest first.
     pub(crate) files: Vec<(PathBuf, FileEntry)>,
-    /// Keeps the next run out while a thread of a cancelled one still writes.
+    /// The locked directory. Holding it keeps the next run out while a thread of a cancelled run
+    /// still writes.
     dir: Arc<BackupDir>,
 }
 
 impl Layers {
-    /// Existing files, of which only the lengths are checked.
+    /// Opens existing files in `location`. Their lengths are checked, but not their checksums.
     pub(crate) fn open(
         dir: &Arc<BackupDir>,
         rows: Rows,
@@ -56,12 +60,13 @@ impl Layers {
         self.files.iter().map(|(_, entry)| entry.bytes).sum()
     }
 
-    /// The values of those of the sorted `keys` that have a row. Nothing is verified.
+    /// Looks up `keys`, which must be sorted, and returns the rows that exist. Checksums are not
+    /// verified.
     pub fn get(&self, keys: Vec<&str>) -> io::Result<BTreeMap<String, Arc<str>>> {
         CatalogFiles::new(open_all(&self.files)?).get(keys)
     }
 
-    /// The rows from a key on. Nothing is verified.
+    /// Returns the rows from `key` onward. Checksums are not verified.
     pub fn rows_from(&self, key: &str) -> io::Result<CatalogRows> {
         CatalogFiles::new(open_all(&self.files)?).rows_from(key)
     }
@@ -85,7 +90,7 @@ impl Layers {
         too_small.map_or(Ok(()), |first| self.merge_from(first))
     }
 
-    /// Leaves one file, without the rows that were replaced or deleted.
+    /// Merges all files into one, dropping the rows that were replaced or deleted.
     pub fn compact(&mut self) -> io::Result<()> {
         self.merge_from(0)
     }
@@ -111,7 +116,7 @@ impl Layers {
         remove(&unfinished)?;
         let mut lines = lines.filter(|line| first > 0 || !matches!(line, Ok((_, None))));
         let written = file::write(&unfinished, &mut lines).map_err(at(&path));
-        // On a full disk, the next run needs the space.
+        // Remove the partial file, because on a full disk the next run needs the space.
         let entry = written.inspect_err(|_| drop(remove(&unfinished)))?;
         fs::rename(unfinished, &path)?;
         self.files.truncate(first);

@@ -85,7 +85,8 @@ impl BackupWriter {
         needed
     }
 
-    /// The earlier generations that verification has found damaged, or that use a copy which this run could not.
+    /// The earlier generations that failed verification, or that use a volume's copy which this run
+    /// found unusable.
     fn damaged_generations(&self) -> BTreeSet<u64> {
         let mut damaged = self.damage.generations.clone();
         if let Some(previous) = &self.previous {
