@@ -8,17 +8,17 @@ pub fn row_checksum(key: &[u8], revision: u64, value: &[u8]) -> u32 {
     [numbers.as_flattened(), key, value].into_iter().fold(0, crc32c::crc32c_append)
 }
 
-/// Summarizes a set of rows in any order, so it can be updated row by row.
+/// An order-independent digest of a set of rows, which can be updated row by row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Digest {
     /// The number of rows.
     pub rows: u64,
-    /// The wrapping sum of their checksums.
+    /// The wrapping sum of the rows' checksums.
     pub sum: u64,
 }
 
 impl Digest {
-    /// Counts a row with this checksum.
+    /// Adds a row with this checksum to the digest.
     pub fn add(&mut self, checksum: u32) {
         self.rows = self.rows.wrapping_add(1);
         self.sum = self.sum.wrapping_add(checksum.into());

@@ -162,7 +162,7 @@ async fn no_reader_sees_part_of_a_commit(catalog: &dyn Catalog) -> Checked {
 
 async fn an_export_is_one_state(catalog: &dyn Catalog) -> Checked {
     reset(catalog, &[]).await?;
-    // More than a back end is likely to buffer.
+    // Write more data than a back end is likely to buffer.
     let keys = (10..30).map(|n| n.to_string()).collect::<Vec<_>>();
     let value = "v".repeat(50_000);
     for key in &keys {
@@ -186,7 +186,7 @@ async fn write(catalog: &dyn Catalog, rows: &[(&str, Option<&str>)]) -> Checked 
     Ok(())
 }
 
-/// Leaves exactly these keys, each with a value of two lines.
+/// Replaces the catalog's contents with exactly these keys, each with a two-line value.
 async fn reset(catalog: &dyn Catalog, keys: &[&str]) -> Checked {
     let old: Vec<_> = catalog.export().await?.try_collect().await?;
     let new = keys.iter().map(|key| (*key, Some("head\ntail")));

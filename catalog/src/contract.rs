@@ -16,21 +16,23 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 /// 4. Corruption is an error. It is never a wrong row, an absent row or a conflict.
 /// 5. From feature level 2, a write to a [counter](crate::counter) is added to its value.
 pub trait Catalog: Send + Sync {
-    /// The rows with these keys, in the same order, all from one state.
+    /// Reads the rows with these keys from one consistent state, and returns them in the same
+    /// order.
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>>;
 
-    /// One page of a key range, in key order. A page may be short although more rows follow.
+    /// Reads one page of a key range, in key order. A page may be short although more rows follow.
     ///
-    /// A scan is no snapshot: it returns every row that exists throughout the call, and may or may not
-    /// return one that is written or deleted meanwhile.
+    /// A scan is not a snapshot: it returns every row that exists throughout the call, and may or
+    /// may not return a row that is written or deleted meanwhile.
     fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>>;
 
     /// Applies all writes, in order and durably, if every condition holds. A commit without writes only
     /// checks its conditions. An error means that the commit was not applied and never will be.
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>>;
 
-    /// Like [`Self::commit`], for a change that makes deletion less eager. It counts as committed only once
-    /// another store would notice its loss: see [`crate::lineage`]. A back end alone has no other store.
+    /// Like [`Self::commit`], for a change that protects data from deletion. It counts as committed
+    /// only once another store would detect a rollback that loses it: see [`crate::lineage`]. By
+    /// default there is no other store, and this is a plain commit.
     fn commit_anchored<'a>(
         &'a self,
         commit: &'a Commit,
@@ -38,7 +40,7 @@ pub trait Catalog: Send + Sync {
         self.commit(commit)
     }
 
-    /// Every row of one state that existed during the call.
+    /// Streams all rows of one consistent state that existed during the call.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
 
     /// Whether the back end can keep a change log, which the crate `dulse-catalog-changes` describes.
@@ -47,14 +49,16 @@ pub trait Catalog: Send + Sync {
         Box::pin(async { Ok(false) })
     }
 
-    /// From one state: the log's slots, its records from a segment on, and the rows that they name, in any order.
-    /// Without a segment, every row in key order, the log's included.
+    /// Streams, from one consistent state and in any order, the change log's slots, its records
+    /// from the given segment onward, and the rows that they name. Without a segment, streams every
+    /// row in key order, including the log's own rows.
     #[doc(hidden)]
     fn export_changes(&self, _since: Option<u64>) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no change log")) })
     }
 
-    /// The cluster's feature level, which decides the formats that may be written. It may lag.
+    /// The cluster's feature level, which decides the formats that may be written. The value may
+    /// lag behind an upgrade.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>>;
 
     /// The id of the cluster. Only the masters' back end knows it.
@@ -62,32 +66,35 @@ pub trait Catalog: Send + Sync {
         Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no cluster id")) })
     }
 
-    /// Whether rows that were read are unchanged, and now as durable as an acknowledged commit. A database
-    /// can show a commit whose outcome is unknown before its standby has it.
+    /// Whether the rows still have these revisions, and are now as durable as an acknowledged
+    /// commit. A database can show a commit with an unknown outcome before its standby has it.
     fn confirm_durable(&self, _revisions: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
         Box::pin(async { true })
     }
 
-    /// Fails if the last read showed that commits are refused, so that a caller can save their preparation.
+    /// Fails if the last read showed that commits are refused, so that a caller can skip preparing
+    /// one.
     fn check_writable(&self) -> Result<(), Problem> {
         Ok(())
     }
 }
 
-/// In a back end's error message, what follows this is for logs and operators, not for S3 clients.
+/// A separator in a back end's error message. The text after it is for logs and operators, and not
+/// for S3 clients.
 pub const PRIVATE_DETAIL: &str = "; database error: ";
 
-/// Rows in key order. The stream ends without an error only if it is complete.
+/// A stream of rows in key order. It ends without an error only if it is complete.
 pub type Export = BoxStream<'static, Result<(Arc<str>, Row), Problem>>;
 
 /// The result of a commit that was sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum CommitOutcome {
-    /// It is applied and durable.
+    /// The commit is applied and durable.
     Committed,
     /// A condition did not hold, and nothing changed.
     Conflict,
-    /// It may have been applied, or may still be at any later time. It must not be sent again.
+    /// The commit may have been applied, or may still be applied at any later time. It must not be
+    /// sent again.
     Unknown(Problem),
 }

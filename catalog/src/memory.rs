@@ -11,7 +11,7 @@ use crate::{
     counter,
 };
 
-/// Rows in a map, for tests and simulations.
+/// An in-memory catalog, for tests and simulations.
 #[derive(Debug, Default)]
 pub struct MemoryCatalog(Mutex<State>);
 

@@ -1,4 +1,5 @@
-//! How the embedded catalog is called on the leader's cluster port, by gateways and by followers.
+//! The routes by which gateways and followers call the embedded catalog on the leader's cluster
+//! port.
 
 use std::fmt;
 
@@ -10,31 +11,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::contract::CommitOutcome;
 
-/// `POST` keys; returns the row of each.
+/// The route for lookups: `POST` keys, and get the row of each.
 pub const ROWS: &str = "/leader/catalog/rows";
-/// `POST` a scan; returns a page.
+/// The route for scans: `POST` a scan, and get a page.
 pub const SCAN: &str = "/leader/catalog/scan";
-/// `POST` a commit; returns whether its conditions held.
+/// The route for commits: `POST` a commit, and get whether its conditions held.
 pub const COMMIT: &str = "/leader/catalog/commit";
-/// `POST` several commits; returns a [`CommitResult`] for each, in their order. They are independent of
-/// each other. An error of the whole call means what it means for [`COMMIT`]. From feature level 2 on.
+/// The route for batches: `POST` several independent commits, and get a [`CommitResult`] for each,
+/// in order. An error of the whole call means the same as for [`COMMIT`]. Exists from feature level
+/// 2.
 pub const COMMITS: &str = "/leader/catalog/commits";
-/// `GET` a [row stream](crate::row_stream).
+/// The route for exports: `GET` the whole catalog as a [row stream](crate::row_stream).
 pub const EXPORT: &str = "/leader/catalog/export";
-/// `GET` with `/SEGMENT` appended: the changes since that segment, as a row stream. From feature level 5 on.
+/// The route for the change log: `GET` it with `/SEGMENT` appended, for a row stream of the changes
+/// since that segment. Exists from feature level 5.
 #[doc(hidden)]
 pub const CHANGES: &str = "/leader/catalog/changes";
-/// `POST` nothing; returns the cluster's feature level.
+/// The route that returns the cluster's feature level for an empty `POST`.
 pub const LEVEL: &str = "/leader/catalog/level";
-/// `POST` nothing; returns the cluster's id. From feature level 2 on.
+/// The route that returns the cluster's id for an empty `POST`. Exists from feature level 2.
 pub const CLUSTER: &str = "/leader/catalog/cluster";
-/// `POST` nothing; returns a [`Salvage`], or `null` if the catalog is healthy.
+/// The route that salvages a damaged catalog on an empty `POST`. It returns a [`Salvage`], or
+/// `null` if the catalog is healthy.
 pub const SALVAGE: &str = "/leader/catalog/salvage";
 
-/// A leader that supports only level 1 reports an unknown outcome as `no_leader` with this message.
+/// The message with which a leader that supports only feature level 1 reports an unknown outcome,
+/// under the code `no_leader`.
 const LEVEL_1_UNKNOWN: &str = "the change may or may not have been made";
 
-/// Whether a commit whose call failed may be applied all the same. If so, it must not be resent.
+/// Whether a commit may be applied even though its call failed with this error. If so, it must not
+/// be resent.
 pub fn may_be_applied(error: &PeerError) -> bool {
     match error {
         PeerError::Unreachable { source, .. } => !source.is_connect(),
@@ -48,7 +54,8 @@ pub fn may_be_applied(error: &PeerError) -> bool {
     }
 }
 
-/// The error of a commit that may be applied. No caller of any version retries this code.
+/// Builds the error for a commit whose outcome is unknown. No caller of any version retries its
+/// error code.
 pub fn unknown_outcome(cause: impl fmt::Display) -> Problem {
     Problem::new(
         Code::WriteUnknown,
@@ -56,7 +63,7 @@ pub fn unknown_outcome(cause: impl fmt::Display) -> Problem {
     )
 }
 
-/// The response to a commit in the contract's terms.
+/// Converts the leader's response to a commit into a `CommitOutcome`.
 pub fn commit_outcome(response: Result<bool, Problem>) -> Result<CommitOutcome, Problem> {
     match response {
         Ok(true) => Ok(CommitOutcome::Committed),
@@ -73,11 +80,12 @@ pub type CommitResult = Result<bool, ProblemBody>;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Salvage {
-    /// Rows in the new catalog.
+    /// The number of rows in the new catalog.
     pub rows_kept: u64,
-    /// Rows of the damaged file that did not verify, if its row count was readable.
+    /// The number of rows in the damaged file that failed verification. `None` if its row count was
+    /// unreadable.
     pub rows_lost: Option<u64>,
-    /// Logged commits that were dropped because their outcome depends on lost rows.
+    /// The number of logged commits that were dropped because their outcome depends on lost rows.
     pub commits_dropped: u64,
     /// Where the leader keeps the damaged file, if there was one.
     pub damaged_file: Option<String>,

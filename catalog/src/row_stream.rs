@@ -23,9 +23,9 @@ use crate::{
     contract::Export,
 };
 
-/// More than the largest row takes with every byte escaped.
+/// The maximum length of a line. It exceeds the largest row, even with every byte escaped.
 const MAX_LINE_BYTES: usize = 1 << 20;
-/// A stream may take any time, as long as it is never silent for this long.
+/// How long a stream may send nothing before it fails. Its total duration is unlimited.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
@@ -35,11 +35,11 @@ enum Header {
     Unverified(u64),
 }
 
-/// Encodes a stream.
+/// Encodes catalog rows as a byte stream.
 #[derive(Debug)]
 pub struct RowWriter {
     buffer: Vec<u8>,
-    /// `None` if the stream has no end marker.
+    /// The digest of the rows written so far. `None` if the stream has no end marker.
     digest: Option<Digest>,
 }
 
@@ -73,7 +73,7 @@ impl RowWriter {
         (self.buffer.len() >= min_bytes).then(|| std::mem::take(&mut self.buffer).into())
     }
 
-    /// The remaining bytes, end marker included.
+    /// Ends the stream, and returns its remaining bytes, including the end marker.
     pub fn finish(mut self) -> io::Result<Bytes> {
         if let Some(digest) = self.digest {
             self.line(&digest)?;
@@ -88,7 +88,7 @@ impl RowWriter {
     }
 }
 
-/// Decodes and verifies a stream.
+/// Decodes and verifies a byte stream of catalog rows.
 pub struct RowReader {
     lines: Lines,
     header: Header,
@@ -96,7 +96,7 @@ pub struct RowReader {
 }
 
 impl RowReader {
-    /// Reads the first line.
+    /// Opens a row stream by reading its header line.
     pub async fn open<E: std::error::Error + Send + Sync + 'static>(
         chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> io::Result<Self> {
@@ -106,7 +106,7 @@ impl RowReader {
         Ok(Self { lines, header, digest: Digest::default() })
     }
 
-    /// The last log entry that changed these rows.
+    /// The index of the last Raft log entry that changed the stream's rows.
     pub fn applied(&self) -> u64 {
         let (Header::Verified { applied } | Header::Unverified(applied)) = self.header;
         applied
@@ -135,7 +135,7 @@ impl RowReader {
     }
 }
 
-/// The export that `chunks` encode.
+/// Decodes the byte stream `chunks` as a catalog export.
 pub async fn read_export<E: std::error::Error + Send + Sync + 'static>(
     chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
 ) -> Result<Export, Problem> {

@@ -1,7 +1,8 @@
-//! The log of changed keys, by which a copy of the catalog is updated at the cost of its changes.
+//! The log of changed keys, with which a copy of the catalog is updated at a cost proportional to
+//! the changes.
 //!
-//! Back ends write it with [`log`] and export it with [`Walk`]. Copies follow it with a [`Reader`]. `README.md` has
-//! the format and the protocol.
+//! Back ends write it with [`log`] and export it with [`Walk`]. Copies follow it with a [`Reader`].
+//! `README.md` has the format and the protocol.
 //!
 //! Internal: it has no stable API.
 

@@ -1,24 +1,26 @@
-//! The keys of the log's rows, and the records that a batch adds.
+//! The keys of the change log's rows, and the records that a batch of commits adds to it.
 
 use std::sync::Arc;
 
 use dulse_catalog::{Problem, placement};
 use dulse_shared::wire::Code;
 
-/// The row with the number of the open segment. Nothing is logged without it.
+/// The key of the row that holds the number of the open segment. Without that row, no changes are
+/// logged.
 pub const SEGMENT_KEY: &str = "#changes";
-/// The row with the readers' slots.
+/// The key of the row that holds the readers' slots.
 pub const SLOTS_KEY: &str = "#changes-slots";
-/// Sorts after every record.
+/// A key that sorts after every record of the change log.
 pub const END: &str = "#changes0";
 const RECORD_PREFIX: &str = "#changes/";
-/// A record ends once its keys are this long. It then fits into a commit even if every byte is escaped.
+/// The total key length at which a log record is closed. The record then fits into a commit even if
+/// every byte is escaped.
 const RECORD_BYTES: usize = 8 << 10;
 
 pub type Write = (String, Option<Arc<str>>);
 
-/// The records for the keys that a batch changes. `segment` is the value of [`SEGMENT_KEY`] after the batch, and
-/// `batch` is unique.
+/// Builds the log records for the keys that a batch changes. `segment` is the value of
+/// [`SEGMENT_KEY`] after the batch, and `batch` is a unique id.
 pub fn records(segment: &str, batch: u64, keys: &mut dyn Iterator<Item = &str>) -> Vec<Write> {
     let mut keys = keys.filter(|key| is_logged(key)).peekable();
     let mut records = Vec::new();
@@ -35,7 +37,7 @@ pub fn records(segment: &str, batch: u64, keys: &mut dyn Iterator<Item = &str>) 
     records
 }
 
-/// The writes that end the log and void all slots.
+/// The writes that turn the change log off and invalidate all slots.
 pub fn ending() -> Vec<Write> {
     vec![(SEGMENT_KEY.to_owned(), None), (SLOTS_KEY.to_owned(), None)]
 }
@@ -52,12 +54,12 @@ pub(crate) fn parse_segment(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok()
 }
 
-/// Sorts before the records of this segment, and after those of earlier ones.
+/// A key that sorts before the records of this segment, and after those of earlier segments.
 pub(crate) fn segment_start(segment: u64) -> String {
     format!("{RECORD_PREFIX}{}", segment_name(segment))
 }
 
-/// None unless the key is a record's.
+/// The segment of the log record with this key. `None` if the key is not a log record's.
 pub(crate) fn segment_of(key: &str) -> Option<u64> {
     parse_segment(key.strip_prefix(RECORD_PREFIX)?.split('/').next()?)
 }

@@ -11,10 +11,10 @@ use crate::{
     walk::{Step, Walk},
 };
 
-/// For tests and simulations on one thread.
+/// An in-memory catalog with a change log, for single-threaded tests and simulations.
 #[derive(Debug, Default)]
 pub struct LoggedCatalog {
-    /// What is written here directly is not logged.
+    /// The underlying rows. Writes that go directly to them are not logged.
     pub rows: MemoryCatalog,
     batches: Mutex<u64>,
 }

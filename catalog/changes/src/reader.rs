@@ -1,4 +1,4 @@
-//! Brings a copy of the catalog from one instant to a later one.
+//! Reads the change log, to update a copy of the catalog from one snapshot to a later one.
 
 use std::sync::Arc;
 
@@ -11,29 +11,32 @@ use crate::{
     slots::{Slot, Slots, update},
 };
 
-/// A slot may keep as much log as its copy is large, and at least this.
+/// The minimum amount of log that a slot may retain. The slot of a larger copy may retain as much
+/// as that copy's size.
 const MIN_LIMIT_BYTES: u64 = if cfg!(test) { 600 } else { 64 << 20 };
-/// The oldest make room for new ones.
+/// The maximum number of slots. Beyond it, the oldest slots are dropped.
 const MAX_SLOTS: usize = 64;
 
-/// The token of a slot. The log has all changes since its copy for as long as the slot exists.
+/// A copy's position in the change log: the token of its slot. While that slot exists, the log has
+/// all changes since the copy was made.
 pub type Position = u64;
-/// A row's key and value. None if it was deleted.
+/// A changed row's key and new value. The value is `None` if the row was deleted.
 pub type Change = (Arc<str>, Option<Arc<str>>);
 
-/// One copy's access to the log.
+/// A reader of the change log, acting for one copy of the catalog.
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     pub catalog: &'a dyn Catalog,
-    /// Identifies the copy.
+    /// The id of the copy, which marks the slots that it owns.
     pub owner: u64,
     pub random: &'a (dyn Fn() -> u64 + Sync),
 }
 
-/// A new slot, at the start of a new segment.
+/// A cut in the change log: a new slot at the start of a new segment.
 #[derive(Clone, Copy)]
 pub struct Cut {
-    /// For a copy that is read after the cut, and not from a [`Snapshot`].
+    /// The new slot's token. It is the position of a copy that is read after the cut, and not from
+    /// a [`Snapshot`].
     pub position: Position,
     segment: u64,
     previous: Option<Slot>,
@@ -46,7 +49,8 @@ impl Cut {
     }
 }
 
-/// Rows of one instant: those that changed, in any order and possibly repeated, or all, in key order.
+/// A stream of rows from one consistent state of the catalog: either the changed rows, in any order
+/// and possibly repeated, or all rows in key order.
 pub struct Snapshot {
     cut: Cut,
     rows: Export,
@@ -56,7 +60,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Ends without an error only if it is complete.
+    /// Returns the next row, or `None` at the end. An incomplete snapshot ends with an error
+    /// instead.
     pub async fn next_change(&mut self) -> Result<Option<Change>, Problem> {
         while let Some((key, row)) = self.rows.try_next().await? {
             if log::is_logged(&key) {
@@ -98,10 +103,12 @@ impl Reader<'_> {
         Ok(Snapshot { cut, rows, slots: Slots::default(), late_keys: Vec::new() })
     }
 
-    /// The position of a copy that has all of a snapshot. None if its slot is gone.
+    /// Returns the new position of a copy that has applied the whole snapshot, or `None` if its
+    /// slot has been dropped.
     ///
-    /// A rollback may have undone the latest changes that the snapshot showed, so they are logged again. Each commit
-    /// replaces the token, so that none can be lost unnoticed.
+    /// A rollback may have undone the latest changes that the snapshot showed, so their keys are
+    /// logged again. Each of those commits replaces the slot's token, so that none can be lost
+    /// unnoticed.
     pub async fn confirm(
         self,
         mut snapshot: Snapshot,
@@ -128,7 +135,7 @@ impl Reader<'_> {
         Ok(Some(position))
     }
 
-    /// Drops the copy's slots, except for the position that it has stored.
+    /// Drops all slots of this copy, except the one for the position that it has stored.
     pub async fn keep_only(self, stored: Option<Position>) -> Result<(), Problem> {
         update(self.catalog, &[], &|slots| self.drop_others(slots, stored)).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! The slots, which say what readers still need of the log.
+//! The slots, which record how much of the change log each reader still needs.
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome, Problem};
 use dulse_shared::wire::Code;
@@ -6,17 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::{self, SEGMENT_KEY, SLOTS_KEY, Write};
 
-/// An attempt fails only if another reader or gateway has changed the slots.
+/// The maximum number of attempts to update the slots. An attempt fails only if another reader or
+/// gateway has changed them.
 const MAX_ATTEMPTS: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slot {
     pub(crate) token: u64,
-    /// The same for all slots of one copy.
+    /// The id of the catalog copy that owns this slot.
     pub(crate) owner: u64,
-    /// The first that it keeps.
+    /// The first log segment that this slot retains.
     pub(crate) segment: u64,
-    /// The size of the measured segments that it keeps.
+    /// The total size of the segments that this slot retains, as far as they have been measured.
     pub(crate) backlog_bytes: u64,
     pub(crate) limit_bytes: u64,
 }
@@ -24,14 +25,15 @@ pub(crate) struct Slot {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slots {
     pub(crate) open_segment: u64,
-    /// The first segment that the backlogs do not include.
+    /// The first segment whose size is not yet included in the slots' backlogs.
     pub(crate) unmeasured_segment: u64,
-    /// Oldest first.
+    /// The slots, oldest first.
     pub(crate) slots: Vec<Slot>,
 }
 
 impl Slots {
-    /// An unreadable row has no slots, which costs each reader a full copy.
+    /// Parses the row of slots. An invalid row yields no slots, which costs each reader a full
+    /// copy.
     pub(crate) fn decode(value: &str) -> Self {
         serde_json::from_str(value).unwrap_or_default()
     }
@@ -45,11 +47,11 @@ impl Slots {
     }
 }
 
-/// The slots as they were read.
+/// The slots as they were read from the catalog, with their row's revision.
 pub(crate) struct Stored {
     pub(crate) slots: Slots,
     revision: u64,
-    /// The segment into which batches log.
+    /// The segment to which batches of commits are logged. `None` if logging is off.
     logged_segment: Option<u64>,
 }
 
@@ -113,7 +115,8 @@ pub(crate) async fn update(
     ))
 }
 
-/// Makes the next copy of every reader a full one. For a catalog whose rows may have changed without a commit.
+/// Drops all slots, so that every reader's next copy is a full one. Call it when rows may have
+/// changed without a commit.
 pub async fn drop_all_slots(catalog: &dyn Catalog) -> Result<(), Problem> {
     update(catalog, &[], &|slots| slots.slots.clear()).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! Keeps the log within its limits. Any number of gateways may do that at once.
+//! Keeps the change log within its size limits. Any number of gateways may trim it concurrently.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,7 +9,8 @@ use crate::{
     slots::{Slots, Stored, update},
 };
 
-/// Few enough for a database to lock them one by one.
+/// The number of log records per scan and per deleting commit. It is small enough for a database to
+/// lock them one by one.
 const PAGE_RECORDS: usize = if cfg!(test) { 3 } else { 128 };
 
 /// Drops the slots that are too far behind, and deletes the records that no slot keeps.
@@ -46,7 +47,7 @@ async fn enforce_limits(catalog: &dyn Catalog) -> Result<(), Problem> {
     update(catalog, &[], &charge).await.map(drop)
 }
 
-/// The bytes of each segment from `first` up to `end`.
+/// Measures the size in bytes of each segment from `first` up to, but excluding, `end`.
 async fn measure(
     catalog: &dyn Catalog,
     first: u64,
@@ -64,7 +65,8 @@ async fn measure(
     Ok(sizes)
 }
 
-/// Each deletion depends on the slots, because a rollback can bring older ones back.
+/// Deletes the log records that no slot retains. Each deletion is conditional on the slots' row,
+/// because a rollback can bring older slots back.
 async fn delete_unneeded(catalog: &dyn Catalog) -> Result<(), Problem> {
     let mut next = Some(log::segment_start(0));
     while let Some(from) = next {
@@ -79,7 +81,8 @@ async fn delete_unneeded(catalog: &dyn Catalog) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The key and the size of some records, and where to continue.
+/// Scans one page of log records. Returns the key and size of each, and the key at which to
+/// continue.
 async fn page(
     catalog: &dyn Catalog,
     from: String,

@@ -1,4 +1,5 @@
-//! What a back end reads from one snapshot for `Catalog::export_changes`. Pure.
+//! Decides what a back end reads from one snapshot for `Catalog::export_changes`. It performs no
+//! I/O.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -7,18 +8,21 @@ use dulse_catalog::{Problem, Row};
 use crate::log::{self, SLOTS_KEY};
 
 const ROWS_PER_STEP: usize = 500;
-/// Bounds the memory. A key that changes again after this many others is exported twice.
+/// The maximum number of keys that are remembered to avoid duplicates. A key that changes again
+/// after this many others is exported twice.
 const MAX_RECENT_KEYS: usize = 50_000;
 
-/// The next read. All that it finds is exported.
+/// The next read that a back end must perform to export changes. Everything that it reads is
+/// exported.
 pub enum Step {
-    /// The first records up to [`log::END`]. Pass them to [`Walk::add_records`].
+    /// Read up to `limit` log records, from `from` up to [`log::END`], and pass them to
+    /// [`Walk::add_records`].
     Records { from: String, limit: usize },
-    /// These rows. Pass each through [`Walk::exported`].
+    /// Read the rows with these keys, and pass each through [`Walk::exported`].
     Rows(Vec<String>),
 }
 
-/// The steps of one export.
+/// The sequence of reads for one export of changes.
 pub struct Walk {
     next_record: Option<String>,
     unread: Vec<String>,
@@ -31,7 +35,7 @@ impl Walk {
         Self { next_record, unread: vec![SLOTS_KEY.to_owned()], recent: HashSet::new() }
     }
 
-    /// None at the end.
+    /// Returns the next read to perform, or `None` when the export is complete.
     pub fn next_step(&mut self) -> Option<Step> {
         if self.unread.is_empty() {
             return Some(Step::Records { from: self.next_record.take()?, limit: ROWS_PER_STEP });
@@ -51,7 +55,8 @@ impl Walk {
         Ok(())
     }
 
-    /// An absent row has revision 0.
+    /// Converts a row that was looked up to its exported form, in which an absent row has revision
+    /// 0.
     pub fn exported(key: &str, row: Option<Row>) -> (Arc<str>, Row) {
         (key.into(), row.unwrap_or_else(|| Row { revision: 0, value: Arc::default() }))
     }

@@ -1,4 +1,5 @@
-//! Checks with two clients. One client orders its own commits, which hides an engine that is too weak.
+//! Conformance checks that need two clients. A single client orders its own commits, which can hide
+//! weak isolation in the database.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,12 +16,14 @@ use crate::contract::{
 };
 
 const ROUNDS: usize = 100;
-/// Keeps a transaction open for longer, and spreads it over the nodes of a distributed engine.
+/// The number of rows in each test commit. Many rows keep a transaction open longer, and spread it
+/// over the nodes of a distributed database.
 const ROWS_PER_COMMIT: usize = 20;
 
 type Clients<'a> = [&'a dyn Catalog; 2];
 
-/// Each check with its name, for two separate clients of a catalog that nobody else uses. Await one at a time.
+/// Returns the named checks for two separate clients of a catalog that nobody else uses. Await them
+/// one at a time.
 pub fn two_client_checks(
     clients: [&dyn Catalog; 2],
 ) -> Vec<(&'static str, BoxFuture<'_, Result<(), Problem>>)> {
@@ -89,7 +92,8 @@ async fn an_export_has_whole_commits([writer, reader]: Clients<'_>) -> Checked {
     read_during_commits(writer, &keys_of("row"), &read).await
 }
 
-/// Each commit breaks the condition of the other, and they write different rows.
+/// Sends two commits concurrently, and asserts that exactly one is applied. Each must violate the
+/// other's condition, while writing different rows.
 async fn race([one, other]: Clients<'_>, mut commits: [Commit; 2]) -> Checked {
     for (commit, prefix) in commits.iter_mut().zip(["one", "other"]) {
         commit.rows.extend(keys_of(prefix).into_iter().map(|key| (key, Some("".into()))));
@@ -103,7 +107,8 @@ async fn race([one, other]: Clients<'_>, mut commits: [Commit; 2]) -> Checked {
     Ok(())
 }
 
-/// The gap is in turn that of one key's versions, and that of a bucket.
+/// Checks that only one of two commits can insert into a range that both expect to be empty. The
+/// range alternates between one key's versions and a whole bucket.
 async fn one_commit_fills_a_gap(clients: Clients<'_>) -> Checked {
     reset(clients[0], &[]).await?;
     for round in 0..ROUNDS {

@@ -1,10 +1,13 @@
-//! The masters and their database: each has a record of its own, and a copy of the other's.
+//! Detects rollbacks between the masters and their database. Each stores its own lineage, and a
+//! copy of the other's.
 //!
-//! A copy is written after its original and read before it, so no crash or race looks like a rollback. A
-//! record is extended only by a commit that depends on the row that was compared.
+//! A copy is written after its original and read before it, so no crash or race looks like a
+//! rollback. A lineage is extended only by a commit that is conditional on the row that was
+//! compared.
 //!
-//! A database that has lost epochs is marked as outdated. Masters that have lost epochs cannot be told from
-//! a clone of them, so they are refused, and nothing is written for them.
+//! A database that has lost lineage epochs is marked as outdated. Masters that have lost lineage
+//! epochs cannot be distinguished from a clone, so they are refused, and nothing is written for
+//! them.
 
 use dulse_shared::wire::{Code, Commit, Lineage, OUTDATED_KEY, Problem};
 use serde::{Deserialize, Serialize};
@@ -12,28 +15,31 @@ use serde::{Deserialize, Serialize};
 use super::row::{self, Write, marker_revision, marker_row, try_commit};
 use crate::{contract::Catalog, placement::PLACEMENT_KEY};
 
-/// The key of the row that each end has.
+/// The key of the row in which the masters and the database each store their own lineage and a copy
+/// of the other's.
 pub const LINK_KEY: &str = "#link";
-/// An attempt fails only if another gateway's has succeeded, and an anchor needs three successes.
+/// The maximum number of attempts to update the lineages. An attempt fails only if another
+/// gateway's has succeeded, and anchoring needs three successes.
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Records {
-    /// The id of the database. The masters' copy of an earlier database's record is void.
+    /// The id of the database. If it differs from the one in use, the masters ignore their copy of
+    /// the database's lineage.
     database: u64,
     own: Lineage,
     other: Lineage,
 }
 
-/// The records of one end, as they were read.
+/// The lineages stored at one end of the link, with the revision of their row when it was read.
 #[derive(Clone)]
 struct Stored {
     records: Records,
     revision: u64,
 }
 
-/// One back end.
+/// One end of the link between the masters' embedded catalog and a database.
 #[derive(Clone, Copy)]
 pub struct LinkEnd<'a> {
     catalog: &'a dyn Catalog,
@@ -41,7 +47,8 @@ pub struct LinkEnd<'a> {
 }
 
 impl<'a> LinkEnd<'a> {
-    /// It is used only while its placement row has this revision.
+    /// Creates a link end, whose calls succeed only while the catalog's placement row has this
+    /// revision.
     pub fn new(catalog: &'a dyn Catalog, placement_revision: u64) -> Self {
         Self { catalog, placement_revision }
     }
@@ -59,7 +66,8 @@ impl<'a> LinkEnd<'a> {
         Ok(Stored { records, revision })
     }
 
-    /// Adds the records to a commit. Returns whether the row was unchanged, and the commit applied.
+    /// Commits `commit` together with the `new` lineages. Returns whether it was applied, which
+    /// requires that the row is unchanged since `old` was read.
     async fn write(self, old: &Stored, new: &Records, mut commit: Commit) -> Result<bool, Problem> {
         commit.expect.push((PLACEMENT_KEY.to_owned(), self.placement_revision));
         commit.expect.push((LINK_KEY.to_owned(), old.revision));
@@ -68,7 +76,8 @@ impl<'a> LinkEnd<'a> {
     }
 }
 
-/// The masters' embedded catalog and a database.
+/// The link between the masters' embedded catalog and a database, through which each detects a
+/// rollback of the other.
 pub struct Link<'a> {
     masters: LinkEnd<'a>,
     database: LinkEnd<'a>,
@@ -76,7 +85,8 @@ pub struct Link<'a> {
     token: &'a (dyn Fn() -> u64 + Sync),
 }
 
-/// Both ends. The masters' record includes the database's copy.
+/// The result of comparing both ends of the link. The masters' lineage includes the database's copy
+/// of it.
 struct Compared {
     masters: Stored,
     database: Stored,
@@ -84,7 +94,8 @@ struct Compared {
 }
 
 impl<'a> Link<'a> {
-    /// `database_id` is that of the database's placement, and `token` draws random tokens.
+    /// Creates a link. `database_id` is the id in the database's placement row, and `token`
+    /// generates random tokens for lineage epochs.
     pub fn new(
         masters: LinkEnd<'a>,
         database: LinkEnd<'a>,
@@ -94,19 +105,20 @@ impl<'a> Link<'a> {
         Self { masters, database, database_id, token }
     }
 
-    /// Whether either end has a record.
+    /// Whether either end has recorded a lineage for this link.
     pub async fn is_established(&self) -> Result<bool, Problem> {
         Ok(self.read_masters().await?.records.other.epoch() > 0
             || self.database.read().await?.revision != 0)
     }
 
-    /// Fails with [`Code::Conflict`] if the masters lack epochs that the database saw. It writes nothing.
+    /// Fails with [`Code::Conflict`] if the masters lack lineage epochs that the database has seen.
+    /// Writes nothing.
     pub async fn require_owner(&self) -> Result<(), Problem> {
         self.compare().await.map(drop)
     }
 
-    /// Like [`Self::require_owner`], which then fails for every clone of the masters that exists now. It
-    /// leaves the markers alone, so the database need not be current.
+    /// Like [`Self::require_owner`], and makes that check fail from now on for every existing clone
+    /// of the masters. It does not touch the outdated markers, so the database need not be current.
     pub async fn exclude_clones(&self) -> Result<(), Problem> {
         for _ in 0..MAX_ATTEMPTS {
             let Compared { masters, database, .. } = self.compare().await?;
@@ -121,8 +133,9 @@ impl<'a> Link<'a> {
         Err(contended())
     }
 
-    /// Refuses masters that have diverged. Marks the database as outdated if it has lost epochs, or if the
-    /// masters have that marker. Returns whether it did.
+    /// Fails if the masters have diverged from the database. Marks the database as outdated if it
+    /// has lost lineage epochs, or if the masters are marked as outdated. Returns whether it marked
+    /// the database.
     pub async fn verify(&self) -> Result<bool, Problem> {
         let mut has_marked = false;
         self.reconcile(&mut has_marked).await.map(|_| has_marked)
@@ -166,8 +179,8 @@ impl<'a> Link<'a> {
         Err(contended())
     }
 
-    /// The rows by which masters that were recovered without their state take over the database. They
-    /// include the marker, because the volumes may be of another time.
+    /// The rows with which masters that were recovered without their state take over the database.
+    /// They include the outdated marker, because the volumes may be from a different time.
     pub async fn takeover_rows(&self) -> Result<Vec<Write>, Problem> {
         let Records { own, other, .. } = self.database.read().await?.records;
         if other.epoch() == 0 {
@@ -190,7 +203,7 @@ impl<'a> Link<'a> {
         let database = self.database.read().await?;
         let is_database_behind = !database.records.own.includes(&masters.records.other);
         if !masters.records.own.includes(&database.records.other) {
-            // Another gateway may have extended the masters' record between the two reads.
+            // Another gateway may have extended the masters' lineage between the two reads.
             masters = self.read_masters().await?;
         }
         if masters.records.own.includes(&database.records.other) {
@@ -200,7 +213,9 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// The marker is written by the commit that removes the evidence.
+    /// Compares both ends, and marks the database as outdated if it was rolled back or the masters
+    /// have that marker. The commit that overwrites the evidence of a rollback also writes the
+    /// marker.
     async fn reconcile(&self, has_marked: &mut bool) -> Result<Compared, Problem> {
         for _ in 0..MAX_ATTEMPTS {
             let masters_marker = marker_revision(self.masters.catalog).await?;
@@ -230,7 +245,8 @@ impl<'a> Link<'a> {
         Err(contended())
     }
 
-    /// A copy only moves forward.
+    /// Returns `records` with a new epoch in its own lineage. Its copy of the other end's lineage
+    /// is replaced by `other` only if that moves it forward.
     fn extended(&self, records: &Records, other: &Lineage) -> Records {
         let other = if other.includes(&records.other) { other } else { &records.other };
         let own = records.own.advanced((self.token)());

@@ -1,11 +1,13 @@
-//! How the masters, the volume servers and a database notice that one of them was rolled back or cloned.
+//! How the masters, the volume servers and a database detect that one of them was rolled back or
+//! cloned.
 //!
-//! A store extends its own [`Lineage`](dulse_shared::wire::Lineage), and another keeps a copy. A store whose
-//! record does not include that copy has lost history. To *anchor* a store is to extend its record and have
-//! the copy stored: a rollback to any earlier time is then detected. Nothing is deleted without an anchor.
+//! A store extends its own [`Lineage`](dulse_shared::wire::Lineage), and another store keeps a copy
+//! of it. A store whose lineage does not include that copy has lost history. To *anchor* a store is
+//! to extend its lineage and have the copy stored: a rollback to any earlier time is then detected.
+//! Nothing is deleted without an anchor.
 //!
-//! These are the parts that the masters and the gateways share. They have no clock and no randomness of
-//! their own, so that they can be simulated.
+//! This module has the parts that the masters and the gateways share. They have no clock or
+//! randomness of their own, so that they can be simulated.
 
 mod link;
 mod receipt;

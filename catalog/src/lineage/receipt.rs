@@ -1,7 +1,8 @@
 //! Commits that are acknowledged only once a rollback that loses them would be detected.
 //!
-//! The catalog may be rolled back between the commit and the anchor, which would then cover another
-//! history. So the commit also writes a receipt, which must still be there afterwards.
+//! The catalog may be rolled back between the commit and the anchor, which would then cover a
+//! history without the commit. So the commit also writes a receipt row, which must still exist
+//! after the anchor.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::contract::{Catalog, CommitOutcome};
 
 const RECEIPT_PREFIX: &str = "#receipt/";
 const RECEIPTS_PER_SWEEP: usize = 1_000;
-/// More than the one that a commit adds, so that those of a burst go too.
+/// The maximum number of used receipts that one commit deletes. It exceeds the one that a commit
+/// adds, so that a burst's receipts are cleared too.
 const SPENT_PER_COMMIT: usize = 4;
 
 /// Applies `commit`, then runs `anchor`. The outcome is unknown unless both succeed. `token` is random.
@@ -26,7 +28,8 @@ pub async fn commit_anchored(
     commit_anchored_lazily(catalog, commit, token, anchor, None).await
 }
 
-/// Like [`commit_anchored`]. With a list of `spent` receipts, a later call deletes this one, which saves a commit.
+/// Like [`commit_anchored`]. If `spent` is given, this call's receipt row is added to that list for
+/// a later call to delete, which saves a commit.
 #[doc(hidden)]
 pub async fn commit_anchored_lazily(
     catalog: &dyn Catalog,
@@ -55,13 +58,14 @@ pub async fn commit_anchored_lazily(
             found.map(drop)
         }
         (CommitOutcome::Committed, None) => redeem(catalog, key, anchor, rolled_back()).await,
-        // Only another commit makes this one durable.
+        // A commit with an unknown outcome is known to be durable only after another commit.
         (CommitOutcome::Unknown(problem), _) => redeem(catalog, key, anchor, problem).await,
     };
     Ok(redeemed.map_or_else(CommitOutcome::Unknown, |()| CommitOutcome::Committed))
 }
 
-/// Deletes a receipt that exists before and after the anchor.
+/// Runs `anchor`, then deletes the receipt row. Succeeds only if the receipt existed both before
+/// and after the anchor.
 async fn redeem(
     catalog: &dyn Catalog,
     key: String,
@@ -76,7 +80,7 @@ async fn redeem(
     was_present?.then_some(()).ok_or_else(rolled_back)
 }
 
-/// The revision of a receipt.
+/// Returns the revision of a receipt row, or the error `if_absent`.
 async fn find(catalog: &dyn Catalog, key: &str, if_absent: Problem) -> Result<u64, Problem> {
     Ok(catalog.get(&[key.to_owned()]).await?.pop().flatten().ok_or(if_absent)?.revision)
 }
@@ -85,14 +89,15 @@ fn rolled_back() -> Problem {
     Problem::new(Code::WriteUnknown, "the S3 catalog was rolled back during the request: try again")
 }
 
-/// Deletes the receipts that interrupted requests left behind.
+/// Deletes the receipt rows that interrupted anchored commits left behind.
 #[derive(Debug, Default)]
 pub struct ReceiptSweeper {
     seen: BTreeSet<String>,
 }
 
 impl ReceiptSweeper {
-    /// Deletes those that the previous call saw too. Calls must be further apart than a request lasts.
+    /// Deletes the receipts that already existed at the previous call. Calls must be further apart
+    /// than a request lasts.
     pub async fn sweep(&mut self, catalog: &dyn Catalog) -> Result<(), Problem> {
         let from = RECEIPT_PREFIX.to_owned();
         let to = behind_all(RECEIPT_PREFIX).unwrap_or_default();

@@ -1,20 +1,22 @@
-//! Lets concurrent callers share an anchor, as concurrent writes share a sync.
+//! Lets concurrent callers share one round of anchoring, as concurrent writes share one sync.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dulse_shared::wire::Problem;
 use tokio::sync::Mutex;
 
-/// Runs one round at a time. Each caller gets the result of a round that began after its call.
+/// Coalesces concurrent calls into rounds that run one at a time. Each caller gets the result of a
+/// round that began after its call.
 #[derive(Debug, Default)]
 pub struct SharedRounds {
     begun: AtomicU64,
-    /// The number and the result of the last finished round. It is held during a round.
+    /// The number and result of the last finished round. The lock is held while a round runs.
     finished: Mutex<Option<(u64, Result<(), Problem>)>>,
 }
 
 impl SharedRounds {
-    /// Runs `round`, unless another caller's has begun and finished while this one waited.
+    /// Runs `round`, unless another caller's round began and finished while this call waited. In
+    /// that case, returns that round's result.
     pub async fn run(
         &self,
         round: impl Future<Output = Result<(), Problem>>,

@@ -1,4 +1,4 @@
-//! Reads and writes of the rows that hold records, and of the marker of an outdated catalog.
+//! Reads and writes the rows that hold lineages, and the marker of an outdated catalog.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use crate::contract::{Catalog, CommitOutcome};
 
 pub(super) type Write = (String, Option<Arc<str>>);
 
-/// The value and the revision. An absent row has the default value.
+/// Parses a JSON row, and returns its value and revision. An absent row has the default value and
+/// revision 0.
 pub(super) fn decode<T: DeserializeOwned + Default>(
     key: &str,
     row: Option<&Row>,
@@ -26,7 +27,7 @@ pub(super) fn encode(key: String, value: &impl Serialize) -> Result<Write, Probl
     Ok((key, Some(value.into())))
 }
 
-/// Whether the conditions held. An unknown outcome is an error.
+/// Commits, and returns whether the conditions held. An unknown outcome is an error.
 pub(super) async fn try_commit(catalog: &dyn Catalog, commit: &Commit) -> Result<bool, Problem> {
     match catalog.commit(commit).await? {
         CommitOutcome::Unknown(problem) => Err(problem),
@@ -34,12 +35,14 @@ pub(super) async fn try_commit(catalog: &dyn Catalog, commit: &Commit) -> Result
     }
 }
 
-/// The write that marks a catalog as outdated. Health reports it even if the catalog is empty.
+/// The write that marks a catalog as outdated. The health check reports this marker even if the
+/// catalog is empty.
 pub fn marker_row() -> (String, Option<Arc<str>>) {
     (OUTDATED_KEY.to_owned(), Some(r#"{"is_urgent":true}"#.into()))
 }
 
-/// The revision of a catalog's marker. It scans, because a lookup makes the masters anchor their catalog.
+/// The revision of the row that marks a catalog as outdated, if it exists. Uses a scan, because
+/// looking that row up makes the masters anchor their catalog.
 pub async fn marker_revision(catalog: &dyn Catalog) -> Result<Option<u64>, Problem> {
     let from = OUTDATED_KEY.to_owned();
     let to = format!("{OUTDATED_KEY}\0");

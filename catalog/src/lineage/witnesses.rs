@@ -1,8 +1,9 @@
-//! The masters and the volume servers: each server keeps a copy of the masters' record, and the masters
-//! note how far each copy has advanced.
+//! Detects rollbacks between the masters and the volume servers. Each server keeps a copy of the
+//! masters' lineage, and the masters record how far each copy has advanced.
 //!
-//! A server refuses a record that would overwrite the evidence of a rollback, until the catalog is marked
-//! as outdated. That commit depends on the record that was offered, so a deposed leader raises no alarm.
+//! A server refuses a lineage that would overwrite the evidence of a rollback, until the catalog is
+//! marked as outdated. The marking commit is conditional on the lineage that was offered, so a
+//! deposed leader raises no false alarm.
 
 use std::sync::Arc;
 
@@ -17,12 +18,14 @@ use crate::contract::Catalog;
 
 const LINEAGE_KEY: &str = "#lineage";
 const WITNESS_PREFIX: &str = "#witness/";
-/// A row has under 100 bytes, so these fit into a commit.
+/// The maximum number of servers' rows in one commit. Each row is under 100 bytes, so this many
+/// fit.
 const WITNESSES_PER_COMMIT: usize = 1_000;
 
 /// The volume servers, as the leader reaches them.
 pub trait VolumeServers: Sync {
-    /// None if the server does not respond.
+    /// Offers the masters' lineage to a server, and returns its reply. `None` if the server does
+    /// not respond.
     fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>>;
 
     /// Whether a rollback could destroy anything, because there are buckets or S3 volumes.
@@ -31,23 +34,25 @@ pub trait VolumeServers: Sync {
     /// Called once the catalog is marked as outdated because of this server's reply.
     fn report_rollback(&self, server: ServerId, reply: &LineageReply) -> BoxFuture<'_, ()>;
 
-    /// A random token for a new epoch.
+    /// Generates a random token for a new lineage epoch.
     fn token(&self) -> u64;
 }
 
-/// One exchange between the leader and some volume servers.
+/// One exchange in which the leader compares the masters' lineage with the copies on some volume
+/// servers.
 pub struct Witnesses<'a> {
     catalog: &'a dyn Catalog,
     servers: &'a dyn VolumeServers,
     cluster: ClusterId,
     lineage: Lineage,
     revision: u64,
-    /// Each server, and the latest record that it is known to have stored.
+    /// Each server, with the latest lineage that it is known to have stored.
     confirmed: Vec<(ServerId, Lineage)>,
 }
 
 impl<'a> Witnesses<'a> {
-    /// Reads the masters' record from their embedded catalog, and what it says of the `live` servers.
+    /// Reads from the masters' embedded catalog their lineage, and the lineage that each `live`
+    /// server is known to have stored.
     pub async fn read(
         catalog: &'a dyn Catalog,
         servers: &'a dyn VolumeServers,
@@ -65,13 +70,13 @@ impl<'a> Witnesses<'a> {
         Ok(Self { catalog, servers, cluster, lineage, revision, confirmed })
     }
 
-    /// Whether the masters' record has an epoch. A cluster that never used S3 has none.
+    /// Whether the masters' lineage has an epoch. In a cluster that never used S3, it has none.
     pub fn is_established(&self) -> bool {
         self.lineage.epoch() > 0
     }
 
-    /// Compares the masters' record with each server's, and marks the catalog as outdated if either side
-    /// has lost epochs. Returns how many servers now store the record.
+    /// Compares the masters' lineage with each server's copy, and marks the catalog as outdated if
+    /// either side has lost lineage epochs. Returns how many servers now store the lineage.
     pub async fn verify(&mut self) -> Result<usize, Problem> {
         let mut replies = self.offer_all(&[]).await;
         if replies.iter().any(|reply| evidence(reply).is_some()) {
@@ -98,10 +103,11 @@ impl<'a> Witnesses<'a> {
         Ok(stored)
     }
 
-    /// Like [`Self::verify`]. Afterwards, a rollback to a time before the call is detected, be it of the
-    /// masters or of a server that responded.
+    /// Like [`Self::verify`]. Afterwards, a rollback of the masters, or of a server that responded,
+    /// to a time before the call is detected.
     pub async fn anchor(&mut self) -> Result<(), Problem> {
-        // Epochs that no server sees would push a fork out of the record's sample.
+        // A lineage keeps only a sample of its epochs, and epochs that no server sees would push a
+        // fork out of it.
         let head = self.lineage.head();
         if !self.confirmed.iter().any(|(_, confirmed)| *confirmed == head) {
             self.require_witness().await?;
@@ -120,7 +126,8 @@ impl<'a> Witnesses<'a> {
         }
     }
 
-    /// The new offers replace the records that the `earlier` replies showed.
+    /// Offers the lineage to every server. Where an `earlier` reply reported a rollback, the offer
+    /// may replace the lineage in that reply.
     async fn offer_all(&self, earlier: &[Option<LineageReply>]) -> Vec<Option<LineageReply>> {
         let offer = |(index, (server, confirmed)): (usize, &(ServerId, Lineage))| {
             let mut offer =
@@ -131,7 +138,8 @@ impl<'a> Witnesses<'a> {
         join_all(self.confirmed.iter().enumerate().map(offer)).await
     }
 
-    /// The marker comes with a new epoch, so that a further rollback cannot remove it unnoticed.
+    /// Marks the catalog as outdated if the cluster has S3 data. The same commit adds a lineage
+    /// epoch, so that a further rollback cannot remove the marker unnoticed.
     async fn record_rollback(&mut self, replies: &[Option<LineageReply>]) -> Result<(), Problem> {
         if !self.servers.has_s3_data().await? {
             return self.advance(Vec::new()).await;
@@ -165,7 +173,7 @@ fn witness_key(server: ServerId) -> String {
     format!("{WITNESS_PREFIX}{server}")
 }
 
-/// The record of a server that found a rollback.
+/// The lineage that a server holds, if its reply reports a rollback.
 fn evidence(reply: &Option<LineageReply>) -> Option<&Lineage> {
     match reply.as_ref()? {
         LineageReply::MastersRolledBack(held) | LineageReply::ServerRolledBack(held) => Some(held),

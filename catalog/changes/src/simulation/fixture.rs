@@ -1,4 +1,4 @@
-//! The stored rows keep their meaning.
+//! Tests that a stored change log in the released format is still read correctly.
 
 use super::{
     run::Copy,

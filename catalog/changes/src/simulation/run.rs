@@ -10,13 +10,13 @@ use crate::{Position, Reader, drop_all_slots, log, trim};
 
 const STEPS: usize = 200;
 
-/// The runs that were compared with the catalog.
+/// Counts of the simulated backup runs that were compared with the catalog, by kind.
 #[derive(Debug, Default)]
 pub(super) struct Coverage {
     pub(super) increments: Cell<u64>,
     /// Full copies after a lost position, in histories without a rollback.
     pub(super) overflows: Cell<u64>,
-    /// The same, in the other histories.
+    /// Full copies after a lost position, in histories with rollbacks.
     pub(super) rollbacks: Cell<u64>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Copy {
 }
 
 impl Copy {
-    /// Returns whether it read only changes.
+    /// Updates the copy from the catalog. Returns whether the update was incremental.
     pub(super) async fn update(&mut self, reader: Reader<'_>) -> Result<bool, Problem> {
         let cut = reader.cut(self.position, 0).await?;
         if !cut.is_incremental() {
@@ -81,7 +81,8 @@ impl Run<'_> {
         reader.keep_only(copy.position).await
     }
 
-    /// Two backups, and two gateways that trim.
+    /// Starts an actor's next operation. Actors 0 and 1 are backups, and the others are gateways
+    /// that trim the log.
     fn start(&self, actor: usize) -> LocalBoxFuture<'_, Result<(), Problem>> {
         match actor {
             0 | 1 => self.back_up(actor).boxed_local(),

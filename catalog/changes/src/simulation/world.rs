@@ -28,7 +28,7 @@ pub(super) struct World {
     pub(super) catalog: LoggedCatalog,
     flaw: Option<Flaw>,
     random: Mutex<StdRng>,
-    /// Earlier states, also of abandoned histories.
+    /// Earlier states of the catalog to roll back to, including states of abandoned histories.
     backups: Mutex<Vec<Rows>>,
     /// Commits whose outcome was unknown, and which may still arrive.
     delayed: Mutex<Vec<Commit>>,
@@ -65,7 +65,8 @@ impl World {
         drop(finish(self.catalog.commit(&Commit { rows, ..Commit::default() })));
     }
 
-    /// Mostly to a recent state, as a failover does.
+    /// Rolls the catalog back to an earlier state, usually a recent one, as a database failover
+    /// does.
     pub(super) fn roll_back(&self) {
         let backups = self.backups.lock();
         let reach = [2, 6, 30][self.below(3)];
@@ -99,7 +100,7 @@ impl<'a> Connection<'a> {
         Self { world, at_snapshot: Mutex::default() }
     }
 
-    /// Lets others run before the call arrives.
+    /// Wraps a call so that other actors can run before it arrives, and so that it sometimes fails.
     fn send<'b, T: 'b>(
         &'b self,
         call: impl Future<Output = Result<T, Problem>> + Send + 'b,
