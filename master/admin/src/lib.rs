@@ -1,4 +1,5 @@
-//! What operators ask of a master. Internal: it has no stable API.
+//! The master's operator interface: commands, recovery and admin pages. This crate is internal, and
+//! has no stable API.
 //!
 //! The layers, top first. Each imports only those below it.
 //!

@@ -1,4 +1,5 @@
-//! Makes commands known: a destructive one as an event of every master, and changes of S3 in the access log.
+//! Announces commands: destructive ones as an event on every master, and S3 changes in the access
+//! log.
 //!
 //! An announcement never fails the command that it describes.
 
@@ -13,14 +14,17 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-/// `POST` an event's text, on another master's cluster port.
+/// The cluster-port route to which a master posts an event's text for another master to record.
 pub(crate) const ROUTE: &str = "/admin/announcement";
-/// A master that is unreachable delays a command by at most this.
+/// The timeout for announcing to another master, and so the most that an unreachable master delays
+/// a command.
 const MASTER_LIMIT: Duration = Duration::from_secs(1);
-/// A gateway reports every second, or every three while another master does not respond.
+/// The maximum wait for a gateway's next report. A gateway reports every second, or every three
+/// seconds while another master does not respond.
 const GATEWAY_LIMIT: Duration = Duration::from_secs(4);
 
-/// Announces a destructive command, unless it was refused or `has_changed` denies that, and returns its result.
+/// Announces a destructive command and passes its result through. Nothing is announced if the
+/// command was rejected or `has_changed` returns false.
 pub(crate) async fn announce_result<T>(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -28,7 +32,8 @@ pub(crate) async fn announce_result<T>(
     result: Result<T, Problem>,
     has_changed: impl FnOnce(&T) -> bool,
 ) -> Result<T, Problem> {
-    // A leader that loses its office during a proposal cannot tell either.
+    // These errors leave the outcome unknown. `NoLeader` does too, because leadership may be lost
+    // during a proposal.
     let may_be_applied = [Code::NoLeader, Code::WriteUnknown, Code::Internal];
     let is_outcome_known = match result.as_ref().map(has_changed) {
         Ok(has_changed) => has_changed.then_some(true),
@@ -53,7 +58,7 @@ async fn announce(cluster: &Cluster, peers: &PeerClient, text: &str) {
     join_all(calls).await;
 }
 
-/// Adds an event on this master, and returns its text.
+/// Records an event on this master, and returns its text, shortened and without control characters.
 pub(crate) fn record(cluster: &Cluster, text: &str) -> String {
     let text = bounded_sentence(text).replace(char::is_control, " ");
     tracing::info!("{text}");
@@ -61,7 +66,8 @@ pub(crate) fn record(cluster: &Cluster, text: &str) -> String {
     text
 }
 
-/// Passes a command's line to a gateway, and waits for that if one with an access log is running.
+/// Queues a command's access log line for a gateway. If a gateway with an access log is running,
+/// waits for it to confirm the line.
 pub(crate) async fn report_command(
     cluster: &Cluster,
     peers: &PeerClient,

@@ -1,8 +1,9 @@
-//! Masters that share a process or a disk with a volume server, and so would stop with it.
+//! Finds masters that share a process or a disk with a volume server, and so would stop with it.
 //!
-//! Each process tells its own masters, and a drain asks all of them. A master leaves a drained disk by
-//! rejoining empty from another one, so the leader lets only one do so at a time, and only while the others
-//! keep a quorum. None of this is replicated.
+//! Each process registers its volume servers with its own masters, and a drain asks all masters. A
+//! master leaves a drained disk by rejoining, empty, from another disk. The leader therefore lets
+//! only one master move at a time, and only while the others keep a quorum. None of this state is
+//! replicated.
 
 use std::time::Duration;
 
@@ -17,46 +18,51 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-/// `GET` on a master's cluster port. Returns [`Colocations`].
+/// The `GET` route on a master's cluster port that returns its [`Colocations`].
 pub(crate) const COLOCATIONS: &str = "/admin/colocations";
-/// `POST` a master's address to the leader's cluster port, for permission to move it.
+/// The route on the leader's cluster port to which a process posts a master's address, for
+/// permission to move that master to another disk.
 pub const MOVE_MASTER: &str = "/leader/move-master";
-/// Both routes respond from memory, or after a transfer of leadership.
+/// The timeout of a colocation or move request. The master responds from memory, or after a
+/// transfer of leadership.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 
-/// A process that moves a master renews its permission every second.
+/// How long a permission to move a master lasts without renewal. The moving process renews it every
+/// second.
 const PERMISSION_LIMIT: Duration = Duration::from_secs(10);
-/// A voter that was silent for longer is not relied on for the quorum.
+/// The longest that a voter may have been silent and still be relied on for the quorum.
 const MAX_SILENCE_MS: u64 = 1_500;
-/// The fewest that have a quorum without one of them.
+/// The smallest number of voters that still has a quorum while one of them is moving.
 const MIN_VOTERS: usize = 3;
-/// A master that changes its disk is unreachable for less than this, and a new leader has reached
-/// all others by then.
+/// How long a drain retries before it reports that a master's move is blocked. By then a moving
+/// master is reachable again, and a new leader has reached all other masters.
 const OBSTACLE_GRACE: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Whether a master can leave its disk.
+/// Whether a master can move off its disk now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Readiness {
     Ready,
-    /// Another master is moving or joining.
+    /// The master must wait, because another master is moving or joining.
     Later,
     Blocked(String),
 }
 
-/// What becomes of the masters if a drained server is shut down.
+/// The effect on the masters of shutting down a drained volume server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Departure {
     Unaffected,
-    /// This master is about to run on another disk.
+    /// The master with this address is about to move to another disk.
     Moving(String),
-    /// Why a master would stop, and what to do.
+    /// A master would stop with the server. The message says why, and what to do.
     Remains(String),
-    /// The same, for a cause that may pass by itself.
+    /// A master may stop with the server, for a cause that may resolve itself. The message says
+    /// why, and what to do.
     Blocked(String),
 }
 
-/// Finds out whether a master depends on a volume server. Only the leader can.
+/// Determines whether shutting down a volume server would also stop a master. Fails unless this
+/// master is the leader.
 pub(crate) async fn departure(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -81,7 +87,8 @@ pub(crate) async fn departure(
     }
 }
 
-/// The error names a master that might know, but is unreachable or too old to say.
+/// Asks the masters whether one of them shares a process or disk with `server`. The error is the
+/// address of a master on the same host that is unreachable or too old to respond.
 async fn find(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -153,7 +160,7 @@ fn readiness(cluster: &Cluster, address: &str, masters: &[MasterReport]) -> Read
     if is_taken {
         return Readiness::Later;
     }
-    // The master that moves may have the last intact copy.
+    // The moving master discards its data, which may be the last intact copy of the catalog.
     if cluster.log.findings().iter().any(|finding| finding.code == "CATALOG_DAMAGED") {
         return Readiness::Blocked("a master's catalog is damaged: see `dulse status`".to_owned());
     }
@@ -176,7 +183,8 @@ fn readiness_of_others(address: &str, masters: &[MasterReport]) -> Readiness {
     }
 }
 
-/// Lets the master at `address` stop and rejoin empty, or renews that permission. Only the leader can.
+/// Permits the master at `address` to stop and rejoin empty, or renews that permission. Fails
+/// unless this master is the leader.
 pub(crate) async fn permit_move(cluster: &Cluster, address: &str) -> Result<(), Problem> {
     let refused =
         |why| Problem::new(Code::Conflict, format!("cannot move master {address}: {why}"));
@@ -190,7 +198,7 @@ pub(crate) async fn permit_move(cluster: &Cluster, address: &str) -> Result<(), 
         Readiness::Later => return Err(refused("another master is moving or joining")),
         Readiness::Blocked(why) => return Err(refused(&why)),
     }
-    // A permission would be lost with the leader that gave it.
+    // The leader must hand over before it moves, because permissions exist only in its memory.
     if voter.is_this_one {
         cluster.log.change_masters(ChangeMasters::Transfer(None)).await?;
         return Err(refused("it has to stop leading first"));

@@ -1,6 +1,8 @@
-//! `dulse cluster accept-copy`: continues with what one server has, because the current files are lost.
+//! `dulse cluster accept-copy`: puts one server's old files in service, because the current files
+//! are lost.
 //!
-//! A refused directory is enrolled first. Then each volume without a current replica is reset to this server's.
+//! If the masters refused the server's directory as a copy, it is enrolled first. Then each volume
+//! without a current replica is reset to this server's replica.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -25,23 +27,27 @@ use super::{
     response::{completed, unconfirmed},
 };
 
-/// A server that was refused reports within a second, and tests its replicas with the response.
+/// The maximum wait for a newly enrolled server to test its replicas. The server sends a heartbeat
+/// within a second, and tests them when it gets the response.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Each takes a request to the server and a Raft command.
+/// The maximum number of concurrent volume resets. Each needs a request to the server and a Raft
+/// command.
 const RESETS_AT_ONCE: usize = 256;
 
-/// What accepting a server's replicas would do.
+/// The effect of accepting a server's replicas.
 #[derive(Default)]
 struct Plan {
     choices: Vec<Choice>,
-    /// The volumes of which another server has a better replica, and a description of that.
+    /// The volumes for which another server has a better replica, each with a description of that
+    /// replica.
     surpassed: Vec<(VolumeId, String)>,
-    /// The servers that may still bring current replicas.
+    /// The absent servers that may still return with current replicas.
     absent: Vec<String>,
 }
 
-/// Of a machine's several servers, those that have nothing to accept are only named.
+/// Puts the old files of the named server or machine in service. If a machine has several servers,
+/// those with nothing to accept are listed in the response and do not fail the command.
 pub(super) async fn accept_copy(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -138,7 +144,7 @@ fn loss(at_stake: Vec<VolumeId>) -> String {
     }
 }
 
-/// Lets a refused directory take the place of its original.
+/// Enrolls a directory that was refused as a copy, so that it replaces its original.
 async fn enroll(cluster: &Cluster, address: &str, is_sure: bool) -> Result<CopiesChanged, Problem> {
     let (enrollment, original, at_stake) = cluster.read_marks(|state, topology, marks| {
         let copy = topology.copies.iter().find(|copy| copy.entry.url == address);
@@ -176,8 +182,8 @@ async fn enroll(cluster: &Cluster, address: &str, is_sure: bool) -> Result<Copie
     )))
 }
 
-/// Waits until a server that was just enrolled has tested its replicas. Any that it has not stay out of service, and
-/// the status names them.
+/// Waits, for a limited time, until a newly enrolled server has tested its replicas. Untested
+/// replicas stay out of service, and the status lists them.
 async fn await_tests(cluster: &Cluster, address: &str) {
     let began = cluster.clock.boot();
     let has_tested = || {

@@ -19,7 +19,8 @@ use super::{
     response::completed,
 };
 
-/// Serves an operator's request. The caller has checked that this master leads.
+/// Executes an operator's request, and announces it if it is destructive. The caller must have
+/// checked that this master is the leader.
 pub(crate) async fn change(
     cluster: &Cluster,
     peers: &PeerClient,

@@ -29,11 +29,11 @@ use super::{
     response::{completed, unconfirmed},
 };
 
-/// The most that fit into one Raft command.
+/// The maximum number of volumes lowered by one Raft command, which has a size limit.
 const LOWERED_AT_ONCE: usize = 2_048;
 
 pub(super) struct Request<'a> {
-    /// `None` for the default.
+    /// The collection whose replication is set, or `None` to set the cluster's default.
     pub(super) collection: Option<&'a Collection>,
     pub(super) placement: ReplicaPlacement,
     pub(super) keep: Option<&'a str>,
@@ -76,7 +76,8 @@ pub(super) async fn set_replication(
     Ok(completed(summary))
 }
 
-/// Returns the number of volumes whose epoch has moved on.
+/// Commits the new replication in batches. Returns the number of volumes that were skipped because
+/// their epoch has changed.
 async fn commit(
     cluster: &Cluster,
     request: &Request<'_>,
@@ -96,7 +97,8 @@ async fn commit(
     Ok(skipped)
 }
 
-/// An explicit flag would replace the new default.
+/// Fails if a master runs with a different explicit `--default-replication`, which would override
+/// the new default.
 async fn check_flags(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -121,7 +123,8 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
     let layouts = cluster.layouts();
     let keep = request.keep.map(|name| cluster.server_name(name));
     cluster.read(|state, topology| {
-        // Its old replicas could no longer be told from other volumes with the same ids.
+        // With a single replica for each volume, a returning server's old replicas could not be
+        // distinguished from other volumes with the same ids.
         let mut missing =
             topology.servers().filter(|it| !it.is_alive && !has_left(state, topology, it));
         if let Some(server) = missing.next().filter(|_| request.placement.copies() == 1) {
@@ -159,13 +162,14 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The replica that a volume gives up, if it has one too many. An error says why it cannot be lowered.
+    /// Chooses the replica that a volume gives up, or `None` if it has none too many. The error
+    /// says why its replication cannot be lowered.
     fn spare_of(&self, config: &VolumeConfig) -> Result<Option<Move>, String> {
         let Self { state, topology, placement, .. } = *self;
         let busy =
             || Err("is being repaired, moved or coded: wait until that has ended".to_owned());
         if let Some(coding) = &config.coding {
-            // Its replication matters only once it is decoded.
+            // An erasure-coded volume's replication matters only once it is decoded.
             return if coding.stage == CodingStage::Coded { Ok(None) } else { busy() };
         }
         let is_missing = |server| {
@@ -219,7 +223,8 @@ impl Planner<'_> {
             let moved = Move { from: spare.id, to: rest.first()?.id };
             allows(self.placement, &rest).then_some((rank, moved))
         });
-        // Of equals the last, so that the primary stays.
+        // `max_by_key` takes the last of equally ranked members, so the primary, which is first,
+        // stays.
         candidates.max_by_key(|(rank, _)| *rank).map(|(_, moved)| moved).ok_or_else(|| {
             format!("has no replicas in the racks that replication {} asks for", self.placement)
         })

@@ -7,7 +7,7 @@ use dulse_shared::{
     wire::{Code, Problem},
 };
 
-/// A server that is down for longer counts as lost.
+/// The maximum length of a maintenance period. A server that is down for longer counts as lost.
 const LONGEST_WAIT_SECS: u64 = 24 * 3600;
 
 pub(super) fn check_period(secs: u64) -> Result<(), Problem> {

@@ -53,7 +53,8 @@ pub(crate) async fn move_replica(
     Ok(CopiesChanged { left: 1, ..completed(summary) })
 }
 
-/// Of a machine's servers, the one that is getting or has the replica, or else the one with most free space.
+/// Resolves the target of a move. If `name` covers several servers, prefers the one that is
+/// receiving or already has the replica, then the one with the most free space.
 fn find_target(
     state: &ClusterState,
     topology: &Topology,
@@ -70,7 +71,8 @@ fn find_target(
     Ok(servers[0].id)
 }
 
-/// Validates the move. `None` if the target already has a replica.
+/// Validates a move and resolves its source and target. Returns `None` if the target already has a
+/// replica.
 fn choose(
     state: &ClusterState,
     topology: &Topology,
@@ -198,7 +200,8 @@ async fn begin(cluster: &Cluster, volumes: Vec<(VolumeId, Option<Move>)>) -> Res
     Ok(())
 }
 
-/// Has shards moved; `None` if no move helps.
+/// Starts the shard moves that balance the servers, or reports those under way. Returns `None` if
+/// no move would help.
 fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> {
     let survey = cluster.coding.survey();
     let under_way = moves_under_way(&cluster.coding);

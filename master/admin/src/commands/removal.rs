@@ -33,22 +33,24 @@ pub(crate) use self::drain::{drain, preview_drain};
 use self::last_copy::check_no_last_copy;
 use super::response::{completed, unconfirmed};
 
-/// Heartbeats have reported a recent upload by then, so the operator is never told that its volume
-/// is empty.
+/// The delay before a deletion counts a volume's files. Heartbeats have reported any recent upload
+/// by then, so the operator is never wrongly told that a volume is empty.
 const REPORTED_WITHIN: Duration = Duration::from_millis(600);
-/// The leader has noticed by then that a server's process has exited, even on a busy machine.
+/// The time within which the leader notices that a server's process has exited, even on a busy
+/// machine.
 const EXIT_NOTICED_WITHIN: Duration = Duration::from_secs(3);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A volume's epoch may change during its deletion, which is then skipped.
+/// The maximum number of attempts at a deletion, which skips any volume whose epoch changes
+/// meanwhile.
 const ATTEMPTS: usize = 5;
-/// The most that fit into one Raft command.
+/// The maximum number of volumes deleted by one Raft command, which has a size limit.
 const DELETED_AT_ONCE: usize = 8_192;
 
 /// Volumes to be deleted, and what they hold.
 struct Deletions {
     volumes: Vec<Deletion>,
     needles: u64,
-    /// Whether one is an S3 volume that is not known to be empty.
+    /// Whether any of the volumes is an S3 volume that is not known to be empty.
     may_hold_objects: bool,
 }
 
@@ -70,8 +72,8 @@ impl Deletions {
     }
 }
 
-/// Finds the dead servers with this name, and their last runs. One that is not in the roster, and has not reported
-/// since this master started or for a day, can be named only by its id.
+/// Finds the dead servers with this name, each with its last run. A server can be named only by its
+/// id if it is not in the roster and has not reported since this master started, or for a day.
 fn find_gone(
     state: &ClusterState,
     topology: &Topology,
@@ -95,7 +97,8 @@ fn find_gone(
     if !gone.iter().all(|server| is_forgotten(state, topology, server.id)) {
         gone.retain(|server| !is_forgotten(state, topology, server.id));
     }
-    // The servers that run must be the replacement, which may have more or fewer disks.
+    // Any running servers with this name must be the machine's replacement, which may have more or
+    // fewer disks.
     let is_within = |some: &[&VolumeServer], all: &[&VolumeServer]| {
         some.iter().all(|server| all.iter().any(|other| other.url == server.url))
     };
@@ -111,8 +114,9 @@ fn find_gone(
     Ok(gone.iter().map(|server| Member { server: server.id, run: server.incarnation }).collect())
 }
 
-/// Handles an address from which no server has reported since this master started. Only ids are replicated, so
-/// it may be that of any stopped server. If all of those were drained, nothing is left to do.
+/// Handles `forget` for an address from which no server has reported since this master started.
+/// Only ids are replicated, so the address may belong to any stopped server. Succeeds if all of
+/// those were drained, and otherwise returns the error `unknown`.
 fn forget_unknown(
     state: &ClusterState,
     topology: &Topology,
@@ -141,7 +145,8 @@ fn forget_unknown(
     Err(unknown)
 }
 
-/// An operator who has just stopped a server may be faster than the failure detector.
+/// Waits briefly for the server to be seen as dead, because an operator who has just stopped it may
+/// be faster than the failure detector.
 async fn await_exit(cluster: &Cluster, address: &str) {
     let began = cluster.clock.boot();
     let is_running = || {
@@ -153,11 +158,11 @@ async fn await_exit(cluster: &Cluster, address: &str) {
     }
 }
 
-/// What forgetting a server, or those of a machine, would do.
+/// The effect of forgetting a server, or all servers of a machine.
 pub(super) struct ForgetPlan {
     servers: Vec<Member>,
     lost: Deletions,
-    /// Its volumes of which running servers have files, but none in service.
+    /// The server's volumes that have files on running servers, but no replica in service.
     recoverable: Vec<VolumeId>,
     /// Describes the data that would be lost, if any.
     pub(super) warning: Option<String>,
@@ -215,7 +220,8 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
     })
 }
 
-/// Stops waiting for a dead server or machine, and gives up the volumes that no running server has.
+/// Removes a dead server or machine from the cluster, and gives up the volumes that no running
+/// server has.
 pub(crate) async fn forget(
     cluster: &Cluster,
     address: &str,
@@ -266,7 +272,7 @@ pub(crate) async fn forget(
     Ok(completed(summary))
 }
 
-/// Refuses to delete S3's collection, which would bypass its permissions and object locks.
+/// Fails for S3's collection, because deleting it would bypass S3 permissions and object locks.
 pub(crate) fn check_deletable(collection: &Collection) -> Result<(), Problem> {
     if !collection.is_s3() {
         return Ok(());
@@ -352,7 +358,8 @@ pub(crate) async fn delete(
     Err(Problem::new(Code::Conflict, message))
 }
 
-/// Why volumes are deleted. A restore brings back only the lost ones, and files of those are kept if they turn up.
+/// The reason why volumes are deleted. A restore brings back only lost volumes, and any files of a
+/// lost volume that reappear are kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Motive {
     Lost,
@@ -382,7 +389,8 @@ async fn delete_all(
     Ok(())
 }
 
-/// Call it before S3 volumes are given up: their objects stay listed, and no other finding covers them.
+/// Records in the catalog that S3 data was lost. Call this before giving up S3 volumes, because
+/// their objects stay listed and no other finding reports them.
 async fn record_data_loss(cluster: &Cluster) -> Result<(), Problem> {
     if cluster.feature_level() >= FeatureLevel::CONVERGENCE {
         let rows = vec![(DATA_LOSS_KEY.to_owned(), Some("{}".into()))];

@@ -1,7 +1,8 @@
 //! `dulse volume repair`: an operator chooses the replica from which all others are rebuilt.
 //!
-//! This discards the others without comparing histories, which cannot tell diverged members apart. Every other
-//! choice is a [`super::reset`], from feature level 5 on.
+//! This module discards the other replicas without comparing logs, because logs cannot tell
+//! diverged members apart. From feature level 5 on, every other kind of choice is a
+//! [`super::reset`].
 
 use std::time::Duration;
 
@@ -27,9 +28,11 @@ use dulse_shared::{
 
 use super::reset::continue_with;
 
-/// The deadline of a request to a server. A discard closes the volume and renames its files.
+/// The timeout of a request to a volume server. Discarding a replica closes the volume and renames
+/// its files.
 const DISCARD_LIMIT: Duration = Duration::from_secs(10);
-/// The replication loop may begin other epochs of the volume meanwhile.
+/// The maximum number of attempts at a repair, which fails if the replication loop begins another
+/// epoch meanwhile.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -39,7 +42,7 @@ struct Choice {
     good: Member,
     /// The live servers with other replicas, and their cluster addresses.
     others: Vec<(ServerId, String)>,
-    /// An unreachable server had a replica, and may still serve reads under its lease.
+    /// Whether an unreachable server had a replica, and so may still serve reads under its lease.
     may_be_read: bool,
 }
 
@@ -57,7 +60,8 @@ pub(super) async fn keep_replica(
     discard_others(cluster, peers, id, server, may_lose).await
 }
 
-/// Where logs cannot be compared: below feature level 5, and if replicas differ although their logs agree.
+/// Keeps the replica on `server` and discards all others. Used where comparing logs does not help:
+/// below feature level 5, and when replicas differ although their logs agree.
 async fn discard_others(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -117,7 +121,7 @@ async fn discard_others(
         cluster.refresh();
         let is_back = |config: &VolumeConfig| others.iter().any(|(id, _)| config.has_member(*id));
         if cluster.read(|state, _| state.volume(id).is_some_and(is_back)) {
-            // The replication loop made one of them a member again before it was discarded.
+            // The replication loop made another replica a member again before it was discarded.
             continue;
         }
         return Ok(format!(

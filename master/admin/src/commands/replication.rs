@@ -42,8 +42,8 @@ pub(super) async fn raise_replication(
     ))
 }
 
-/// Fails unless the cluster has the servers that the placement needs. Capacity is checked when the replicas are
-/// created, and a full server may already hold the existing ones.
+/// Fails unless the cluster has the servers that the placement needs. Capacity is checked only when
+/// replicas are created, because a full server may already hold the existing ones.
 pub(super) fn check_placeable(
     cluster: &Cluster,
     collection: Option<&Collection>,

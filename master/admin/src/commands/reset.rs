@@ -27,9 +27,10 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
-/// The deadline of a request to a server, which may have to open a volume.
+/// The timeout of a request to a volume server, which may have to open a volume.
 const REQUEST_LIMIT: Duration = Duration::from_secs(60);
-/// The same for a new configuration. Heartbeats bring it too.
+/// The timeout for sending a new configuration to a server. It is short because heartbeats deliver
+/// the configuration too.
 const CONFIGURE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A replica that an operator has named.
@@ -60,7 +61,8 @@ impl Choice {
         self.volume
     }
 
-    /// Whether a replica that is in place is known to be a stub without enough shards.
+    /// Whether this replica, which must not be set aside, is known to be a stub with too few shards
+    /// to be read.
     pub(super) async fn lacks_shards(
         &self,
         cluster: &Cluster,
@@ -90,7 +92,7 @@ impl Choice {
     }
 }
 
-/// Continues a volume with the replica `name`.
+/// Resets a volume to the replica `name`, from which the other replicas are then rebuilt.
 pub(super) async fn continue_with(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -157,7 +159,8 @@ pub(super) async fn discard(
     ))
 }
 
-/// `name` is a server's address. For a replica that is set aside, a slash and its directory's name follow.
+/// Finds the replica that an operator has named. `name` is a server's address, followed by a slash
+/// and a directory name if the replica is set aside.
 fn select<'a, 't>(
     topology: &Topology,
     found: &'a [FoundReplica<'t>],
@@ -179,7 +182,8 @@ fn select<'a, 't>(
     })
 }
 
-/// Names the best other replica on a running server, and the absent servers that may have a current one.
+/// Describes the alternatives to `chosen`: the best other replica on a running server, and the
+/// absent servers that may have a current one.
 fn alternative(
     topology: &Topology,
     config: &VolumeConfig,
@@ -222,7 +226,7 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &Choice) -> Result
     let id = choice.volume;
     let config = cluster.log.read_marks(|state, marks| marks.config(state, id).cloned());
     let config = config.ok_or_else(|| no_such_volume(id))?;
-    // Before a replica that is set aside changes places with the one in service.
+    // Check first, because choosing a set-aside replica swaps it with the one in service.
     require_shards(cluster, &config, choice, choice.base)?;
     let chosen: ChosenReplica = choice.send(cluster, peers, NamedReplica::CHOOSE_ROUTE).await?;
     require_shards(cluster, &config, choice, chosen.base)?;
@@ -245,7 +249,8 @@ async fn reset(cluster: &Cluster, peers: &PeerClient, choice: &Choice) -> Result
     Ok(())
 }
 
-/// Refuses a stub of `base` that could not be read.
+/// Fails if the chosen replica is a stub of shard generation `base` and too few shards are
+/// available to read it.
 fn require_shards(
     cluster: &Cluster,
     config: &VolumeConfig,
@@ -258,7 +263,7 @@ fn require_shards(
         survey.may_keep_only(config, choice.server)
     } else {
         generation.is_some_and(|generation| {
-            // The poll may still list a server that has stopped.
+            // The survey of shards may still list a server that has stopped.
             let is_alive =
                 |id| cluster.read(|_, topology| topology.server(id).is_some_and(|it| it.is_alive));
             let holders = generation.holders.iter().enumerate().filter(|(_, id)| is_alive(**id));
@@ -277,7 +282,8 @@ fn require_shards(
     )))
 }
 
-/// Tells every replica of the new epochs, so that those which were left out serve nothing when the command ends.
+/// Sends the volumes' new epochs to every replica, so that the excluded replicas have stopped
+/// serving when the command ends.
 async fn fence(cluster: &Cluster, peers: &PeerClient, volumes: &[VolumeId]) -> Result<(), Problem> {
     let id = cluster.cluster_id()?;
     let requests = cluster.read_marks(|state, topology, marks| {

@@ -1,4 +1,4 @@
-//! The response to an operator's request that needs no further call.
+//! Builds the final responses to operator requests: completed, or awaiting confirmation.
 
 use dulse_shared::wire::CopiesChanged;
 
@@ -6,7 +6,8 @@ pub(crate) fn completed(summary: String) -> CopiesChanged {
     CopiesChanged { done: summary, left: 0, is_asked: false }
 }
 
-/// Nothing was changed, because the request gives up what `warning` describes and was not confirmed.
+/// Builds the response to a destructive request that was not confirmed, and so changed nothing.
+/// `warning` describes what would be lost.
 pub(crate) fn unconfirmed(warning: String) -> CopiesChanged {
     CopiesChanged { is_asked: true, ..completed(warning) }
 }

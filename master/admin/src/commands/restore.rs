@@ -1,5 +1,5 @@
-//! Makes way for `dulse volume restore`, where a volume has only replicas that are out of service. The backup may be
-//! older or newer than they are, so they are set aside.
+//! Prepares for `dulse volume restore` when all of a volume's replicas are out of service. The
+//! backup may be older or newer than those replicas, so they are set aside.
 
 use std::time::Duration;
 
@@ -17,11 +17,13 @@ use dulse_shared::{
 
 use super::reset::Choice;
 
-/// A server reports the change at once.
+/// The maximum wait for a server to report that it has set its replica aside, which it normally
+/// does at once.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// It needs `--may-lose` if the volume could continue with one of them. The caller holds [`Cluster::decisions`].
+/// Sets aside a volume's out-of-service replicas before a restore. Requires `--may-lose` if the
+/// volume could continue from one of them. The caller must hold [`Cluster::decisions`].
 pub(crate) async fn set_aside_unused_replicas(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -53,7 +55,8 @@ pub(crate) async fn set_aside_unused_replicas(
     Ok(())
 }
 
-/// A replica that a restore would still find in place. While its files are being moved, it is reported as deleted.
+/// Names a replica that a restore would still find in place, if any. That includes one whose files
+/// are being moved, which is reported as deleted.
 fn leaving_replica(cluster: &Cluster, id: VolumeId) -> Option<String> {
     let unused = unused_replicas(cluster, id, |it| it.name()).into_iter().next();
     unused.or_else(|| {
@@ -66,7 +69,8 @@ fn leaving_replica(cluster: &Cluster, id: VolumeId) -> Option<String> {
     })
 }
 
-/// The best comes first. There are none while a replica is in service.
+/// Maps `view` over the volume's out-of-service replicas that are not set aside, best first.
+/// Returns nothing while any replica is in service.
 fn unused_replicas<T>(
     cluster: &Cluster,
     id: VolumeId,

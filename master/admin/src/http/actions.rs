@@ -1,4 +1,4 @@
-//! `POST /ui/actions`: authenticates a step of an action, and takes it to the leader.
+//! `POST /ui/actions`: authenticates a step of an action, and forwards it to the leader.
 
 use std::time::Duration;
 
@@ -16,11 +16,12 @@ use dulse_shared::wire::{Code, Problem};
 use super::admin_auth::Claim;
 use crate::commands::actions::{ActionRequest, Outcome, Step, perform};
 
-/// On the leader's cluster port.
+/// The route on the leader's cluster port to which followers forward actions.
 pub(super) const LEADER_ROUTE: &str = "/leader/action";
-/// Enough for the ticket of a scrub of 150,000 replicas.
+/// The maximum size of an action's request body: enough for the ticket of a scrub of 150,000
+/// replicas.
 pub(super) const MAX_ACTION_BYTES: usize = 2 << 20;
-/// For the request's body, and for the leader's response.
+/// The timeout for reading the request body, and also for the leader's response.
 const LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) async fn act(State(state): State<HttpState>, request: Request) -> JsonReply<Outcome> {
@@ -46,7 +47,7 @@ pub(super) async fn act(State(state): State<HttpState>, request: Request) -> Jso
     Ok(Json(outcome))
 }
 
-/// Forwarded by a follower.
+/// Handles an action that a follower has authenticated and forwarded.
 pub(super) async fn act_as_leader(
     State(state): State<HttpState>,
     body: JsonBody<ActionRequest>,

@@ -13,21 +13,22 @@ use dulse_shared::{
 };
 use percent_encoding::percent_decode_str;
 
-/// `TIME:SIGNATURE:ACCESS_KEY`, without an access key for the admin token. It leaves `Authorization` to a
-/// proxy's own login.
+/// The header that carries `TIME:SIGNATURE:ACCESS_KEY`. The access key is empty if the admin token
+/// signed. A separate header leaves `Authorization` free for a proxy's own login.
 const SIGNATURE: &str = "x-dulse-signature";
 const MAX_SIGNATURE_BYTES: usize = 1_024;
-/// Goes with the signature of temporary credentials.
+/// The header that carries the session token when temporary credentials signed the request.
 const SESSION_TOKEN: &str = "x-dulse-session-token";
 const MAX_SESSION_TOKEN_BYTES: usize = 8 << 10;
-/// As for S3.
+/// The maximum difference between a signature's time and the master's clock, as in S3.
 const MAX_SKEW_SECS: u64 = 15 * 60;
-/// Several reports of a gateway.
+/// The maximum wait for a gateway to verify a signature, which spans several of its reports.
 const VERDICT_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a request's headers claim.
+/// The credential that a request's headers present. A signature still has to be verified against
+/// the body.
 pub(super) enum Claim {
-    /// Already verified.
+    /// The admin token, sent as a bearer token and already verified.
     Token,
     Signed {
         at_secs: u64,
@@ -73,7 +74,8 @@ impl Claim {
         })
     }
 
-    /// Returns the credential's name, for the log.
+    /// Verifies the credential against the request body, and returns the credential's name for the
+    /// log.
     pub(super) async fn verify(self, state: &Serving, body: &[u8]) -> Result<String, Problem> {
         if let Self::Signed { at_secs, signature, access_key, session_token } = self {
             if state.cluster.clock.wall_secs().abs_diff(at_secs) > MAX_SKEW_SECS {

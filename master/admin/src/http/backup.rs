@@ -1,7 +1,8 @@
 //! The leader's routes for backup and restore, on the cluster port.
 //!
-//! A restored volume is assigned to its server before the files are sent, and admitted by that server's
-//! next heartbeat. In between it is a lost volume like any other, so an interrupted restore is repeated.
+//! A restored volume is assigned to its server before the files are sent, and admitted by that
+//! server's next heartbeat. In between, it is an ordinary lost volume, so an interrupted restore
+//! can simply be repeated.
 
 use axum::{Json, Router, extract::State, routing::post};
 use dulse_master_core::{

@@ -1,4 +1,4 @@
-//! `/col/delete` and `/collection/info`: collections as a whole.
+//! `/col/delete` and `/collection/info`: delete or describe a whole collection.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use serde_json::json;
 
 use crate::commands::{dispatch, removal::check_deletable};
 
-/// A deletion takes one Raft command for every few thousand volumes.
+/// The timeout for the leader's response to a deletion, which takes one Raft command for every few
+/// thousand volumes.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn named(params: &Params) -> Result<Collection, Problem> {
@@ -33,7 +34,7 @@ pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> 
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
-    // Here too, because the leader may run an older version.
+    // The leader checks this too, but it may run an older version that does not.
     check_deletable(&collection)?;
     let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
     let cluster = &state.cluster;
@@ -45,7 +46,8 @@ pub(super) async fn delete(State(state): State<HttpState>, request: Request) -> 
     params.reply(&done)
 }
 
-/// A collection's size. A file counts once, and its bytes once for each replica.
+/// Reports a collection's size. Each file is counted once, but its bytes are counted once for each
+/// replica.
 pub(super) async fn info(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;

@@ -16,15 +16,16 @@ use serde::Serialize;
 
 use super::ui::frame;
 
-/// Sizes are those of one replica.
+/// One collection's totals in the list of collections. Sizes count one replica of each volume.
 #[derive(Default, Serialize)]
 struct CollectionView {
     name: String,
     volumes: usize,
     coded_volumes: usize,
-    /// Those that no server has reported to this master. The figures lack them.
+    /// The number of volumes that no server has reported to this master. The totals omit their
+    /// contents.
     unreported_volumes: usize,
-    /// Each that one of its volumes has.
+    /// The distinct replication settings of the collection's volumes.
     replication: BTreeSet<String>,
     live_needles: u64,
     live_bytes: u64,
@@ -44,7 +45,7 @@ impl CollectionView {
 #[derive(Serialize)]
 struct CollectionList {
     collections: Vec<CollectionView>,
-    /// Of the whole cluster, with all replicas.
+    /// The bytes in the trash across the whole cluster, counting every replica.
     trash_bytes: u64,
 }
 
@@ -90,7 +91,7 @@ pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Reply {
 }
 
 pub(super) async fn as_json(State(state): State<HttpState>, params: Params) -> Reply {
-    // A master that waits to join would list none.
+    // Fail on a master that is still waiting to join, which would list no collections.
     state.cluster.cluster_id()?;
     params.reply(&list(&state))
 }

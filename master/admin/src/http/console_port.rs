@@ -1,7 +1,7 @@
-//! The console on a port of its own.
+//! Serves the S3 console on a port of its own.
 //!
-//! Such a port is often public, as MinIO's console is. So it has nothing but the page and its assets: every
-//! piece of data comes from the S3 port, with the user's key.
+//! This port is often public, as MinIO's console port is, so it serves only the page and its
+//! assets. The browser gets all data from the S3 port, with the user's key.
 
 use askama::Template;
 use axum::{
@@ -20,7 +20,8 @@ use dulse_shared::{
 
 use super::ui;
 
-/// Also those of MinIO's console, for bookmarks.
+/// The paths that serve the console page. They include those of MinIO's console, so that bookmarks
+/// keep working.
 const PAGE_PATHS: [&str; 5] = ["/", "/browser", "/login", "/ui", "/ui/s3"];
 
 #[derive(Template)]

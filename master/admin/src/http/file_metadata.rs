@@ -1,17 +1,20 @@
-//! What the headers of a download say about a file, and how a page may preview it. Pure.
+//! Reads a file's metadata from the headers of its download, and decides how a page may preview it.
+//! The functions are pure.
 //!
 //! No preview can run a stored script: SVG is shown as an image, and HTML as its source text.
 
 use axum::http::{HeaderMap, HeaderName, header};
 use dulse_shared::{net::disposition::file_name, wire::FILE_STORE};
 
-/// A browser loads an image whole. It reads other previews only in part.
+/// The maximum size of a previewed image. A browser loads an image whole, but other previews only
+/// in part.
 pub(super) const MAX_IMAGE_BYTES: u64 = 16 << 20;
 const IMAGES: [&str; 8] = ["avif", "bmp", "gif", "jpeg", "png", "svg+xml", "webp", "x-icon"];
 const TEXTS: [&str; 7] = ["javascript", "json", "toml", "x-sh", "x-yaml", "xml", "yaml"];
-/// Headers that only an upload's metadata sets, other than those that start with `seaweed-` or `x-`.
+/// The standard headers that can only come from an upload's metadata. Headers that start with
+/// `seaweed-` or `x-` are recognized by their prefix.
 const STORED: [&str; 3] = ["cache-control", "content-language", "expires"];
-/// Those that start with `x-` and are the server's own.
+/// The `x-` headers that the server sets itself, and that are therefore not a file's metadata.
 const NOT_STORED: [&str; 4] =
     ["x-amz-request-id", "x-content-type-options", "x-file-store", "x-request-id"];
 
@@ -19,9 +22,9 @@ pub(super) struct FileMetadata {
     pub(super) name: Option<String>,
     pub(super) content_type: String,
     pub(super) size_bytes: Option<u64>,
-    /// An HTTP date.
+    /// The file's modification time, as an HTTP date.
     pub(super) modified: Option<String>,
-    /// Without its quotes.
+    /// The file's ETag, without its quotes.
     pub(super) etag: String,
     /// Whether the fid is that of a chunk manifest.
     pub(super) is_chunked: bool,

@@ -1,7 +1,8 @@
-//! The Files pages: `/ui/fids` uploads, and `/ui/fids?fid=FID` shows one file.
+//! The Files pages: `/ui/fids` uploads files, and `/ui/fids?fid=FID` shows one file.
 //!
-//! They can do only what a web page can do with the fid API. The master reads a file's headers from a
-//! public port without a token, and never its data: the browser previews and deletes it at its `fileUrl`.
+//! These pages can do only what any web page can do with the fid API. The master reads a file's
+//! headers from a public port without a token, and never reads its data. The browser previews and
+//! deletes the file at its `fileUrl`.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ use super::{
     volume_detail::{VolumeDetail, detail_of},
 };
 
-/// How long one replica may take to respond, and how many are asked in turn.
+/// The timeout of a `HEAD` request to one replica. Up to `MAX_ASKED` replicas are tried in turn.
 const HEAD_LIMIT: Duration = Duration::from_secs(3);
 const MAX_ASKED: usize = 3;
 
@@ -38,9 +39,9 @@ const MAX_ASKED: usize = 3;
 #[derive(Clone, Copy)]
 enum Access {
     Full,
-    /// Writes need tokens, which no web page gets.
+    /// The browser can only read, because writes need tokens, which no web page gets.
     ReadOnly,
-    /// So do reads.
+    /// The browser can neither read nor write, because reads need tokens too.
     TokensOnly,
     S3Only,
 }
@@ -50,7 +51,8 @@ enum Access {
 struct UploadPage {
     frame: Frame,
     access: Access,
-    /// Its id, because a browser may remember the uploads of an earlier one at this address.
+    /// The cluster's id, because a browser may remember uploads to an earlier cluster at the same
+    /// address.
     cluster: String,
     max_bytes: u64,
     submit_url: String,
@@ -62,7 +64,7 @@ struct FilePage {
     frame: Frame,
     access: Access,
     cluster: String,
-    /// What was asked for, if it is no fid.
+    /// The requested fid, or the text as entered if it is not a valid fid.
     fid: String,
     file: Result<StoredFile, Problem>,
     detail: Option<VolumeDetail>,
@@ -70,7 +72,8 @@ struct FilePage {
 }
 
 struct StoredFile {
-    /// Without a scheme, like every address of the API. Behind a proxy, only the browser knows it.
+    /// The file's URL without a scheme, like every address in the API. Behind a proxy, only the
+    /// browser knows the scheme.
     url: String,
     metadata: FileMetadata,
 }
@@ -141,7 +144,7 @@ pub(super) async fn files(
     Ok(response)
 }
 
-/// The fid itself, or that in any URL of a file. The URL's host is not used.
+/// Parses a fid from `text`, which is either a fid or any URL of a file. The URL's host is ignored.
 fn fid_in(text: &str) -> Option<Fid> {
     let path = text.trim().split(['?', '#']).next()?;
     let path = percent_decode_str(path).decode_utf8().ok()?;
@@ -158,7 +161,8 @@ fn fid_in(text: &str) -> Option<Fid> {
     split.or_else(|| parse(segments.last()?))
 }
 
-/// Asks one replica after another, until one has the file or denies that it does.
+/// Fetches a file's metadata with `HEAD`, trying replicas in turn until one returns it, reports it
+/// missing or denies access.
 async fn describe(state: &HttpState, fid: Fid, headers: &HeaderMap) -> Result<StoredFile, Problem> {
     let mut failures = Vec::new();
     for place in holders(&state.cluster, fid.volume).await?.iter().take(MAX_ASKED) {

@@ -12,14 +12,15 @@ use super::{master_list::MasterRow, server_list::ServerRow};
 pub(super) struct Machine<'a> {
     pub(super) host: &'a str,
     pub(super) masters: Vec<&'a MasterRow>,
-    /// Those that need attention first, like the gateways.
+    /// The machine's volume servers. Those that need attention come first, as they do in
+    /// `gateways`.
     pub(super) servers: Vec<&'a ServerRow>,
     pub(super) gateways: Vec<&'a GatewayView>,
-    /// As its processes have reported them.
+    /// The dulse versions that the machine's processes have reported.
     pub(super) versions: BTreeSet<&'a str>,
 }
 
-/// The worst first.
+/// A machine's overall condition, ordered from worst to best.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
     Down,
@@ -48,12 +49,13 @@ impl Machine<'_> {
         }
     }
 
-    /// Whether a master or a volume server on it responds.
+    /// Whether a master or volume server on the machine responds. On a machine with neither, its
+    /// gateways decide.
     pub(super) fn is_up(&self) -> bool {
         self.condition() != Condition::Down
     }
 
-    /// The CSS class of its colour.
+    /// The CSS class that colours the machine by its condition.
     pub(super) fn shade(&self) -> &'static str {
         match self.condition() {
             Condition::Down => "bad",
@@ -62,20 +64,20 @@ impl Machine<'_> {
         }
     }
 
-    /// The data centers and racks that its volume servers name.
+    /// The data centers and racks that the machine's volume servers report.
     pub(super) fn locations(&self) -> BTreeSet<&str> {
         let all = self.servers.iter().map(|row| row.server.location.as_str());
         all.filter(|location| !location.is_empty()).collect()
     }
 
-    /// One of its addresses as `:PORT`, without a cluster port.
+    /// Shortens one of this machine's addresses to `:PORT`, without the cluster port.
     pub(super) fn port(&self, address: &str) -> String {
         let ports = address.strip_prefix(self.host).unwrap_or(address);
         ports.split_once('.').map_or(ports, |(public, _)| public).to_owned()
     }
 }
 
-/// Those that need attention come first.
+/// Groups masters, volume servers and gateways by machine. Machines that need attention come first.
 pub(super) fn machines<'a>(
     information: &'a Information,
     masters: &'a [MasterRow],

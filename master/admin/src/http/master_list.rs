@@ -12,10 +12,12 @@ use dulse_shared::{
 pub(super) struct MasterRow {
     pub(super) report: MasterReport,
     pub(super) is_up: bool,
-    /// The master's state while it is down, in the word that its machine's volume servers have.
+    /// The state to show if the master is down: `stopped` if all volume servers on its machine are
+    /// stopped, otherwise `unreachable`.
     pub(super) absence: &'static str,
     pub(super) version: String,
-    /// The URL of its pages. `None` where clients do not use the advertised names, and so may not reach them.
+    /// The URL of the master's admin pages. `None` if clients do not use the advertised addresses,
+    /// and so may be unable to reach it.
     pub(super) page: Option<String>,
 }
 
@@ -29,7 +31,8 @@ impl MasterRow {
     }
 }
 
-/// Call it while `information` still has its volume servers.
+/// Builds one table row for each master. Call this before `take_rows`, which removes the volume
+/// servers from `information`.
 pub(super) fn master_rows(state: &HttpState, information: &Information) -> Vec<MasterRow> {
     let has_links = !information.servers.iter().any(|server| server.follows_request_host);
     let row = |report: &MasterReport| {

@@ -13,15 +13,17 @@ use serde_json::{Map, Value};
 
 const MASTER: &str = include_str!("../../../openapi/master.json");
 const VOLUME: &str = include_str!("../../../openapi/volume.json");
-/// Components by kind and name.
+/// The OpenAPI components that both documents share, by kind and name.
 const COMMON: &str = include_str!("../../../openapi/common.json");
 
-/// Its server URL is relative, so it holds with TLS and behind a proxy.
+/// Serves the master's OpenAPI document. Its server URL is relative, so it is also correct with TLS
+/// and behind a proxy.
 pub(super) async fn master(params: Params) -> Reply {
     params.reply(&document(MASTER)?)
 }
 
-/// Its server URL defaults to a live volume server, as this client reaches it.
+/// Serves the volume server's OpenAPI document. Its server URL defaults to a live volume server, at
+/// the address by which this client reaches it.
 pub(super) async fn volume(
     State(state): State<HttpState>,
     params: Params,

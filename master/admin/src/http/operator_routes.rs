@@ -30,7 +30,8 @@ use crate::{
     recovery::{continuation, takeover},
 };
 
-/// A command's line has about 128 KiB of changes, which are escaped once more here.
+/// The maximum size of a command report. Its access log line has up to about 128 KiB of changes,
+/// which the report's JSON escapes once more.
 const MAX_REPORT_BYTES: usize = 1 << 20;
 
 pub fn operator_routes() -> Router<HttpState> {
@@ -79,7 +80,7 @@ async fn move_master(State(state): State<HttpState>, body: JsonBody<String>) -> 
 }
 
 async fn colocations(State(state): State<HttpState>) -> JsonReply<Colocations> {
-    // A master that has just started may not have been told yet.
+    // A master that has just started may not know its colocated servers yet.
     state.cluster.cluster_id()?;
     Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
@@ -90,14 +91,16 @@ async fn finalize_upgrade(
 ) -> JsonReply<FinalizedUpgrade> {
     parsed(body, "upgrade finalization")?;
     let Serving { cluster, peers, .. } = &*state;
-    // This refusal has the code of an unknown outcome, and must not be announced as one.
+    // Check leadership first: its error has the same code as an unknown outcome, and must not be
+    // announced as one.
     cluster.log.require_leadership()?;
     let result = upgrade::finalize(cluster, peers).await;
     let is_raised = |done: &FinalizedUpgrade| done.feature_level != done.previous_level;
     announce_result(cluster, peers, "finalize the upgrade", result, is_raised).await.map(Json)
 }
 
-/// Changes the masters. Operators' commands find the leader by themselves.
+/// Adds or removes a master, or transfers leadership. The request is not forwarded, because
+/// operator commands find the leader themselves.
 async fn change_masters(
     State(state): State<HttpState>,
     body: JsonBody<ChangeMasters>,

@@ -45,14 +45,15 @@ pub fn page_routes(state: &HttpState) -> Router<HttpState> {
         .route("/ui/servers", get(server_list::as_page))
         .route("/ui/fids", get(file_pages::files))
         .route("/ui/s3", get(ui::files))
-        // The console's first address, which bookmarks have.
+        // The console's former address, kept for bookmarks.
         .route("/ui/files", get(ui::files))
         .route("/ui/history.json", get(ui::history))
         .route("/ui/s3-history.json", get(ui::s3_history))
         .route("/ui/{asset}", get(ui::assets))
 }
 
-/// Refuses unauthenticated administration if clients need tokens or S3 keys, or there is an admin token.
+/// Guards the administrative routes. They are disabled if uploads need JWTs or S3 keys, and
+/// otherwise require the admin token if one is configured.
 async fn refuse_administration(
     State(state): State<HttpState>,
     request: Request,

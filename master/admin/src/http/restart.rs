@@ -21,7 +21,8 @@ pub(super) fn cluster_routes() -> Router<HttpState> {
         .route(SYNCING_VOLUMES_ROUTE, post(syncing_volumes))
 }
 
-/// Waiting cannot help a cluster that is configured without redundancy, so that is only reported.
+/// Reports whether a server can be stopped now, and fails if it is too early. A cluster configured
+/// without redundancy succeeds with the status `not_redundant`, because waiting would not help.
 pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> JsonReply<Value> {
     let assessment = state.assessor.current().await;
     let turn =

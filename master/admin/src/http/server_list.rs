@@ -1,5 +1,5 @@
-//! The volume servers as table rows, those that need attention first, and the page `/ui/servers`, which
-//! also lists the masters and gateways.
+//! Builds the table rows of the volume servers, and the page `/ui/servers`, which also lists the
+//! masters and gateways. Servers that need attention come first.
 
 use std::collections::HashMap;
 
@@ -27,9 +27,9 @@ use super::{
 
 pub(super) struct ServerRow {
     pub(super) server: ServerView,
-    /// The URL of its status page.
+    /// The URL of the server's status page.
     pub(super) page: String,
-    /// `None` unless it is alive.
+    /// The server's disk usage, or `None` unless the server is alive.
     pub(super) usage: Option<Usage>,
 }
 
@@ -48,7 +48,7 @@ impl ServerRow {
         self.server.is_alive && self.server.state != "unreachable"
     }
 
-    /// Why it needs attention, in a word or two.
+    /// Why the server needs attention, in a word or two, or `None` if it does not.
     pub(super) fn trouble(&self) -> Option<&'static str> {
         let ServerView { state, dirs, plan, .. } = &self.server;
         if *state != "alive" {
@@ -64,13 +64,14 @@ impl ServerRow {
         }
     }
 
-    /// Its address, or its id if another server has had that address too.
+    /// The server's address, or its id if another server has also had that address.
     pub(super) fn unique_name(&self) -> &str {
         if self.server.shares_address { &self.server.id } else { &self.server.url }
     }
 }
 
-/// Moves the servers out of `information`.
+/// Moves the volume servers out of `information` into table rows. Servers that need attention come
+/// first.
 pub(super) fn take_rows(
     state: &HttpState,
     information: &mut Information,

@@ -1,5 +1,5 @@
-//! The pages of the cluster, its volumes and its events, and the S3 console. All but the last are
-//! rendered on the server.
+//! The admin pages for the cluster, its volumes and its events, and the S3 console. All except the
+//! console are rendered on the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,12 +40,12 @@ use super::{
 #[template(path = "cluster.html")]
 struct ClusterPage<'a> {
     frame: Frame,
-    /// Without its volume servers, which are in `rows`.
+    /// The cluster's status, without its volume servers, which are in `rows`.
     view: &'a StatusView,
     rows: &'a [ServerRow],
     machines: Vec<Machine<'a>>,
     now: Sample,
-    /// `host:port` by which the browser has reached this master.
+    /// The `host:port` by which the browser reached this master.
     here: String,
     /// Whether a file can be stored without a key.
     is_open: bool,
@@ -60,7 +60,7 @@ struct FindingLine<'a> {
 }
 
 impl<'a> FindingLine<'a> {
-    /// `findings` have the same sentence.
+    /// Builds one line from `findings`, which must be non-empty and share one message.
     fn of(findings: &[&'a Finding]) -> Self {
         let first = findings[0];
         let (label, css_class) = if first.in_progress {
@@ -80,7 +80,7 @@ impl<'a> FindingLine<'a> {
 struct VolumesPage {
     frame: Frame,
     table: Table<VolumeView>,
-    /// How many volumes are in which state.
+    /// The number of volumes in each state.
     states: BTreeMap<String, usize>,
 }
 
@@ -99,7 +99,9 @@ struct FilesPage {
     is_open: bool,
 }
 
-/// S3 and volume servers have other origins. Scripts and styles stay restricted, and nothing can be framed.
+/// The Content Security Policy of the pages that access files. It allows connections and media from
+/// any origin, because gateways and volume servers have their own. Scripts and styles stay
+/// restricted, and nothing can be framed.
 pub(super) const FILES_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self'; connect-src *; img-src *; media-src *; frame-src 'none'; \
      object-src 'none'; base-uri 'none'; frame-ancestors 'none'",
@@ -122,12 +124,13 @@ const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
 
 #[expect(clippy::unused_self, reason = "templates call methods of the page")]
 impl ClusterPage<'_> {
-    /// The page is rendered anew every two seconds, and a browser is slow to lay out a long table.
+    /// The maximum number of machines shown. The page is rendered again every two seconds, and
+    /// browsers lay out long tables slowly.
     const MAX_MACHINES: usize = 12;
-    /// The volume servers, and the gateways, in one machine's row.
+    /// The maximum number of volume servers, and of gateways, shown in one machine's row.
     const MAX_PER_ROLE: usize = 4;
 
-    /// The CSS class of its colour.
+    /// The CSS class that colours a statement by its severity.
     fn shade(&self, statement: &Statement) -> &'static str {
         match statement.level {
             Level::Good => "good",
@@ -137,7 +140,8 @@ impl ClusterPage<'_> {
         }
     }
 
-    /// The most severe first, then notices, then work in progress. The findings of one machine share a line.
+    /// Returns the lines of findings to show: the most severe first, then notices, then work in
+    /// progress. The findings of one machine share a line.
     fn findings(&self) -> Vec<FindingLine<'_>> {
         let mut all: Vec<&Finding> =
             self.view.health.findings.iter().chain(&self.view.information.notices).collect();
@@ -162,7 +166,8 @@ pub(super) fn frame(tab: &'static str) -> Frame {
     Frame { cluster: String::new(), tab }
 }
 
-/// `host:port` by which the browser has reached this master.
+/// Returns the `host:port` by which the browser reached this master, or the advertised address if
+/// the request has no valid `Host`.
 pub(super) fn own_address(state: &HttpState, headers: &HeaderMap) -> String {
     let host =
         headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
@@ -196,7 +201,7 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Reply {
     for volume in &volumes {
         *states.entry(volume.state_words()).or_default() += 1;
     }
-    // Links may have the column's former title.
+    // Old links may sort by the column's former title.
     let renamed = uri
         .to_string()
         .replace("sort=Copies", "sort=Replicas")
@@ -220,7 +225,8 @@ pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Reply {
     page(EventsPage { frame: frame("Events"), table }.render())
 }
 
-/// The file browser, an S3 client. Its script signs each request and sends it to the S3 port.
+/// Serves the S3 console, a file browser whose script signs each request and sends it to the S3
+/// port.
 pub(super) async fn files(State(state): State<HttpState>) -> Reply {
     let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
     let is_open = state.is_open();

@@ -18,9 +18,9 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-/// Reports come from a server's memory.
+/// The timeout of a request to a volume server, which responds from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
-/// The poll interval.
+/// The interval between polls of a vacuum's progress.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn vacuum(State(state): State<HttpState>, request: Request) -> Reply {

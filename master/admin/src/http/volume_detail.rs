@@ -37,7 +37,7 @@ pub(super) struct ReplicaView {
     pub(super) server: String,
     pub(super) role: &'static str,
     pub(super) state: &'static str,
-    /// The last one, even if the server is unreachable.
+    /// The server's last report on this replica, kept even while the server is unreachable.
     report: Option<VolumeReport>,
 }
 
@@ -50,7 +50,7 @@ struct VolumePage {
 }
 
 impl ReplicaView {
-    /// The CSS class of its colour, by whether it can be relied on for reads.
+    /// The CSS class that colours the replica by whether it can be relied on for reads.
     pub(super) fn shade(&self) -> &'static str {
         match self.state {
             "unreachable" | "missing" | "damaged" | "failed" => "bad",

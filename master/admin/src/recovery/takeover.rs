@@ -33,14 +33,16 @@ use dulse_shared::{
 };
 use futures_util::future::{try_join, try_join_all};
 
-/// A volume server reads a file for each of its volumes.
+/// The timeout for listing a server's volumes. It is long because the server reads a file for each
+/// volume.
 pub(crate) const HELD_LIMIT: Duration = Duration::from_secs(60);
-/// Every running volume server has sent a heartbeat by then.
+/// The time within which every running volume server sends a heartbeat.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
-/// The bytes of configurations in one command: half the limit for a log entry.
+/// The maximum bytes of volume configurations in one Raft command: half the limit for a log entry.
 const MAX_BYTES_AT_ONCE: usize = 256 << 10;
 
-/// Recovers the cluster if this master leads. A dry run only reports what would be recovered.
+/// Recovers the cluster state from the volume servers. Requires leadership, except for a dry run,
+/// which only reports what would be recovered.
 pub(crate) async fn recover(
     cluster: &Cluster,
     assigner: &Assigner,
@@ -55,12 +57,13 @@ pub(crate) async fn recover(
     if asked.dry_run {
         return Ok(RecoveryOutcome::new(plan.report, notices));
     }
-    // First, so that the recovered cluster is never at a lower level.
+    // Restore the feature level first, so that the recovered cluster is never at a lower one.
     restore_level(cluster, peers, level).await?;
-    // Foreign volumes could otherwise take the ids of those that are being recovered.
+    // Block admissions, or foreign volumes could take the ids of those being recovered.
     let _admissions = cluster.admissions.write().await;
     if timeline > cluster.log.desired().timeline {
-        // In one entry: a master of this cluster on a lower timeline would stop.
+        // Take the cluster's id and timeline in one entry, because a master of this cluster on a
+        // lower timeline would stop.
         let change = DesiredChange::RecoverOnTimeline { recovery: plan.recovery, timeline };
         cluster.log.propose_desired(change).await?;
     }
@@ -71,7 +74,8 @@ pub(crate) async fn recover(
     // This master's key range may be from the cluster that it belonged to until now.
     let granted = cluster.log.read(|state| state.next_key);
     assigner.keys.keep_above(granted.saturating_sub(1));
-    // Volume servers of earlier releases have no catalog position that would show this.
+    // Mark the catalog as outdated here, because volume servers of earlier releases store no
+    // catalog position that would reveal it.
     let is_unknown = |config: &VolumeConfig| {
         cluster
             .log
@@ -96,8 +100,8 @@ pub(crate) async fn recover(
     Ok(outcome)
 }
 
-/// The servers that `--from` omits: members of the recovered volumes, and servers that report to
-/// this master.
+/// Lists the servers that `--from` omitted, although they are members of recovered volumes or
+/// report to this master.
 fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
     let asked: Vec<ServerId> = report.servers.iter().map(|asked| asked.server).collect();
     cluster.read(|_, topology| {
@@ -124,7 +128,7 @@ fn log_outcome(RecoveryOutcome { report, notices, .. }: &RecoveryOutcome) {
     }
 }
 
-/// The volumes to take over, and the settings to go on with.
+/// The plan of a takeover: the volumes to recover, and the cluster settings to continue with.
 struct Takeover {
     plan: RecoveryPlan,
     level: FeatureLevel,
@@ -154,7 +158,8 @@ async fn plan(cluster: &Cluster, peers: &PeerClient, from: &[String]) -> Result<
     })
 }
 
-/// Only the lost masters knew which of two directories with one id is current, and the first to report would win.
+/// Fails if two servers run on copies of one data directory. Only the lost masters knew which copy
+/// is current, and otherwise the first to report would win.
 fn refuse_copies(from: &[String], held: &[WithSettings<HeldVolumes>]) -> Result<(), Problem> {
     let mut seen = BTreeMap::new();
     for (address, held) in from.iter().zip(held) {
@@ -209,7 +214,7 @@ pub(crate) fn batches(mut rest: &[Arc<VolumeConfig>]) -> Vec<&[Arc<VolumeConfig>
     batches
 }
 
-/// How many of the first volumes fit into one command.
+/// Returns how many volumes from the start of the slice fit into one Raft command.
 fn fitting(volumes: &[Arc<VolumeConfig>]) -> usize {
     let mut bytes = 0;
     let fits = |config: &&Arc<VolumeConfig>| {

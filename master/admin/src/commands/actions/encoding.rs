@@ -1,4 +1,4 @@
-//! The preview and the progress of erasure-coding one volume.
+//! The action that erasure-codes one volume: its preview, start and progress.
 
 use dulse_master_core::{
     cluster::Cluster,
@@ -54,7 +54,8 @@ pub(super) async fn start(
     Ok(Outcome { ticket, ..progress(cluster, volume, code) })
 }
 
-/// An encoding that is abandoned leaves the volume without `code`.
+/// Reports the progress of encoding volume `id` with `code`. If the volume no longer has that code,
+/// the encoding was abandoned and the action has failed.
 pub(super) fn progress(cluster: &Cluster, id: VolumeId, code: Option<ErasureCode>) -> Outcome {
     let status = coding_status(cluster);
     let failure = status.failures.iter().find(|it| it.volume == id).map(|it| &*it.error);

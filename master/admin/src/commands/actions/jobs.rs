@@ -24,9 +24,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::request::{Outcome, ServerJobs, State, Ticket};
 
-/// Reports come from a server's memory.
+/// The timeout of a request to a volume server, which responds from memory.
 const LIMIT: Duration = Duration::from_secs(5);
-/// Failures in one message.
+/// The maximum number of failures listed in one message.
 const MAX_LISTED: usize = 100;
 
 /// A server's report on one volume's job.
@@ -79,10 +79,10 @@ impl Job for VolumeVacuum {
     }
 }
 
-/// The holders of one volume, or of all.
+/// The servers and replicas that a job covers, for one volume or for all volumes.
 #[derive(Default)]
 struct Targets {
-    /// With the address of each one's cluster port.
+    /// The live servers that hold the volumes, each with the address of its cluster port.
     servers: Vec<(ServerJobs, String)>,
     replicas: Vec<VolumeReport>,
     skipped: Vec<String>,
@@ -246,7 +246,8 @@ pub(super) async fn progress<J: Job>(
     Ok(Outcome::new(state, with_lines(summary, &failures)))
 }
 
-/// Empty if the server has stopped since the start, and its jobs with it.
+/// Fetches a server's job reports. Returns none if the server has stopped or restarted since the
+/// action began, because that ends its jobs.
 async fn fetch<J: Job>(
     cluster: &Cluster,
     peers: &PeerClient,

@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct ActionRequest {
     pub(crate) step: Step,
     pub(crate) action: Action,
-    /// For a start: the `loss` of the preview.
+    /// The data loss that the administrator accepts, copied from the preview's `loss`. Used by the
+    /// start step.
     pub(super) accepted_loss: Option<String>,
-    /// For progress: that of the start.
+    /// The ticket that the start step returned. Used by the progress step.
     pub(super) ticket: Option<Ticket>,
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum Action {
     Forget {
         server: String,
     },
-    /// Without the braces, unknown fields would be ignored.
+    /// Balances the volume servers. The braces are needed for serde to reject unknown fields.
     Balance {},
     Vacuum {
         volume: Option<VolumeId>,
@@ -75,22 +76,23 @@ impl fmt::Display for Action {
     }
 }
 
-/// What a start has begun.
+/// A description of the work that an action started, which the client sends back to ask for its
+/// progress.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ticket {
     pub(super) jobs: Vec<ServerJobs>,
-    /// Why servers got no jobs.
+    /// One message for each server that got no jobs, with the reason.
     pub(super) skipped: Vec<String>,
     pub(super) code: Option<ErasureCode>,
 }
 
-/// The scrubs or vacuums of one server.
+/// The scrub or vacuum jobs that an action started on one server.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ServerJobs {
     pub(super) server: ServerId,
-    /// Its incarnation, as text: JavaScript would round the number.
+    /// The server's incarnation, as text because JavaScript would round the number.
     pub(super) run: String,
-    /// How many jobs of each volume had completed before.
+    /// The number of jobs that each volume had completed before the action started.
     pub(super) completed: BTreeMap<VolumeId, u64>,
 }
 
@@ -107,7 +109,7 @@ pub(super) enum State {
 pub(crate) struct Outcome {
     pub(super) state: State,
     pub(super) message: String,
-    /// The remaining work, in a unit of the action's own.
+    /// The amount of remaining work. The unit depends on the action: bytes, volumes or replicas.
     pub(super) left: u64,
     /// The data that the action would destroy.
     pub(super) loss: Option<String>,

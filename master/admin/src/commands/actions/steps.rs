@@ -12,7 +12,7 @@ use super::{
 };
 use crate::commands::{maintenance, moves, removal};
 
-/// Serves one step on the leader. The caller has authenticated it.
+/// Performs one step of an action on the leader. The caller must have authenticated the request.
 pub(crate) async fn perform(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -94,7 +94,8 @@ async fn start(
     })
 }
 
-/// Gives up only the data that the administrator was shown.
+/// Forgets a server. Fails if that would lose data other than `accepted_loss`, which the preview
+/// showed to the administrator.
 async fn forget(
     cluster: &Cluster,
     server: &str,
@@ -122,7 +123,8 @@ async fn progress(
         Action::Drain { server } if !is_draining(cluster, server)? => {
             Ok(Outcome::new(State::Failed, format!("{server} is no longer being drained")))
         }
-        // Like the commands, these repeat their request. A balance may need several rounds of moves.
+        // These actions get their progress by repeating the request, as the commands do. A balance
+        // may need several rounds of moves.
         Action::Drain { .. } | Action::Balance {} => start(cluster, peers, action, None).await,
         Action::Vacuum { .. } => jobs::progress::<VolumeVacuum>(cluster, peers, ticket?).await,
         Action::Scrub { .. } => jobs::progress::<VolumeScrub>(cluster, peers, ticket?).await,

@@ -1,4 +1,5 @@
-//! Drains a server, or all those of a machine. That ends only when each of its volumes has opened with enough other members.
+//! Drains a server, or all servers of a machine. A drain ends only when each affected volume has
+//! opened with enough other members.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +67,7 @@ pub(crate) async fn drain(
     Ok(CopiesChanged { left, ..completed(summary) })
 }
 
-/// The named servers, if the cluster can do without them.
+/// Returns the servers that `address` names, or fails if too few servers would remain without them.
 fn to_drain(
     state: &ClusterState,
     topology: &Topology,
@@ -82,7 +83,7 @@ fn to_drain(
     Ok(servers)
 }
 
-/// The named servers whose drain can still be cancelled.
+/// Returns the servers named by `address` whose drain can still be cancelled.
 fn to_keep(
     state: &ClusterState,
     topology: &Topology,
@@ -107,7 +108,8 @@ fn all_obstacles(state: &ClusterState, topology: &Topology, servers: &[ServerId]
     servers.iter().flat_map(|server| obstacles(state, topology, *server)).collect()
 }
 
-/// Whether a volume may still need a server. One that was sealed out has not been replaced by that.
+/// Whether a volume may still need `server`. Being left out of a sealed epoch does not release a
+/// server: its replica must also have been replaced.
 fn depends_on(
     state: &ClusterState,
     topology: &Topology,
@@ -124,7 +126,8 @@ fn depends_on(
         || (has_files && !is_replaced())
 }
 
-/// Fails if the server keeps files for an operator's decision. They do not move.
+/// Fails if the server has out-of-service files that await an operator's decision, because a drain
+/// does not move them.
 fn require_no_kept_files(
     cluster: &Cluster,
     server: ServerId,
@@ -147,7 +150,7 @@ fn require_no_kept_files(
     Err(Problem::new(Code::Conflict, message))
 }
 
-/// What a drain would do, or why it would be refused.
+/// Describes what a drain would do, or fails with the reason why it would be refused.
 pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, Problem> {
     let (servers, mut lines) = cluster.read(|state, topology| {
         let servers = to_drain(state, topology, address)?;
@@ -172,7 +175,8 @@ pub(crate) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, 
     Ok(lines.join("\n"))
 }
 
-/// The state of a drain that has moved all volumes.
+/// Builds the response for a drain that has moved all volumes, which says whether the server can be
+/// shut down.
 async fn conclude(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -205,7 +209,7 @@ fn is_narrowing(cluster: &Cluster, servers: &[ServerId]) -> bool {
     })
 }
 
-/// Fails unless enough other servers remain for the replicas that these hold.
+/// Fails unless enough other servers remain to take the replicas that `servers` hold.
 fn check_others(
     state: &ClusterState,
     topology: &Topology,

@@ -1,4 +1,5 @@
-//! Why a drain cannot move a server's replicas, and what would let it. Pure.
+//! Explains why a drain cannot move a server's replicas, and how to unblock it. The functions are
+//! pure.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use dulse_shared::{
     wire::{VolumeConfig, VolumeState},
 };
 
-/// A message for each cause, with the volumes that it holds up. `server` must be marked as leaving.
+/// Returns one message for each cause that blocks the drain of `server`, with the affected volumes.
+/// `server` must be marked as leaving.
 pub(super) fn obstacles(
     state: &ClusterState,
     topology: &Topology,
@@ -39,7 +41,8 @@ fn needs_target(state: &ClusterState, config: &VolumeConfig) -> bool {
     staying.count() < config.log_copies() && !matches!(config.state, VolumeState::Repairing { .. })
 }
 
-/// Finds the cause by lifting one constraint of the placement after another.
+/// Explains why no server can take a replica of the volume, by relaxing one placement constraint
+/// after another.
 fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));

@@ -1,5 +1,6 @@
-//! Completes a survivor's recovery: asks the volume servers until none is awaited, adopts what they hold,
-//! and lets the master lead. Every step can be repeated, so a restart begins again.
+//! Completes the recovery of a surviving master: polls the volume servers until all required ones
+//! have responded, adopts their volume configurations, and lets the master lead. Every step is
+//! idempotent, so after a restart the recovery simply begins again.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -34,7 +35,8 @@ struct Controller {
     joined: BTreeMap<ServerId, BootTime>,
 }
 
-/// Returns at once unless a recovery is pending.
+/// Spawns the task that completes a surviving master's recovery. The task ends at once unless a
+/// recovery is pending.
 pub fn spawn(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, tasks: &Tasks) {
     tasks.spawn_in_background(run(cluster, raft, peers, tasks.clone()));
 }
@@ -70,7 +72,8 @@ impl Controller {
             Plan::Adopt(adoption) => adoption,
         };
         self.report(BTreeMap::new());
-        // By then a server holds no lease of the old masters, and they have stopped or given it up.
+        // Wait one lease period after the last server joined. By then no server holds a lease from
+        // the old masters, and those masters have stopped or given the server up.
         let last_join = self.joined.values().copied().fold(self.began, BootTime::max);
         if asked_at.since(last_join) < LEASE {
             return Ok(());
@@ -81,7 +84,8 @@ impl Controller {
         }
     }
 
-    /// What the running servers hold that have stored the timeline, and why the others do not count.
+    /// Fetches the volumes of every running server. Returns the responses of the servers that have
+    /// stored the new timeline, and an error for each of the others.
     async fn ask_servers(&self) -> (Vec<(String, HeldVolumes)>, Vec<Problem>) {
         let timeline = self.cluster.log.desired().timeline;
         let servers: Vec<(String, String)> = self.cluster.read(|_, topology| {
@@ -148,7 +152,8 @@ impl Controller {
     }
 }
 
-/// Goes on without a server. No volume is deleted, because its other replicas may not be known yet.
+/// Lets a pending recovery continue without the named server. No volume is deleted, because its
+/// other replicas may not be known yet.
 pub(crate) async fn forget(
     cluster: &Cluster,
     named: &str,

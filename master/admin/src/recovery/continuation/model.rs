@@ -1,5 +1,6 @@
-//! Random histories of the real state machine, of which a survivor has a prefix and a rival tail, and each
-//! volume server what was delivered to it.
+//! A model test of recovery from a surviving master, on random histories of the real state machine.
+//! The survivor has a prefix of the history and a conflicting tail. Each volume server has the
+//! configurations that were delivered to it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,7 +21,7 @@ use super::plan::{Plan, plan};
 const SERVERS: u8 = 6;
 const SEEDS: u64 = 2_000;
 
-/// A rule that a run leaves out, to show that the properties depend on it.
+/// A recovery rule that a test run omits, to show that the checked properties depend on it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Flaw {
     KeepsUncommittedChanges,
@@ -43,7 +44,7 @@ fn any_member(rng: &mut StdRng) -> Member {
     Member { server: server(rng.random_range(1..=SERVERS).into()), run: Incarnation::default() }
 }
 
-/// A new epoch keeps one member, as repairs and moves do.
+/// Draws a random command. A new epoch keeps one member, as repairs and moves do.
 fn any_command(state: &ClusterState, rng: &mut StdRng) -> Command {
     let configs: Vec<&VolumeConfig> = state.configs().collect();
     match (rng.random_range(0..5), configs.choose(rng)) {
@@ -70,7 +71,8 @@ fn any_command(state: &ClusterState, rng: &mut StdRng) -> Command {
 }
 
 impl History {
-    /// The next epoch of a volume begins only once its members have stored the present one.
+    /// Applies one random command. A volume's next epoch begins only once its members have stored
+    /// the current one.
     fn step(&mut self, rng: &mut StdRng) {
         let command = any_command(&self.state, rng);
         if let Command::ChangeVolumes { volumes } = &command {
@@ -112,7 +114,8 @@ impl History {
     }
 }
 
-/// The state of a master that stopped at a random point, with entries that its successors replaced.
+/// Extends `history`, and returns the state of a master that stopped at a random point in it, with
+/// entries that later leaders replaced.
 fn survivor(history: &mut History, flaw: Option<Flaw>, rng: &mut StdRng) -> ReplicatedState {
     history.state.apply(&Command::FoundCluster { cluster: cluster() });
     (0..rng.random_range(1..20)).for_each(|_| history.step(rng));
@@ -128,7 +131,7 @@ fn survivor(history: &mut History, flaw: Option<Flaw>, rng: &mut StdRng) -> Repl
     state
 }
 
-/// Starts one awaited server after the other. Returns those that were started.
+/// Runs a recovery, starting each awaited server in turn. Returns the servers that were started.
 fn recover(
     state: &mut ReplicatedState,
     history: &History,

@@ -1,8 +1,9 @@
-//! What a survivor takes over from the volume servers, once all that matter have joined its timeline. Pure.
+//! Decides what a surviving master adopts from the volume servers, once all required servers have
+//! joined its timeline. The decision is pure.
 //!
-//! A volume takes writes in an epoch only after its members have stored it, and each epoch shares a server
-//! with the one before. So the latest epoch that took writes is found by asking the servers of every
-//! configuration that turns up.
+//! A volume takes writes in an epoch only after its members have stored that epoch, and each epoch
+//! shares a server with the one before. The latest epoch that took writes is therefore found by
+//! asking the servers of every configuration that is discovered.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,7 +16,8 @@ use dulse_shared::{
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Plan {
-    /// These servers must join the timeline or be forgotten. Each with its last known run.
+    /// The recovery must wait until these servers join the timeline or are forgotten. Each maps to
+    /// its last known run.
     Await(BTreeMap<ServerId, Incarnation>),
     Adopt(Adoption),
 }
@@ -24,11 +26,12 @@ pub(super) enum Plan {
 pub(super) struct Adoption {
     pub(super) ids: Recovery,
     pub(super) volumes: Vec<Arc<VolumeConfig>>,
-    /// Messages about what could not be read or decided.
+    /// One message for each volume that is not recovered, because it could not be read or decided.
     pub(super) left_out: Vec<String>,
 }
 
-/// Plans from what the servers at these addresses hold. All of them have stored the timeline.
+/// Plans a recovery from the volumes that the `joined` servers hold. Each is given with its
+/// address, and must have stored the new timeline.
 pub(super) fn plan(
     state: &ClusterState,
     cluster: ClusterId,
