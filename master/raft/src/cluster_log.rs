@@ -28,7 +28,8 @@ pub trait ClusterLog: Send + Sync {
     /// Commits and applies a command, and returns its outcome. Fails unless this master leads.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 
-    /// The same for the desired state. Requires feature level 3.
+    /// Commits and applies a change of the desired state, and returns its outcome. Fails unless
+    /// this master leads. Requires feature level 3.
     fn propose_desired(
         &self,
         change: DesiredChange,
@@ -41,12 +42,13 @@ pub trait ClusterLog: Send + Sync {
     /// Calls `visitor` once with the applied state. It runs under a lock, so it must not block.
     fn visit(&self, visitor: &mut dyn FnMut(&ReplicatedState));
 
-    /// The applied index. It grows with every change of the state.
+    /// The index of the last applied log entry. It grows with every change of the state.
     fn applied(&self) -> u64;
 
     fn leadership(&self) -> Leadership;
 
-    /// Where to forward requests that only the leader can serve.
+    /// The address to which to forward requests that only the leader can serve. `None` if this
+    /// master is the leader or knows of none.
     fn forwarding_target(&self) -> Option<ServerAddress> {
         let Leadership { leader, is_leader, .. } = self.leadership();
         leader.filter(|_| !is_leader)
@@ -70,23 +72,25 @@ pub trait ClusterLog: Send + Sync {
         self.confirmed_term().is_some()
     }
 
-    /// Whether this master is a survivor that has yet to catch up from the volume servers.
+    /// Whether this master is the survivor of a lost quorum, and has yet to catch up from the
+    /// volume servers.
     fn is_recovering(&self) -> bool {
         self.desired().is_recovering()
     }
 
-    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    /// Stops this master if a server of its cluster, named by `witness`, is on a higher timeline.
+    /// Returns the reason if it stops.
     fn check_timeline(&self, _witness: &str, _theirs: Timeline) -> Option<String> {
         None
     }
 
-    /// All masters. Empty without Raft.
+    /// Reports on all masters. The list is empty in implementations without Raft.
     fn masters(&self) -> Vec<MasterReport> {
         Vec::new()
     }
 
-    /// Every member and every address in `--peers`, and whether a master responds there now. Takes about a
-    /// second at most.
+    /// Probes every member and every address in `--peers`, and returns each address with whether a
+    /// master responded there. Takes about a second at most.
     fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
         std::future::ready(Vec::new()).boxed()
     }
@@ -96,7 +100,7 @@ pub trait ClusterLog: Send + Sync {
         Vec::new()
     }
 
-    /// Names this master's disk, if that hangs.
+    /// A message that names this master's disk if the disk hangs, and `None` otherwise.
     fn disk_hang(&self) -> Option<String> {
         None
     }
@@ -109,22 +113,26 @@ pub trait ClusterLog: Send + Sync {
         None
     }
 
-    /// A row of this master's own catalog, which may lag. `None` if it is absent or unreadable.
+    /// Reads a row of this master's own catalog, which may lag behind the leader's. `None` if the
+    /// row is absent or unreadable.
     fn catalog_row(&self, _key: &str) -> Option<Row> {
         None
     }
 
-    /// A number that differs for every copy of this master's database file. `None` unless it is the only voter.
+    /// The identity of this master's database file, which differs for every copy of the file.
+    /// `None` unless this master is the only voter.
     fn sole_database(&self) -> Option<u64> {
         None
     }
 
-    /// Why this master must serve nothing, if it is a stray.
+    /// The finding that this master is a stray: it founded its own cluster although another cluster
+    /// expects it, and must serve nothing. `None` normally.
     fn stray(&self) -> Option<&Finding> {
         None
     }
 
-    /// Why this master's state is outdated for good, if it is no longer a member.
+    /// The finding that this master is no longer a member, so that its state is permanently
+    /// outdated. `None` while it is a member.
     fn removal(&self) -> Option<Finding> {
         None
     }
@@ -134,12 +142,13 @@ pub trait ClusterLog: Send + Sync {
         Vec::new()
     }
 
-    /// The first of those with this code.
+    /// The first of this master's health findings that has `code`.
     fn finding(&self, code: FindingCode) -> Option<Finding> {
         self.findings().into_iter().find(|finding| finding.is(code))
     }
 
-    /// Notes that a volume server of `cluster` has reported, and that is not this master's.
+    /// Records that a volume server has reported which belongs to `cluster`, a cluster other than
+    /// this master's.
     fn hear_cluster(&self, _server: &str, _cluster: ClusterId) {}
 }
 
@@ -254,12 +263,13 @@ impl ClusterLog for Raft {
 }
 
 impl dyn ClusterLog {
-    /// Runs `read` on the applied state. It holds a lock, so it must not block.
+    /// Runs `read` on the applied state. A lock is held meanwhile, so `read` must not block.
     pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         self.read_marks(|state, _| read(state))
     }
 
-    /// The same, with the marks of that state.
+    /// Runs `read` on the applied state and its volumes' marks. A lock is held meanwhile, so `read`
+    /// must not block.
     pub fn read_marks<R>(&self, read: impl FnOnce(&ClusterState, &Marks) -> R) -> R {
         let mut read = Some(read);
         let mut result = None;

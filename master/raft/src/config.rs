@@ -8,7 +8,8 @@ use dulse_shared::{
     wire::ErasurePolicy,
 };
 
-/// Keeps the log in memory, and its replay at start, small.
+/// The default number of log entries between snapshots. It keeps the in-memory log, and its replay
+/// at start, small.
 const SNAPSHOT_ENTRIES: NonZeroU32 = NonZeroU32::new(5_000).unwrap();
 
 /// Settings of a master; the command line fills them in.
@@ -18,22 +19,22 @@ pub struct MasterConfig {
     pub dir: PathBuf,
     /// Listening addresses, TLS and tokens.
     pub listening: Listening,
-    /// The public port; 0 picks one.
+    /// The public port. With 0, a free port is chosen.
     pub port: u16,
-    /// The cluster port; 0 picks one.
+    /// The cluster port. With 0, a free port is chosen.
     pub cluster_port: u16,
     /// The advertised addresses of all masters, including this one. Empty for a single master.
     pub peers: Vec<ServerAddress>,
-    /// The volumes in the same process, if they already belong to a cluster. A master that does not
-    /// know that cluster has lost its directory.
+    /// The volume servers in the same process, if they already belong to a cluster. A master that
+    /// does not know that cluster has lost its directory.
     pub beside: Option<VolumesBeside>,
-    /// The size at which a volume is full. By default it follows from the smallest disk.
+    /// The size at which a volume is full. With `None`, it is derived from the smallest disk.
     pub volume_size_limit_bytes: Option<u64>,
-    /// The replica placement of an assignment that names none.
+    /// The replication for assignments that do not specify one.
     pub default_replication: ReplicaPlacement,
-    /// How long a lost replica is waited for before it is replaced.
+    /// How long the leader waits for a lost replica to return before replacing it.
     pub repair_delay: Duration,
-    /// The largest needle, in bytes.
+    /// The maximum size of a needle, in bytes.
     pub max_needle_bytes: u64,
 }
 
@@ -41,34 +42,40 @@ pub struct MasterConfig {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct MasterOptions {
-    /// Log entries between two snapshots. A fifth as many are kept before the latest snapshot.
+    /// The number of log entries between two snapshots. A fifth as many are kept from before the
+    /// latest snapshot.
     pub snapshot_entries: NonZeroU32,
-    /// The silence after which a follower calls an election. `None` derives it from measured latency.
+    /// How long a follower waits without hearing from the leader before it calls an election.
+    /// `None` derives the timeout from measured latency.
     pub election_timeout: Option<Duration>,
     /// Time between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// Time between two scrubs of the catalog file. Zero scrubs only at start.
+    /// The time between two scrubs of the catalog file. With zero, the file is scrubbed only at
+    /// start.
     pub scrub_interval: Duration,
-    /// Closes the unauthenticated fid API.
+    /// Whether the unauthenticated fid API is disabled, so that only S3 is served.
     pub s3_only: bool,
-    /// Which code full volumes get. `None` is `auto` in a new cluster, and `off` in an upgraded one.
+    /// The policy that chooses the erasure code for full volumes. `None` means `auto` in a new
+    /// cluster, and `off` in an upgraded one.
     pub erasure_coding: Option<ErasurePolicy>,
-    /// How long a volume is full before it is coded.
+    /// How long a volume must have been full before it is erasure-coded.
     pub erasure_after: Duration,
-    /// How long an unreachable server is waited for before its shards are rebuilt.
+    /// How long the leader waits for an unreachable server before rebuilding its shards.
     pub shard_repair_delay: Duration,
-    /// Whether the default replication follows from the cluster's shape, and not from a flag. Volumes that were
-    /// created under such a default get more replicas when it rises.
+    /// Whether the default replication is derived from the cluster's shape instead of set by a
+    /// flag. Volumes that were created under such a default get more replicas when it rises.
     pub is_replication_implicit: bool,
-    /// Derived from the admin token.
+    /// The key that authenticates administrators, derived from the admin token. `None` if there is
+    /// no admin token.
     pub admin_key: Option<AdminKey>,
 }
 
 impl MasterOptions {
-    /// Valid election timeouts. Leases rely on no master having a shorter one.
+    /// The range of valid election timeouts. Leases rely on no master having a shorter one.
     pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
         Duration::from_millis(500)..=Duration::from_secs(30);
-    /// Valid heartbeat intervals. Three fit into any other master's election timeout.
+    /// The range of valid heartbeat intervals. Three heartbeats fit into any other master's
+    /// election timeout.
     pub const HEARTBEAT_INTERVALS: RangeInclusive<Duration> =
         Duration::from_millis(10)..=Duration::from_millis(150);
 }
@@ -90,11 +97,13 @@ impl Default for MasterOptions {
     }
 }
 
-/// The volumes in a master's process, whose cluster that master may have forgotten.
+/// The volume servers that run in a master's process, and the cluster that they belong to, which
+/// that master may no longer know.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumesBeside {
-    /// Their server's address: `host:port`, or `host:port.clusterport`. Commas separate several.
+    /// The volume servers' addresses, separated by commas. Each is `host:port` or
+    /// `host:port.clusterport`.
     pub server: String,
-    /// Their cluster.
+    /// The cluster that the volume servers belong to.
     pub cluster: ClusterId,
 }

@@ -1,4 +1,5 @@
-//! One cause of bad health. Any layer can report one, and `health` collects them.
+//! Health findings, each of which describes one problem and its remedy. Any layer can report a
+//! finding, and `health` collects them.
 
 use std::borrow::Cow;
 
@@ -9,10 +10,11 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Volume ids in one message, and commands in one finding. The status page lists all.
+/// The maximum number of volume ids in one message, and of commands in one finding. The status page
+/// lists all volumes.
 const MAX_NAMED: usize = 10;
 
-/// The codes whose only advice is to wait.
+/// The finding codes that always count as work in progress, because their only remedy is to wait.
 const ALWAYS_IN_PROGRESS: [FindingCode; 6] = [
     FindingCode::Draining,
     FindingCode::MasterBehind,
@@ -27,9 +29,9 @@ const ALWAYS_IN_PROGRESS: [FindingCode; 6] = [
 pub enum Verdict {
     #[default]
     Healthy,
-    /// Everything can be read; something needs attention.
+    /// All data can be read, but something needs attention.
     AtRisk,
-    /// Something cannot be read or written.
+    /// Some data cannot be read or written.
     Unavailable,
 }
 
@@ -39,7 +41,7 @@ impl Verdict {
         *self == Self::Healthy
     }
 
-    /// The name for operators.
+    /// The verdict's name as shown to operators.
     pub const fn words(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -48,7 +50,7 @@ impl Verdict {
         }
     }
 
-    /// The CSS class of its colour.
+    /// The CSS class that colours this verdict.
     pub const fn shade(self) -> &'static str {
         match self {
             Self::Healthy => "good",
@@ -68,32 +70,36 @@ impl From<Severity> for Verdict {
     }
 }
 
-/// One cause of bad health, or a notice. Masters exchange them, so new fields need defaults.
+/// One health problem or notice, with its remedy. Masters exchange findings, so new fields need
+/// defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// Healthy for a notice.
+    /// The finding's severity, as the cluster verdict that it implies. A notice has `Healthy`.
     #[serde(default, skip_serializing_if = "Verdict::is_healthy")]
     pub verdict: Verdict,
-    /// That of a [`FindingCode`], or one that a server of a later version has reported.
+    /// The name of a [`FindingCode`], or an unknown code that a server of a later version has
+    /// reported.
     pub code: Cow<'static, str>,
-    /// What has happened and what is at stake, then a colon and the next step.
+    /// The message for operators: what has happened and what is at stake, then a colon and the next
+    /// step.
     pub sentence: String,
-    /// The remedy in general.
+    /// The general remedy for all findings with this code.
     #[serde(default)]
     pub remedy: Cow<'static, str>,
-    /// Shell lines that apply the remedy. None destroys data without asking for `--yes`.
+    /// Shell commands that apply the remedy. None of them destroys data without asking for `--yes`.
     #[serde(default)]
     pub commands: Vec<String>,
-    /// The machine on which they must run, while its server is stopped.
+    /// The machine on which `commands` must be run, while its server is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// The condition ends by itself, so operators are shown work in progress.
+    /// Whether the condition resolves itself, so that operators see it as work in progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_progress: bool,
 }
 
 impl Finding {
-    /// With the code's severity, and those of its commands that have no placeholder.
+    /// Creates a finding with the code's severity and remedy, and with those of the code's commands
+    /// that have no placeholder.
     pub fn new(code: FindingCode, sentence: impl Into<String>) -> Self {
         let commands = code.commands().filter(|command| !command.contains(char::is_uppercase));
         Self {
@@ -107,7 +113,8 @@ impl Finding {
         }
     }
 
-    /// One that a volume server or a gateway has reported. An unknown code counts as a risk.
+    /// Creates a finding that a volume server or gateway has reported. An unknown code gets the
+    /// verdict `AtRisk`.
     pub fn reported(code: &str, sentence: impl Into<String>) -> Self {
         match FindingCode::parse(code) {
             Some(code) => Self::new(code, sentence),
@@ -123,17 +130,17 @@ impl Finding {
         }
     }
 
-    /// Lowers the severity, for a case that is less grave than the code's worst.
+    /// Caps the severity at `verdict`, for a case that is less serious than the code's worst.
     pub fn at_most(self, verdict: Verdict) -> Self {
         Self { verdict: self.verdict.min(verdict), ..self }
     }
 
-    /// Replaces the commands. Their arguments must have passed [`shell_word`].
+    /// Replaces the finding's commands. Their arguments must have been quoted with [`shell_word`].
     pub fn with_commands(self, commands: impl IntoIterator<Item = String>) -> Self {
         Self { commands: commands.into_iter().take(MAX_NAMED).collect(), ..self }
     }
 
-    /// Marks a case that needs no operator.
+    /// Marks the finding as work in progress, which needs no operator.
     pub fn in_progress(self) -> Self {
         Self { in_progress: true, ..self }
     }
@@ -147,7 +154,7 @@ impl Finding {
     }
 }
 
-/// An address, a name or a path as one argument of a shell command.
+/// Quotes `text`, if necessary, so that a shell reads it as one argument.
 pub fn shell_word(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+.,:/@=".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -157,7 +164,7 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The command that gets a directory out of the way without destroying it.
+/// Returns a shell command that renames a directory to `PATH.aside`, instead of deleting it.
 pub fn move_aside(path: &str) -> String {
     format!("mv {} {}", shell_word(path), shell_word(&format!("{path}.aside")))
 }

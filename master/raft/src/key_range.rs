@@ -25,13 +25,14 @@ use crate::{
     cluster_state::{Command, Outcome},
 };
 
-/// The keys in a grant: a second of assignments at full speed, and little to lose in a restart.
+/// The usual number of keys in a grant: enough for a second of assignments at full speed, and few
+/// enough to lose in a restart.
 const GRANT: u64 = 100_000;
-/// The most keys in one request.
+/// The maximum number of keys that one request can allocate.
 pub const MAX_GRANT: u64 = 1 << 20;
-/// A stored key at most this far above the granted ones comes from a client that counted past its
-/// range, and allocation continues above it. One further away is an accident, and following it
-/// could waste most of the key space.
+/// How far above the granted keys a stored key may be for allocation to continue above it. Such a
+/// key comes from a client that counted past its range. One further away is an accident, and
+/// following it could waste most of the key space.
 pub const MAX_JUMP: u64 = 1 << 24;
 /// How long to wait for another caller's grant.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -51,7 +52,7 @@ pub struct KeyRange {
 struct Range {
     term: u64,
     next: AtomicU64,
-    /// Exclusive.
+    /// The first key after the range.
     end: u64,
 }
 
@@ -100,7 +101,8 @@ impl KeyRange {
         }
     }
 
-    /// Allocates from the current range, if it is of this term and has enough keys.
+    /// Allocates `count` keys from the current range without waiting, and returns the first.
+    /// Returns `None` if the range has too few keys or is from an earlier term.
     fn take_here(&self, count: u64) -> Option<u64> {
         let term = self.log.confirmed_term()?;
         let range = self.range.read();

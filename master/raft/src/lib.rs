@@ -1,15 +1,15 @@
-//! The masters' replicated log and state. Internal: it has no stable API.
+//! The masters' replicated log and state. This crate is internal, and has no stable API.
 //!
 //! The layers, top first. Each imports only those below it.
 //!
-//! - `testing`: fixtures for the tests, also those of the crates above.
+//! - `testing`: fixtures for the tests, including those of the crates above.
 //! - `key_range`: allocates needle keys from ranges that the log grants.
 //! - `cluster_log`: the log as the crates above see it.
 //! - `raft`: the replicated log, elections and membership.
 //! - `catalog`: this master's store of the embedded catalog.
 //! - `cluster_state`: the replicated state machine.
 //! - `storage`: database files that wait while the disk is full.
-//! - `finding`: one cause of bad health.
+//! - `finding`: health findings.
 //! - `config`: the settings.
 
 pub mod catalog;

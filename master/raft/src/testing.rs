@@ -23,7 +23,7 @@ use crate::{
     raft::{Leadership, ProposeError},
 };
 
-/// A master by itself: what is proposed is applied at once.
+/// An in-memory `ClusterLog` for tests, which applies each proposal at once, without Raft.
 pub struct LoneLog {
     state: Mutex<ReplicatedState>,
     applied: AtomicU64,
@@ -32,7 +32,7 @@ pub struct LoneLog {
 }
 
 impl LoneLog {
-    /// A founded cluster without volumes.
+    /// Creates the log of a founded cluster without volumes.
     pub fn founded(is_leader: bool) -> Self {
         let mut state = ClusterState::default();
         state.apply(&Command::FoundCluster { cluster: cluster() });
@@ -62,7 +62,7 @@ impl LoneLog {
         outcome
     }
 
-    /// It leads on, in a term of its own.
+    /// Simulates this master being elected again in a later term.
     pub fn elect_again(&self) {
         self.term.fetch_add(2, Ordering::SeqCst);
     }
@@ -105,12 +105,12 @@ impl ClusterLog for LoneLog {
     }
 }
 
-/// The cluster of all tests.
+/// The cluster id that all tests use.
 pub fn cluster() -> ClusterId {
     ClusterId::from(0xc1)
 }
 
-/// A server's id from a small number.
+/// Builds a server id from a small number.
 pub fn server(n: u128) -> ServerId {
     ServerId::from(n)
 }

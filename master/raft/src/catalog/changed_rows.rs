@@ -1,4 +1,5 @@
-//! The change log from a segment on, and the rows that it names, from one state.
+//! Reads the change log from a given segment on, together with the rows that it names, all from one
+//! consistent state of the catalog.
 
 use std::io;
 

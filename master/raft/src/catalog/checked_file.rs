@@ -1,7 +1,8 @@
-//! A redb back end that detects pages which change while the file is open.
+//! A redb back end that detects pages which change on disk while the file is open.
 //!
-//! redb's reads ignore its page checksums, and row checksums cover neither a child pointer nor a lost
-//! write. So this keeps a checksum of every page in memory, as found at the open or written since.
+//! redb's reads ignore its page checksums, and row checksums detect neither a corrupt child pointer
+//! nor a lost write. This back end therefore keeps in memory a checksum of every page, as read at
+//! the open or as last written.
 
 use std::{
     fs::File,
@@ -18,21 +19,23 @@ use redb::backends::FileBackend;
 use crate::storage::full_disk::{Retries, RetryingFile};
 
 const PAGE_BYTES: usize = 4096;
-/// A flush writes up to hundreds of megabytes. Synced at once, they would stall every other sync on the disk.
+/// The bytes written before an early sync. A flush writes up to hundreds of megabytes, and syncing
+/// them at once would stall every other sync on the disk.
 const MAX_UNSYNCED_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct CheckedFile {
     file: File,
-    /// The same file, for everything that changes it.
+    /// A second handle to `file`, used for all writes, syncs and changes of length.
     writer: RetryingFile<FileBackend>,
-    /// By page number. `None` if the page was unreadable, or written in part as redb's header is.
+    /// The checksum of each page, by page number. `None` if the page was unreadable, or was only
+    /// partly written, as redb's header is.
     checksums: RwLock<Vec<Option<u32>>>,
     unsynced_bytes: AtomicUsize,
 }
 
 impl CheckedFile {
-    /// Opens or creates the file, locks it, and reads all of it.
+    /// Opens or creates the file, locks it, and reads all of it to compute the page checksums.
     pub(super) fn open(path: &Path, retries: Retries) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -65,7 +68,8 @@ impl redb::StorageBackend for CheckedFile {
             expected.zip(found).is_some_and(|(expected, found)| expected != found)
         });
         if has_changed {
-            // After an error redb refuses every read, a salvage's too. Zeros make only this page invalid.
+            // Return zeros, which invalidate only this page. After an error, redb would refuse
+            // every read, even those of a salvage.
             out.fill(0);
         }
         Ok(())
@@ -101,7 +105,8 @@ impl redb::StorageBackend for CheckedFile {
     }
 }
 
-/// The number of each page that `data` touches, and its checksum if `data` has all of it.
+/// Yields the number of each page that `data` touches at `offset`, with the page's checksum if
+/// `data` covers the whole page.
 fn pages(offset: u64, data: &[u8]) -> impl Iterator<Item = (usize, Option<u32>)> {
     let size = PAGE_BYTES as u64;
     (offset / size..(offset + data.len() as u64).div_ceil(size)).map(move |number| {

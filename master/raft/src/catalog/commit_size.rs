@@ -2,9 +2,10 @@
 
 use dulse_shared::wire::Commit;
 
-/// The field names and brackets of a commit, and the comma after it.
+/// The JSON overhead of one commit: its field names, brackets and trailing comma.
 const COMMIT_FRAMING_BYTES: usize = 48;
-/// Quotes, brackets, commas, and a revision of twenty digits.
+/// The maximum JSON overhead of one key or value: quotes, brackets, commas, and a revision of
+/// twenty digits.
 const TEXT_FRAMING_BYTES: usize = 26;
 
 fn texts(Commit { expect, expect_none, rows }: &Commit) -> impl Iterator<Item = &str> {
@@ -14,17 +15,17 @@ fn texts(Commit { expect, expect_none, rows }: &Commit) -> impl Iterator<Item = 
     conditions.chain(gaps).chain(writes.flatten())
 }
 
-/// The size of its keys and values.
+/// The total size of a commit's keys and values.
 pub fn text_bytes(commit: &Commit) -> usize {
     texts(commit).map(str::len).sum()
 }
 
-/// An upper bound of its size as JSON.
+/// An upper bound on a commit's size as JSON.
 pub fn json_bytes(commit: &Commit) -> usize {
     COMMIT_FRAMING_BYTES + texts(commit).map(json_text_bytes).sum::<usize>()
 }
 
-/// An upper bound of a text's size as an element of a JSON list.
+/// An upper bound on a string's size as an element of a JSON list.
 pub fn json_text_bytes(text: &str) -> usize {
     let escaped =
         |byte: u8| usize::from(byte == b'"' || byte == b'\\') + 5 * usize::from(byte < b' ');

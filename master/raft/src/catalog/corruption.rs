@@ -1,4 +1,5 @@
-//! Tells a damaged file from other failures, such as a full disk, and turns redb's panics into errors.
+//! Distinguishes corruption of the catalog file from other failures, such as a full disk, and turns
+//! redb's panics into errors.
 
 use std::{
     io,
@@ -11,7 +12,7 @@ use rustix::io::Errno;
 #[error("{0}")]
 struct Corruption(String);
 
-/// An error that says that the file is damaged.
+/// Creates an error that reports corruption of the catalog file, which `is_corrupt` recognizes.
 pub(super) fn corrupt(reason: impl ToString) -> io::Error {
     io::Error::other(Corruption(reason.to_string()))
 }
@@ -20,7 +21,8 @@ pub fn is_corrupt(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Corruption>())
 }
 
-/// Classifies an error of the database or of the disk below it.
+/// Converts a redb error to an I/O error, and marks it as corruption if it indicates a damaged
+/// file.
 pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     match error.into() {
@@ -38,7 +40,8 @@ pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
     }
 }
 
-/// Runs calls into redb, which trusts its pages and panics on an invalid one.
+/// Runs `call`, and turns a panic into a corruption error, because redb trusts its pages and panics
+/// on an invalid one.
 pub(super) fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call))
         .unwrap_or_else(|_| Err(corrupt("a database page is invalid")))

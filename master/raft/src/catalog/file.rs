@@ -26,7 +26,8 @@ use super::{
 };
 use crate::storage::full_disk::Retries;
 
-/// A shadow reads each page once.
+/// The cache size of a database opened with `open_shadow`. It is small because a scrub or salvage
+/// reads each page once.
 const SHADOW_CACHE_BYTES: usize = 1 << 20;
 
 type PlainValue = (u64, &'static str);
@@ -51,13 +52,13 @@ impl From<FeatureLevel> for Format {
     }
 }
 
-/// What a file records about its rows.
+/// The metadata that a catalog file records about its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Header {
     pub(super) format: Format,
-    /// The last log entry that changed them.
+    /// The index of the last log entry that changed the file's rows.
     pub(super) applied: u64,
-    /// The plain format has only the row count.
+    /// The row count and combined checksum of all rows. The plain format has only the row count.
     pub(super) digest: Digest,
 }
 
@@ -102,23 +103,24 @@ fn header_checksum(version: u64, applied: u64, digest: Digest) -> u64 {
     crc32c::crc32c(numbers.as_flattened()).into()
 }
 
-/// An open database.
+/// The catalog's open redb database.
 pub(super) struct CatalogFile {
-    /// Taken only on drop.
+    /// The database, which is `None` only during drop.
     database: Option<Database>,
     shadow: Option<Shadow>,
-    /// Off while the file is staged: it is then better deleted, which frees its space.
+    /// Controls whether writes wait for space on a full disk. Disabled while the file is staged,
+    /// because deleting a staged file frees its space.
     pub(super) retries: Retries,
 }
 
 impl CatalogFile {
-    /// Opens or creates the file.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         Self::open_with_cache(path, Pool::CatalogCache.bytes() as usize)
     }
 
-    /// Opens an existing file after reading all of it. A commit on damaged bookkeeping pages panics
-    /// twice within redb, which aborts the process, and would again after every restart.
+    /// Opens an existing file after verifying all its pages. Otherwise a commit on corrupt
+    /// bookkeeping pages would panic twice within redb and abort the process, again after every
+    /// restart.
     pub(super) fn open_verified(path: &Path) -> io::Result<Self> {
         Self::open_shadow(path)?.verify_pages()?;
         Self::open(path)
@@ -132,7 +134,8 @@ impl CatalogFile {
         Ok(Self { database: Some(guarded(open)?), shadow: None, retries })
     }
 
-    /// Opens the file without locking or changing it. Nobody may write it during this call.
+    /// Opens the file without locking or changing it: redb's writes stay in memory. Nothing may
+    /// write to the file during this call.
     pub(super) fn open_shadow(path: &Path) -> io::Result<Self> {
         let shadow = Shadow::open(path).map_err(failed)?;
         let mut file = Self::open_on(shadow.clone())?;
@@ -157,7 +160,8 @@ impl CatalogFile {
         self.database()?.begin_read().map_err(failed)
     }
 
-    /// Commits what `fill` writes, durably. `header` has the new position and the digest so far.
+    /// Durably commits what `fill` writes. `header` must have the new log position, and the digest
+    /// from before these writes.
     pub(super) fn write(
         &self,
         header: Header,
@@ -165,7 +169,7 @@ impl CatalogFile {
     ) -> io::Result<()> {
         guarded(|| {
             let mut transaction = self.database()?.begin_write().map_err(failed)?;
-            // Else the next start after a crash reads the whole file.
+            // Without quick repair, the next start after a crash reads the whole file.
             transaction.set_quick_repair(true);
             {
                 let mut digest = header.digest;
@@ -210,7 +214,7 @@ pub(super) enum Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Writes a row, or deletes it.
+    /// Writes the row at `key`, or deletes it if `row` is `None`.
     pub(super) fn set(&mut self, key: &str, row: Option<&Row>) -> io::Result<()> {
         match (self, row) {
             (Self::Plain(table), Some(row)) => {
@@ -242,7 +246,7 @@ impl Writer<'_> {
 pub(super) struct StoredRow {
     pub(super) key: Arc<str>,
     pub(super) row: Row,
-    /// 0 in the plain format.
+    /// The row's checksum, or 0 in the plain format, which has none.
     pub(super) checksum: u32,
 }
 
@@ -256,20 +260,22 @@ fn decode(key: &[u8], stored: &[u8]) -> io::Result<StoredRow> {
         let row = Row { revision, value: str::from_utf8(value).ok()?.into() };
         Some(StoredRow { key: str::from_utf8(key).ok()?.into(), row, checksum })
     };
-    // Without the key: the message reaches clients and the public status page.
+    // The message omits the key, because it reaches clients and the public status page.
     verified().ok_or_else(|| corrupt("checksum mismatch in a row"))
 }
 
-/// The rows of one read transaction. Its file has to stay open.
+/// The table of rows as one read transaction sees it. The file must stay open while the table is in
+/// use.
 pub(super) enum Table {
     Plain(ReadOnlyTable<&'static str, PlainValue>),
     Checksummed(ReadOnlyTable<Raw, Raw>),
 }
 
-/// One step of a [`Range`]. The outer error is a page's and ends the range; the inner one is a row's.
+/// The result of advancing a [`Range`]. The outer error means a corrupt page, and ends the range.
+/// The inner error means one corrupt row.
 pub(super) type Step = io::Result<Option<io::Result<StoredRow>>>;
 
-/// Rows from either end of a key range.
+/// An iterator over the rows of a key range, from either end.
 pub(super) struct Range(
     Box<dyn DoubleEndedIterator<Item = io::Result<io::Result<StoredRow>>> + Send>,
 );

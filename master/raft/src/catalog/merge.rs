@@ -1,4 +1,4 @@
-//! The rows of the file and those that changed since, as one sequence.
+//! Merges the rows in the catalog file with the unflushed changes into one ordered sequence.
 
 use std::{io, sync::Arc};
 
@@ -12,7 +12,8 @@ use super::{
 /// Unflushed rows in key order; `None` is a deletion.
 pub(super) type Window = Arc<[(Arc<str>, Option<Row>)]>;
 
-/// Rows in key order, up to the end of the file.
+/// An iterator over the file's rows with the unflushed changes applied, in key order, up to the end
+/// of the file.
 pub(super) struct Merge {
     changed: Window,
     next_changed: usize,

@@ -24,7 +24,7 @@ use super::{
 use crate::storage::full_disk::FullDisk;
 
 impl Catalog {
-    /// A flush that fails on a full disk.
+    /// Flushes like `flush_on`, but fails on a full disk instead of waiting.
     #[cfg(test)]
     pub(crate) fn flush(&self) -> io::Result<u64> {
         self.flush_on(&FullDisk::default())
@@ -56,10 +56,11 @@ impl Catalog {
         })
     }
 
-    /// Verifies every row, the row count and the digest, as the file system has them. Returns the rows' bytes.
+    /// Verifies every row, the row count and the digest, reading from the file system instead of
+    /// redb's cache. Returns the total size of the rows in bytes.
     pub(crate) fn scrub(&self, stop: &CancellationToken) -> io::Result<u64> {
         let writing = self.0.writing.lock();
-        // The serving view keeps later flushes from reusing the pages that the shadow reads.
+        // Holding the serving view keeps later flushes from reusing the pages that the scrub reads.
         self.read(
             |_| (),
             |(), view| {
@@ -82,7 +83,8 @@ impl Catalog {
             && state.view.header.format < state.format
     }
 
-    /// Rewrites the file in the format of the feature level. Reads and commits continue meanwhile.
+    /// Rewrites the file in the format of the cluster's feature level. Reads and commits continue
+    /// meanwhile.
     pub(crate) fn migrate(&self, stop: &CancellationToken) -> io::Result<()> {
         let _writing = self.0.writing.lock();
         self.read(
@@ -96,7 +98,8 @@ impl Catalog {
         )
     }
 
-    /// The same state, read past the cache. The caller holds `writing`.
+    /// Opens a second view of the same state as `view`, which bypasses the serving cache. The
+    /// caller must hold `writing`.
     fn shadow_of(&self, view: &View) -> io::Result<View> {
         if view.file.is_none() {
             return Ok(View::default());
@@ -112,7 +115,7 @@ impl Catalog {
         Ok(shadow)
     }
 
-    /// Builds and verifies a new file beside the current one. The caller holds `writing`.
+    /// Builds and verifies a new file beside the current one. The caller must hold `writing`.
     pub(super) fn stage(
         &self,
         applied: u64,
@@ -130,7 +133,7 @@ impl Catalog {
         staged.or_else(|error| remove_staged(&self.0.path).and(Err(error)))
     }
 
-    /// Makes the staged file the current one. The caller holds `writing`.
+    /// Makes the staged file the current one. The caller must hold `writing`.
     pub(super) fn install(&self, staged: View) -> io::Result<()> {
         let path = &self.0.path;
         self.check_dir()?;
@@ -148,12 +151,14 @@ impl Catalog {
         synced
     }
 
-    /// Keeps new files out of the mount point of a disk that has gone.
+    /// Fails if the catalog's directory has been replaced, so that no file is created in the mount
+    /// point of a disk that has gone.
     fn check_dir(&self) -> io::Result<()> {
         self.0.dir.iter().try_for_each(PinnedPath::check)
     }
 
-    /// Decides the backlog on a replaced file, entry by entry, and returns the catalog to service.
+    /// Applies the backlog of undecided entries after the file was replaced, and returns the
+    /// catalog to service.
     pub(super) fn resume(&self) -> io::Result<()> {
         loop {
             let state = self.0.state.upgradable_read();
@@ -180,7 +185,8 @@ impl Catalog {
 /// Commits changes to the file whose latest state is `view`.
 pub(super) fn update(view: &View, applied: u64, changed: &Window) -> io::Result<View> {
     let file = view.file.clone().ok_or(io::ErrorKind::NotFound)?;
-    // A write that a damaged key misleads would leave the old row in place.
+    // Verify each key's lookup first: a write misdirected by a corrupt key would leave the old row
+    // in place.
     changed.iter().try_for_each(|(key, _)| view.row(key).map(drop))?;
     file.write(Header { applied, ..view.header }, |writer| write_all(writer, changed))?;
     View::of(file)
@@ -198,7 +204,8 @@ fn staged_path(path: &Path) -> PathBuf {
     path.with_added_extension("new")
 }
 
-/// Removes what an interrupted replacement of the file at `path` left.
+/// Removes the staged file, if any, that an interrupted replacement of the file at `path` left
+/// behind.
 pub(super) fn remove_staged(path: &Path) -> io::Result<()> {
     match fs::remove_file(staged_path(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

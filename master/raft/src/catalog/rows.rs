@@ -1,7 +1,8 @@
 //! The handle to one master's catalog: opening it, reading it, and applying log entries.
 //!
-//! A reader takes unflushed rows and the file's view under one short lock, so it sees one state. Whoever
-//! meets corruption marks the catalog as damaged, which fails every later read.
+//! A reader takes the unflushed rows and the file's view under one short lock, so it sees one
+//! consistent state. Any operation that finds corruption marks the catalog as damaged, which fails
+//! every later read.
 
 use std::{
     io,
@@ -26,14 +27,15 @@ use super::{
     view::View,
 };
 
-/// The file's name in the master's directory.
+/// The name of the catalog file in the master's directory.
 pub(crate) const CATALOG_FILE: &str = "catalog.redb";
-/// Unflushed rows that a scan copies at a time, under the lock.
+/// The maximum number of unflushed rows that a scan copies each time it takes the lock.
 const WINDOW: usize = if cfg!(test) { 5 } else { 128 };
-/// Exports and transfers at a time. Each keeps one state of the file from being reused.
+/// The maximum number of concurrent exports and transfers. Each pins one state of the file, whose
+/// pages cannot be reused meanwhile.
 const MAX_STREAMS: usize = 16;
 
-/// The rows of one master. Clones are the same ones.
+/// A handle to one master's embedded catalog. Clones share the same rows.
 #[derive(Clone)]
 pub struct Catalog(pub(super) Arc<Inner>);
 
@@ -42,15 +44,15 @@ pub(super) struct Inner {
     /// The file's directory. `None` if the file is simulated.
     pub(super) dir: Option<PinnedPath>,
     pub(super) state: RwLock<State>,
-    /// Held while the file is written or replaced. Taken before `state`.
+    /// The lock that is held while the file is written or replaced. Take it before `state`.
     pub(super) writing: Mutex<()>,
     pub(super) streams: Arc<Semaphore>,
     damage_found: Notify,
 }
 
 impl Catalog {
-    /// Opens the file in `dir`. The catalog is damaged unless the file is readable and its last entry is
-    /// one of the `expected`, from which the log can continue.
+    /// Opens the catalog file in `dir`. The catalog starts as damaged unless the file is readable
+    /// and its last applied entry is in `expected`, the range from which the Raft log can continue.
     pub fn open(dir: &Path, expected: std::ops::RangeInclusive<u64>) -> io::Result<Self> {
         let path = dir.join(CATALOG_FILE);
         remove_staged(&path)?;
@@ -92,7 +94,7 @@ impl Catalog {
         }))
     }
 
-    /// The last log entry that changed rows here.
+    /// The index of the last log entry that changed rows in this catalog.
     pub fn applied(&self) -> u64 {
         self.0.state.read().applied
     }
@@ -102,29 +104,31 @@ impl Catalog {
         self.0.state.read().damage.clone()
     }
 
-    /// Resolves when damage was found. For one waiter.
+    /// Resolves when the catalog is found to be damaged. Only one task may wait on this.
     pub(crate) async fn damage_found(&self) {
         self.0.damage_found.notified().await;
     }
 
-    /// Allows the file format of this feature level.
+    /// Allows the catalog to use the file format of feature level `level`.
     pub(crate) fn raise_level(&self, level: FeatureLevel) {
         let mut state = self.0.state.write();
         state.format = state.format.max(level.into());
     }
 
-    /// Whether a flush is due.
+    /// Whether a flush is due, because the unflushed rows fill over a quarter of their memory
+    /// budget.
     pub(crate) fn is_due(&self) -> bool {
         self.0.state.read().changed_bytes as u64 > Pool::CatalogChanges.bytes() / 4
     }
 
-    /// Whether commits have to wait for a flush.
+    /// Whether commits have to wait for a flush, because the unflushed rows exceed their memory
+    /// budget.
     pub fn is_crowded(&self) -> bool {
         let state = self.0.state.read();
         state.changed_bytes as u64 > Pool::CatalogChanges.bytes() && state.damage.is_none()
     }
 
-    /// The rows with these keys, all from one state.
+    /// Reads the rows with these keys from one consistent state. An absent row is `None`.
     pub fn rows(&self, keys: &[String]) -> io::Result<Vec<Option<Row>>> {
         let copy = |state: &State| -> Vec<_> {
             keys.iter().map(|key| state.changed.get(key.as_str()).map(Change::row)).collect()
@@ -137,7 +141,7 @@ impl Catalog {
         })
     }
 
-    /// One page of a key range.
+    /// Reads one page of a key range.
     pub fn scan(&self, scan: &Scan) -> io::Result<Page> {
         let mut items = Vec::new();
         let mut next = Some(scan.from.clone());
@@ -157,8 +161,9 @@ impl Catalog {
         Ok(Page { items, next, ..Page::default() })
     }
 
-    /// Applies a log entry atomically, and returns which of its commits held. The list is empty if they
-    /// are not decided now, because the catalog is damaged or includes the entry already.
+    /// Applies a log entry atomically, and returns for each commit whether its conditions held. The
+    /// list is empty if the catalog is damaged, which defers the entry, or already includes the
+    /// entry.
     pub fn apply(&self, entry: u64, commits: &[Commit]) -> io::Result<Vec<bool>> {
         let state = self.0.state.upgradable_read();
         if entry <= state.applied {
@@ -180,7 +185,8 @@ impl Catalog {
         }
     }
 
-    /// Calls `copy` under the lock, then `read` without it, on one state of a healthy catalog.
+    /// Reads one consistent state of the catalog: calls `copy` under the lock, then `read` without
+    /// it. Fails if the catalog is damaged, and marks it as damaged if `read` finds corruption.
     pub(super) fn read<C, T>(
         &self,
         copy: impl FnOnce(&State) -> C,
@@ -195,7 +201,8 @@ impl Catalog {
         read(copied, &view).inspect_err(|error| self.report(generation, error))
     }
 
-    /// Takes the catalog out of service if `error` is corruption of the current file.
+    /// Takes the catalog out of service if `error` is corruption and `generation` is still the
+    /// current file generation.
     pub(super) fn report(&self, generation: u64, error: &io::Error) {
         let mut state = self.0.state.write();
         if is_corrupt(error) && state.generation == generation {
@@ -216,7 +223,8 @@ impl Catalog {
     }
 }
 
-/// Adds items until the page is full or the window of changes ends at `end`. Returns where to continue.
+/// Adds items to a page until it is full, or the window of unflushed changes ends at `end`. Returns
+/// the key at which to continue, or `None` if the scan is complete.
 fn scan_window(
     scan: &Scan,
     from: &str,

@@ -1,7 +1,8 @@
-//! The last resort when no master has a healthy catalog: a new one from the rows that verify.
+//! Salvages the catalog when no master has a healthy one, by building a new catalog from the rows
+//! that pass verification.
 //!
-//! A salvage is an entry of the log. It invalidates every earlier catalog, so that all masters continue
-//! from the leader's result.
+//! A salvage is an entry of the Raft log. It invalidates every earlier catalog, so that all masters
+//! continue from the leader's result.
 
 mod extract;
 mod replay;
@@ -25,7 +26,7 @@ use super::{
     view::View,
 };
 
-/// What is readable of the damaged file.
+/// The parts of the damaged catalog file that can still be read.
 #[derive(Default)]
 struct Source {
     header: Option<Header>,
@@ -34,7 +35,8 @@ struct Source {
 }
 
 impl Catalog {
-    /// Applies a salvage entry of the log.
+    /// Applies a salvage entry of the Raft log, which marks this catalog as damaged unless it
+    /// already includes the entry.
     pub(crate) fn apply_salvage_entry(&self, entry: u64) {
         let mut state = self.0.state.write();
         if entry > state.applied {
@@ -43,12 +45,13 @@ impl Catalog {
         }
     }
 
-    /// The latest salvage entry that was applied here.
+    /// The index of the latest salvage entry that this catalog has applied.
     pub fn salvage_entry(&self) -> u64 {
         self.0.state.read().salvage_entry
     }
 
-    /// Builds the catalog as of salvage entry `entry`, and returns it to service. Blocks.
+    /// Rebuilds the catalog as of salvage entry `entry`, and returns it to service. This call
+    /// blocks.
     pub(crate) fn salvage(&self, entry: u64) -> io::Result<Salvage> {
         let _writing = self.0.writing.lock();
         let mut state = self.0.state.read().clone();
@@ -63,7 +66,8 @@ impl Catalog {
         let mut extracted = Extracted::default();
         state.view = self.stage(entry, |writer| {
             let Some(table) = &source.table else { return Ok(()) };
-            // A file that is newer than the log has revisions which the log would hand out again.
+            // Cap the revisions: a file that is newer than the log has some that the log would
+            // assign again.
             extracted = extract(table, &self.0.path, |key, row| {
                 writer.set(key, Some(&Row { revision: row.revision.min(entry), ..row }))
             })?;
@@ -82,7 +86,7 @@ impl Catalog {
         };
         let first = current.map_or(flushed, |header| header.applied) + 1;
         summary.commits_dropped = Replay::new(&mut state, unknown).run(first..entry)?;
-        // The change log does not name the rows that were lost.
+        // Discard the change log's slots, because the log does not name the rows that were lost.
         state.changed.insert(SLOTS_KEY.into(), Change { revision: entry, value: None });
         let salvaged = update(&state.view, entry, &state.all_changed())?;
         summary.rows_kept = salvaged.header.digest.rows;
@@ -91,7 +95,8 @@ impl Catalog {
         self.resume().map(|()| summary)
     }
 
-    /// The serving view if its cache still has every row, else the file, as far as it opens.
+    /// Chooses what to salvage from: the serving view if its cache still has every row, and
+    /// otherwise as much of the file as can be opened.
     fn source(&self, serving: &View) -> io::Result<Source> {
         let header = serving.table.as_ref().map(|_| serving.header);
         let cached = Source { header, table: serving.table.clone(), _file: serving.file.clone() };

@@ -14,7 +14,7 @@ pub(super) struct Shadow(Arc<Mutex<Option<Attached>>>);
 struct Attached {
     file: File,
     len: u64,
-    /// Offsets and data, oldest first: the few pages that opening a database writes.
+    /// The offset and data of each write, oldest first. Opening a database writes only a few pages.
     writes: Vec<(u64, Vec<u8>)>,
 }
 
@@ -25,7 +25,8 @@ impl Shadow {
         Ok(Self(Arc::new(Mutex::new(Some(attached)))))
     }
 
-    /// Fails all later calls. Closing a database reads pages that the serving instance may have reused.
+    /// Makes all later calls fail. Call this before closing the database, which would read pages
+    /// that the serving instance may have reused.
     pub(super) fn detach(&self) {
         *self.0.lock() = None;
     }

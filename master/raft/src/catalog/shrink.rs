@@ -1,4 +1,5 @@
-//! Returns the space of deleted rows to the file system. The database only reuses it.
+//! Returns the space of deleted rows to the file system, because redb only reuses that space within
+//! its file.
 
 use std::{fs, io, os::unix::fs::MetadataExt};
 
@@ -6,16 +7,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::rows::Catalog;
 
-/// A file is rewritten when it is this many times larger than its rows. A new one is up to half as large.
+/// The ratio of file size to row bytes above which the file is rewritten. A newly written file has
+/// up to half this ratio.
 const MAX_OVERHEAD: u64 = 6;
 const MIN_FILE_BYTES: u64 = 16 << 20;
-/// Nothing is flushed during a rewrite, so a longer one would hold up commits.
+/// The maximum row bytes of a file that is rewritten. Nothing is flushed during a rewrite, so a
+/// longer one would delay commits.
 const MAX_REWRITTEN_BYTES: u64 = 256 << 20;
-/// The revision, the checksum and the database's offsets.
+/// The bytes that a row takes in the file besides its key and value: the revision, the checksum and
+/// redb's offsets.
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 20;
 
 impl Catalog {
-    /// Scrubs the file, and rewrites it if it is mostly free pages. Blocks.
+    /// Scrubs the catalog file, and rewrites it if it is mostly free pages. This call blocks.
     pub(crate) fn scrub_and_shrink(&self, stop: &CancellationToken) -> io::Result<()> {
         let row_bytes = self.scrub(stop)?;
         let file_bytes = fs::metadata(&self.0.path).map_or(0, |file| file.blocks() * 512);

@@ -16,15 +16,15 @@ use dulse_shared::wire::{Commit, Row};
 
 use super::{corruption::corrupt, file::Format, merge::Window, view::View};
 
-/// What a row takes in memory beside its text.
+/// The bytes that an unflushed row takes in memory besides its key and value.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
 pub(super) type Changes = BTreeMap<Arc<str>, Change>;
 
-/// A write or a deletion.
+/// An unflushed change of one row: a write, or a deletion if `value` is `None`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Change {
-    /// The log entry that made it.
+    /// The index of the log entry that made the change.
     pub(super) revision: u64,
     pub(super) value: Option<Arc<str>>,
 }
@@ -34,17 +34,18 @@ pub(super) struct State {
     pub(super) view: View,
     pub(super) changed: Changes,
     pub(super) changed_bytes: usize,
-    /// The last log entry that changed rows.
+    /// The index of the last log entry that changed rows.
     pub(super) applied: u64,
     /// The format that the cluster's feature level calls for.
     pub(super) format: Format,
-    /// How often the file was replaced. Damage found in an earlier one is ignored.
+    /// The file generation: how many times the file has been replaced. Corruption found in an
+    /// earlier file is ignored.
     pub(super) generation: u64,
-    /// Why the rows cannot be trusted, if so.
+    /// Why the rows cannot be trusted, or `None` if the catalog is healthy.
     pub(super) damage: Option<String>,
-    /// Undecided entries: index and commits.
+    /// The log entries that arrived while the catalog was damaged, each as its index and commits.
     pub(super) backlog: VecDeque<(u64, Vec<Commit>)>,
-    /// The latest salvage entry. No catalog from before it is valid.
+    /// The index of the latest salvage entry. No catalog from before that entry is valid.
     pub(super) salvage_entry: u64,
 }
 
@@ -59,12 +60,14 @@ impl State {
         self.damage.as_ref().map_or(Ok(()), |reason| Err(corrupt(reason)))
     }
 
-    /// The entry that a replacement has to include, so that the backlog continues it.
+    /// The log index that a replacement catalog must have reached, so that the backlog can continue
+    /// from it.
     pub(super) fn required(&self) -> u64 {
         self.applied.max(self.salvage_entry)
     }
 
-    /// Which commits of an entry hold, and what they change. Each sees those before it.
+    /// Evaluates a log entry's commits without applying them. Returns whether each commit's
+    /// conditions hold, and the resulting changes. Each commit sees the changes of those before it.
     pub(super) fn decide(
         &self,
         entry: u64,
@@ -90,7 +93,7 @@ impl State {
         Ok((held, pending))
     }
 
-    /// Makes a decided entry visible.
+    /// Makes the changes of a decided entry visible to readers.
     pub(super) fn publish(&mut self, entry: u64, held: &[bool], changes: Changes) {
         self.changed_bytes += changes.iter().map(memory_bytes).sum::<usize>();
         self.changed.extend(changes);
@@ -99,7 +102,8 @@ impl State {
         }
     }
 
-    /// Switches to a view that has all entries up to its position.
+    /// Switches to a newer view of the file, drops the unflushed changes that it includes, and
+    /// returns the old view.
     pub(super) fn advance(&mut self, view: View) -> View {
         self.changed.retain(|_, change| change.revision > view.header.applied);
         self.changed_bytes = self.changed.iter().map(memory_bytes).sum();
@@ -136,7 +140,8 @@ impl State {
         }
     }
 
-    /// The change as it is stored: a write to a counter includes the counter's value.
+    /// Returns `change` as it is to be stored: a write to a counter is added to the counter's
+    /// current value, and any other change stays as it is.
     pub(super) fn summed(
         &self,
         key: &str,
@@ -176,7 +181,7 @@ pub(super) fn changes_of(
     rows.map(move |(key, value)| (key.as_str().into(), Change { revision, value: value.clone() }))
 }
 
-/// The changes from `from` up to, but excluding, `to`.
+/// Iterates over the changes with keys from `from` up to, but excluding, `to`.
 pub(super) fn between<'a>(
     changes: &'a Changes,
     from: &str,

@@ -17,9 +17,9 @@ use tokio::{
 
 use super::{changed_rows::ChangedRows, file::KeyedRow, merge::Merge, rows::Catalog, state::State};
 
-/// Bytes that are sent, or handed to the writing thread, at a time.
+/// The size of a chunk that is sent, or passed to the writing thread.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Chunks that wait for the writing thread.
+/// The maximum number of received chunks that wait for the writing thread.
 const QUEUED_CHUNKS: usize = 4;
 
 type NextRow = Box<dyn FnMut() -> io::Result<Option<KeyedRow>> + Send>;
@@ -33,7 +33,8 @@ struct Sender {
 }
 
 impl Sender {
-    /// The next chunk, and the sender unless that is the last. Blocks.
+    /// Encodes the next chunk, and returns it with the sender, or with `None` if it is the last.
+    /// This call blocks.
     fn next_chunk(mut self) -> io::Result<(Bytes, Option<Self>)> {
         loop {
             let next = (self.next_row)();
@@ -63,7 +64,8 @@ impl Catalog {
         self.send_since(level, None).await
     }
 
-    /// With a segment of the change log, it streams only what has changed since.
+    /// Streams the catalog like `send`, or only what has changed since `segment` of the change log,
+    /// if one is given.
     pub async fn send_since(&self, level: FeatureLevel, segment: Option<u64>) -> io::Result<Body> {
         let sender = self.blocking(move |catalog| catalog.sender(level, segment)).await?;
         Ok(Body::from_stream(stream::try_unfold(Some(sender), |sender| async move {
@@ -99,8 +101,8 @@ impl Catalog {
         })
     }
 
-    /// Replaces this catalog, damaged or not, by a stream that includes at least entry `wanted` and all
-    /// that was applied here. Returns the number of rows.
+    /// Replaces this catalog, damaged or not, with a streamed one. The stream must include log
+    /// entry `wanted` and every entry applied here. Returns the number of rows.
     pub async fn receive(&self, body: Body, wanted: u64) -> io::Result<u64> {
         let mut reader = RowReader::open(body.into_data_stream()).await?;
         let applied = reader.applied();

@@ -1,7 +1,8 @@
 //! Verified reads of one state of the catalog file.
 //!
-//! A damaged key looks like an absent one, and a search that it misleads ends next to it. So an absence
-//! is believed only between two verified rows that enclose it. A read of all rows verifies the digest.
+//! A corrupt key looks like an absent one, and a search that it misdirects ends next to it. A key
+//! therefore counts as absent only if the two rows around it pass verification. A read of all rows
+//! also verifies the digest.
 
 use std::{
     io,
@@ -18,22 +19,24 @@ use super::{
     file::{CatalogFile, Header, KeyedRow, Range, StoredRow, Table},
 };
 
-/// Every commit reads these rows, and they are usually absent, which is slow to verify.
+/// The keys whose lookups a view caches. Every commit reads them, and they are usually absent,
+/// which is slow to verify.
 const CACHED_KEYS: [&str; 2] = [PLACEMENT_KEY, SEGMENT_KEY];
 
-/// The file as of one commit. The default is a catalog that has no file yet. Cheap to clone.
+/// A read-only view of the catalog file as of one redb commit. The default is a catalog that has no
+/// file yet. Cloning is cheap.
 #[derive(Clone, Default)]
 pub(super) struct View {
     pub(super) header: Header,
-    /// `None` before the first commit.
+    /// The table of rows, or `None` before the file's first commit.
     pub(super) table: Option<Arc<Table>>,
     pub(super) file: Option<Arc<CatalogFile>>,
-    /// Those of [`CACHED_KEYS`].
+    /// The cached result of looking up each of the [`CACHED_KEYS`].
     cached: Arc<[OnceLock<Option<Row>>; CACHED_KEYS.len()]>,
 }
 
 impl View {
-    /// The latest commit of `file`.
+    /// Opens a view of the latest commit of `file`.
     pub(super) fn of(file: impl Into<Arc<CatalogFile>>) -> io::Result<Self> {
         let file = file.into();
         let (header, table) = guarded(|| {
@@ -67,7 +70,7 @@ impl View {
         }
     }
 
-    /// The rows from `from` to the end of the file.
+    /// Returns a cursor over the rows from key `from` to the end of the file.
     pub(super) fn cursor(&self, from: &str) -> io::Result<Cursor> {
         let range = self.table.as_ref().map(|table| {
             verify_predecessor(table, from)?;
@@ -106,7 +109,7 @@ fn out_of_order() -> io::Error {
     corrupt("keys are out of order")
 }
 
-/// Rows in key order.
+/// An iterator over a view's rows, which verifies each row and the order of the keys.
 pub(super) struct Cursor {
     range: Option<Range>,
     /// The last key returned, or the start key.

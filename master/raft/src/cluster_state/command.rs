@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Move, Recoding, Recovery, Refusal, RestoredVolume, VolumeChange};
 
-/// A change of the state. Each is applied completely, or refused.
+/// A change of the cluster state, as stored in the Raft log. Each command is applied completely, or
+/// refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub enum Command {
@@ -24,7 +25,7 @@ pub enum Command {
     /// Takes over volumes with the configurations in their sidecars.
     RecoverVolumes {
         cluster: ClusterId,
-        /// The log shares them with the state.
+        /// The volumes' configurations, in `Arc`s that the Raft log shares with the state.
         volumes: Vec<Arc<VolumeConfig>>,
     },
     /// Grants `count` needle keys to the proposer, all at least `at_least`.
@@ -42,21 +43,22 @@ pub enum Command {
         /// For each volume, the servers that will hold it.
         members: Vec<Vec<(ServerId, Incarnation)>>,
     },
-    /// Imports a foreign volume. It is closed to new fids.
+    /// Imports a volume that a server holds but this cluster did not create. The volume gets no new
+    /// fids.
     AdmitVolume {
-        /// From its file name.
+        /// The volume's id, from its file name.
         id: VolumeId,
-        /// From its file name.
+        /// The volume's collection, from its file name.
         collection: Collection,
-        /// From its superblock.
+        /// The volume's replication, from its superblock.
         placement: ReplicaPlacement,
-        /// From its superblock.
+        /// The volume's TTL, from its superblock.
         ttl: Ttl,
-        /// The type of its disk.
+        /// The type of the disk that holds the volume.
         disk: DiskType,
-        /// The server that holds it.
+        /// The server that holds the volume.
         server: ServerId,
-        /// That server's current run.
+        /// The current run of `server`.
         incarnation: Incarnation,
     },
     /// Assigns a lost volume to the server that receives it from a backup.
@@ -67,9 +69,9 @@ pub enum Command {
     /// restarted.
     RenewEpochs {
         server: ServerId,
-        /// Its current run.
+        /// The server's current run.
         run: Incarnation,
-        /// The volumes that it still has.
+        /// The volumes that the server still has.
         volumes: Vec<VolumeId>,
     },
     /// Begins the next epoch of several volumes, because a server's death affects all that it held.
@@ -79,13 +81,14 @@ pub enum Command {
     DeleteVolumes { volumes: Vec<Deletion> },
     /// Sets a collection's replica placement, and raises that of its volumes with fewer replicas.
     PlaceCollection { collection: Collection, placement: ReplicaPlacement },
-    /// Puts a server in maintenance until this time, in Unix seconds.
+    /// Puts a server in maintenance until `until_secs`, a Unix time in seconds.
     AwaitServer { server: ServerId, until_secs: u64 },
-    /// Starts the move of a replica of each volume, or ends it with `None`.
+    /// Starts to move one replica of each listed volume, or ends the volume's move if it is listed
+    /// with `None`.
     MoveCopies { volumes: Vec<(VolumeId, Option<Move>)> },
     /// Starts or cancels the drain of a server.
     DrainServer { server: ServerId, is_leaving: bool },
-    /// Gives up a server for good, up to this run.
+    /// Gives up a server as permanently lost, for all its runs up to and including `run`.
     ForgetServer { server: ServerId, run: Incarnation },
     /// Changes rows of the catalog, which is stored apart from this state.
     ChangeCatalog { commits: Vec<Commit> },
@@ -95,7 +98,7 @@ pub enum Command {
     SalvageCatalog,
     /// Makes automatic erasure coding the default of a new cluster.
     CodeByDefault,
-    /// Changes the coding state of a volume, unless its epoch moved on.
+    /// Changes a volume's erasure-coding state, unless its epoch has changed since the plan.
     RecodeVolume(Recoding),
 }
 
@@ -107,7 +110,7 @@ pub struct Deletion {
     pub epoch: Epoch,
 }
 
-/// openraft requires it, for its log messages.
+/// Formats like `Debug`. openraft requires `Display` for its log messages.
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
@@ -120,11 +123,11 @@ impl fmt::Display for Command {
 pub enum Outcome {
     /// The cluster's id: the proposed one, or the one it already had.
     Founded { cluster: ClusterId },
-    /// Keys `first` to `first + count − 1` are the proposer's.
+    /// The needle keys from `first` to `first + count − 1` are granted to the proposer.
     Keys { first: u64, count: u64 },
     /// The new volumes, in the order of the command.
     Volumes { configs: Vec<VolumeConfig> },
-    /// Volumes that changed.
+    /// The ids of the volumes that the command changed.
     Changed { ids: Vec<VolumeId> },
     /// The deleted volumes, in the order of the command.
     Deleted { ids: Vec<VolumeId> },

@@ -1,4 +1,5 @@
-//! What a survivor's recovery changes in the replicated state. Pure and deterministic.
+//! The changes that recovery from a surviving master makes to the replicated state. They are pure
+//! and deterministic.
 
 use std::sync::Arc;
 
@@ -15,22 +16,23 @@ use super::{
     marks::MarkChange,
 };
 
-/// The latest recovery from a survivor.
+/// The record of the latest recovery from a single surviving master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Continuation {
     /// The log index at which the survivor became the only voter.
     pub index: u64,
-    /// Whether it has yet to catch up from the volume servers.
+    /// Whether the surviving master has yet to catch up from the volume servers.
     pub(crate) is_pending: bool,
 }
 
 impl Continuation {
-    /// Moves `state` to a new timeline, and its ids above all that the lost masters can have assigned.
+    /// Moves `state` to a new timeline, and raises its next ids above any that the lost masters can
+    /// have assigned.
     pub fn begin(state: &mut ReplicatedState, cluster: ClusterId, timeline: Timeline, index: u64) {
         let ClusterState { next_key, next_volume_id, .. } = state.cluster;
         let ids = ids_above(cluster, next_key, next_volume_id.wrapping_sub(1));
         state.cluster.apply(&Command::RecoverCluster(ids));
-        // Older volume servers would not store the timeline.
+        // Raise the feature level, because older volume servers would not store the timeline.
         state.cluster.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::CONVERGENCE });
         let desired = Arc::make_mut(&mut state.desired);
         desired.timeline = timeline;
@@ -61,14 +63,15 @@ pub fn changes_volumes(proposal: &Proposal) -> bool {
     )
 }
 
-/// Applies configurations from sidecars, except for deleted volumes and where the state has a later epoch.
+/// Adopts volume configurations read from sidecars, except those of deleted volumes and those for
+/// which the state has the same or a later epoch.
 pub fn adopt(state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
     for held in volumes.iter().filter(|held| !state.deleted.contains(held.id)) {
-        // It may have taken writes, so an empty file is no replacement for a missing replica.
+        // The volume may have taken writes, so a missing replica must not be created again empty.
         state.unmade.remove(&held.id);
         let known = state.volumes.entry(held.id).or_insert_with(|| held.clone());
         if held.epoch > known.epoch {
-            // Replication is raised without a new epoch.
+            // Keep the higher replication, because it is raised without a new epoch.
             let placements = [held.placement, known.placement].into_iter();
             let placement = placements.max_by_key(|it| it.copies()).unwrap_or(held.placement);
             *known = Arc::new(VolumeConfig { placement, ..VolumeConfig::clone(held) });

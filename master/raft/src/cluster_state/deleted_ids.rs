@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use dulse_shared::id::VolumeId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A set of volume ids.
+/// A set of deleted volume ids, stored as ranges.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeletedIds {
     /// Maps the first id of each range to its last.
@@ -17,7 +17,7 @@ pub struct DeletedIds {
 }
 
 impl DeletedIds {
-    /// Whether nothing was deleted yet.
+    /// Whether no volume has been deleted yet.
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }

@@ -1,8 +1,8 @@
-//! What the cluster converges to, as far as [`ClusterState`] does not say it. Replicated with Raft from
-//! [`FeatureLevel::CONVERGENCE`] on.
+//! The desired state: the targets that the cluster converges to, beyond those in [`ClusterState`].
+//! It is replicated with Raft from [`FeatureLevel::CONVERGENCE`] on.
 //!
-//! It is a separate type because `ClusterState` and `Command` are public, and cannot gain members. Like them it
-//! is pure and deterministic.
+//! It is a separate type because `ClusterState` and `Command` are public, and cannot gain members.
+//! Like them it is pure and deterministic.
 //!
 //! [`FeatureLevel::CONVERGENCE`]: dulse_shared::wire::FeatureLevel::CONVERGENCE
 
@@ -29,16 +29,20 @@ use super::{
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DesiredState {
-    /// The default by which every master assigns: the last on which all voters agreed, or that an operator set.
+    /// The default replication that every master uses for assignments: the last one on which all
+    /// voters agreed, or that an operator set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_replication: Option<DefaultReplication>,
-    /// Volumes that were created under a lower implicit default. It may list deleted ones.
+    /// The volumes that were created under a lower implicit default replication, and are due to be
+    /// raised. The set may include deleted volumes.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     outgrown: BTreeSet<VolumeId>,
-    /// The codes of volumes that were forced to a narrower one, or to replicas.
+    /// The erasure code that each volume should return to, for volumes that were forced to a
+    /// narrower code or to replicas.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub wanted_codes: BTreeMap<VolumeId, ErasureCode>,
-    /// The addresses of masters that an operator removed. They do not join from `--peers`.
+    /// The addresses of masters that an operator removed. These masters do not rejoin automatically
+    /// through `--peers`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) removed_masters: BTreeSet<String>,
     #[serde(skip_serializing_if = "Timeline::is_initial")]
@@ -47,31 +51,35 @@ pub struct DesiredState {
     pub(crate) continuation: Option<Continuation>,
     #[serde(skip_serializing_if = "Roster::is_empty")]
     pub roster: Arc<Roster>,
-    /// An operator has set the default by a command, so the masters' implicit one does not replace it.
+    /// Whether an operator has set the default replication by a command, so that the masters'
+    /// implicit default does not replace it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_default_pinned: bool,
     /// The highest volume id from before feature level 4. An upgrade moves nothing, so the replicas of these
     /// volumes are separated only once an operator asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_inherited: Option<VolumeId>,
-    /// Identifies the database file of the only voter, so that a restored copy of it is noticed.
+    /// The identity of the only voter's database file, recorded so that a restored copy of the file
+    /// is detected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sole_database: Option<u64>,
     /// The deleted volumes that an operator asked to delete. A restore leaves them out.
     #[serde(skip_serializing_if = "DeletedIds::is_empty")]
     pub discarded: DeletedIds,
-    /// The replication and the code of a backup's volumes, until they arrive.
+    /// The replication and erasure code of each volume that is being restored from a backup, kept
+    /// until the volume arrives.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     restoring: BTreeMap<VolumeId, (ReplicaPlacement, Option<ErasureCode>)>,
     #[serde(skip_serializing_if = "Marks::is_empty")]
     pub marks: Arc<Marks>,
 }
 
-/// The replication of an upload that names none.
+/// The replication for uploads that do not specify one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DefaultReplication {
     pub placement: ReplicaPlacement,
-    /// It does not come from `--default-replication`, so its volumes follow when it rises.
+    /// Whether the value does not come from `--default-replication`. When an implicit default
+    /// rises, the volumes created under it are raised too.
     pub is_implicit: bool,
 }
 
@@ -81,11 +89,12 @@ pub enum DesiredChange {
     RecordReplication {
         default: DefaultReplication,
     },
-    /// Gives an outgrown volume the default replication. Repair then adds its replicas.
+    /// Raises a volume that was created under a lower implicit default to the current default
+    /// replication. Repair then adds the replicas.
     RaiseReplication {
         volume: VolumeId,
     },
-    /// Sets or clears the code that a volume returns to.
+    /// Sets or clears the erasure code that a volume should return to.
     WantCode {
         volume: VolumeId,
         code: Option<ErasureCode>,
@@ -96,30 +105,33 @@ pub enum DesiredChange {
     AdmitMaster {
         address: String,
     },
-    /// Takes over a cluster whose masters are lost, and which was recovered from a survivor before.
+    /// Takes over a cluster whose masters are all lost, and adopts the timeline from its earlier
+    /// recovery from a surviving master.
     RecoverOnTimeline {
         recovery: Recovery,
         timeline: Timeline,
     },
-    /// Takes over newer configurations from sidecars.
+    /// Adopts volume configurations from sidecars where they are newer than the state's.
     AdoptVolumes {
         volumes: Vec<Arc<VolumeConfig>>,
     },
     FinishContinuation,
-    /// Adds a server to the roster, or replaces its entry if that has the generation `replaces`. This change and
-    /// the following ones need feature level 4.
+    /// Adds a server to the roster, or replaces its entry if that entry's token generation is
+    /// `replaces`. This variant and the following ones need feature level 4.
     EnrollServer {
         server: ServerId,
         entry: RosterEntry,
         replaces: Option<u64>,
     },
-    /// Sets the replication of a collection's new volumes, or else the default, and lowers that of `volumes`.
+    /// Sets the replication of a collection's new volumes, or the default if `collection` is
+    /// `None`, and lowers the replication of `volumes`.
     SetReplication {
         collection: Option<Collection>,
         placement: ReplicaPlacement,
         volumes: Vec<Lowering>,
     },
-    /// Lets the volumes from before feature level 4 move like the others.
+    /// Allows the replicas of volumes from before feature level 4 to be moved to separate machines
+    /// automatically, like all others.
     ReleaseInherited,
     RecordDatabase {
         identity: Option<u64>,
@@ -131,7 +143,7 @@ pub enum DesiredChange {
     RestoreSettings {
         settings: Vec<RestoredSetting>,
     },
-    /// It needs feature level 5.
+    /// Changes the volumes' marks. Needs feature level 5.
     ChangeMarks {
         change: MarkChange,
     },
@@ -146,8 +158,9 @@ impl DesiredState {
         self.continuation.is_some_and(|continuation| continuation.is_pending)
     }
 
-    /// The default that results if all masters have these flags. An implicit one only ever raises the record, so
-    /// that a dropped flag costs no replica.
+    /// Returns the default replication that results if all masters run with `flags`. An implicit
+    /// default can only raise the recorded one, so that removing the flag never reduces
+    /// replication.
     pub fn default_under(&self, flags: DefaultReplication) -> DefaultReplication {
         let prevails = |recorded: &DefaultReplication| {
             let is_raise = flags.placement.copies() > recorded.placement.copies();
@@ -158,12 +171,14 @@ impl DesiredState {
         self.default_replication.filter(prevails).unwrap_or(flags)
     }
 
-    /// Whether the replicas of a volume are moved to separate machines without an operator.
+    /// Whether a volume's replicas may be moved to separate machines automatically, without an
+    /// operator's request.
     pub fn may_separate(&self, state: &ClusterState, id: VolumeId) -> bool {
         state.feature_level >= FeatureLevel::ROSTER && Some(id) > self.last_inherited
     }
 
-    /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
+    /// Returns the volumes that have fewer replicas than `default` asks for, and that are raised
+    /// automatically once `default` is recorded.
     pub fn outgrown<'a>(
         &'a self,
         state: &'a ClusterState,
@@ -241,7 +256,8 @@ impl DesiredState {
         Outcome::Changed { ids }
     }
 
-    /// The lost masters may have reset a volume, which would make its mark one of another history.
+    /// Adopts newer volume configurations from sidecars, and resets their marks. The lost masters
+    /// may have reset a volume, so its old mark may belong to another history.
     fn adopt(&mut self, state: &mut ClusterState, volumes: &[Arc<VolumeConfig>]) {
         for held in volumes.iter().filter(|held| !state.deleted.contains(held.id)) {
             let is_newer = state.volume(held.id).is_none_or(|known| known.epoch < held.epoch);
@@ -252,7 +268,7 @@ impl DesiredState {
         continuation::adopt(state, volumes);
     }
 
-    /// Deletes volumes for good, also lost ones.
+    /// Deletes volumes permanently, including those that were given up as lost.
     fn discard(&mut self, state: &mut ClusterState, volumes: &[Deletion]) -> Outcome {
         let outcome = state.apply(&Command::DeleteVolumes { volumes: volumes.to_vec() });
         if let Outcome::Deleted { ids } = &outcome {
@@ -266,14 +282,16 @@ impl DesiredState {
         outcome
     }
 
-    /// A forgotten server that has returned counts like any other, from feature level 5 on.
+    /// Removes servers that have enrolled again from the list of forgotten servers. Does nothing
+    /// below feature level 5.
     fn readmit_enrolled(&self, state: &mut ClusterState) {
         if state.feature_level >= FeatureLevel::MARKS {
             state.forgotten.retain(|server, _| self.roster.entry(*server).is_none());
         }
     }
 
-    /// The default of a backup never lowers the cluster's own.
+    /// Restores one setting from a backup. A backup's default replication never lowers the
+    /// cluster's own.
     fn restore(&mut self, state: &mut ClusterState, setting: &RestoredSetting) {
         let own = self.default_replication.map_or(0, |own| own.placement.copies());
         match *setting {
@@ -290,7 +308,8 @@ impl DesiredState {
         }
     }
 
-    /// Takes note of a volume's arrival, and returns its replication if it is of a backup.
+    /// Records that a restored volume has arrived. Returns the replication that its backup
+    /// specified, if any.
     fn receive(&mut self, id: VolumeId) -> Option<ReplicaPlacement> {
         self.discarded.remove(id);
         let (placement, code) = self.restoring.remove(&id)?;
@@ -303,7 +322,8 @@ impl DesiredState {
         (self.default_replication, self.is_default_pinned) = (Some(default), is_pinned);
     }
 
-    /// The epoch stays: the next one brings the new replicas.
+    /// Raises an outgrown volume to the default replication, and returns its id if it changed. The
+    /// epoch stays the same: the next epoch adds the new replicas.
     fn raise(&mut self, state: &mut ClusterState, id: VolumeId) -> Option<VolumeId> {
         let default = self.default_replication?;
         let is_due = self.is_outgrown(state, state.volume(id)?, default);
@@ -326,7 +346,8 @@ pub struct ReplicatedState {
 #[serde(untagged)]
 pub enum Proposal {
     Cluster(Command),
-    /// Propose it only at feature level 3 or higher: older masters cannot read it.
+    /// A change of the desired state. Propose it only at feature level 3 or higher, because older
+    /// masters cannot read it.
     Desired(DesiredChange),
 }
 
@@ -357,7 +378,7 @@ impl ReplicatedState {
         }
     }
 
-    /// What an applied command means for the marks and the forgotten servers.
+    /// Updates the marks and the forgotten servers after a command has been applied.
     fn follow_outcome(&mut self, command: &Command, outcome: &Outcome) {
         match (command, outcome) {
             (Command::DeleteVolumes { .. }, Outcome::Deleted { ids }) => {
@@ -384,7 +405,7 @@ impl ReplicatedState {
         Arc::make_mut(&mut Arc::make_mut(&mut self.desired).marks)
     }
 
-    /// What a command that is about to be applied means for the desired state.
+    /// Updates the desired state for a command that is about to be applied.
     fn follow(&mut self, command: &Command) {
         match command {
             Command::ForgetServer { server, .. }
@@ -432,7 +453,7 @@ impl From<DesiredChange> for Proposal {
     }
 }
 
-/// openraft requires it, for its log messages.
+/// Formats like `Debug`. openraft requires `Display` for its log messages.
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)

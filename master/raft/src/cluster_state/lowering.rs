@@ -16,13 +16,15 @@ use super::{ClusterState, Move};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Lowering {
     pub id: VolumeId,
-    /// The epoch for which it was planned.
+    /// The volume's epoch for which the lowering was planned.
     pub epoch: Epoch,
-    /// From the member that leaves to one that stays. `None` if no member is spare.
+    /// The replica to give up, expressed as a move from the member that leaves to one that stays.
+    /// `None` if no member is spare.
     pub spare: Option<Move>,
 }
 
-/// Lowers the volumes that are still at the planned epoch, and returns them.
+/// Lowers the replication of those `volumes` that are still at their planned epoch, and returns
+/// their ids.
 pub(super) fn lower(
     state: &mut ClusterState,
     placement: ReplicaPlacement,

@@ -1,7 +1,9 @@
-//! Each volume's mark, and the volumes that were given up as lost. From feature level 5 on. Pure and deterministic.
+//! Records each volume's mark, and the volumes that were given up as lost, from feature level 5 on.
+//! All changes are pure and deterministic.
 //!
-//! A mark is a committed log position. Only an open epoch and a running member's commit index raise it, because a
-//! sealed or recovered log may end in uncommitted records. Only an operator lowers it, by a *reset*.
+//! A mark is a committed position in a volume's log. Only an open epoch and a running member's
+//! commit index raise it, because a sealed or recovered log may end in uncommitted records. Only an
+//! operator lowers it, by a *reset*.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,7 +20,8 @@ use super::{ClusterState, Command, Deletion, NextEpoch, Outcome, VolumeChange};
 pub struct Marks {
     positions: BTreeMap<VolumeId, Position>,
     resets: BTreeMap<VolumeId, Epoch>,
-    /// The cluster state lists them as deleted, but their replicas and shards are kept for a reset.
+    /// The volumes that were given up as lost. The cluster state lists them as deleted, but their
+    /// replicas and shards are kept so that a reset can revive them.
     lost: BTreeMap<VolumeId, Arc<VolumeConfig>>,
 }
 
@@ -32,22 +35,26 @@ pub enum MarkChange {
         volumes: Vec<VolumeChange>,
     },
     Reset(Reset),
-    /// Gives up the volumes that are still at the planned epoch.
+    /// Gives up volumes as lost, except those whose epoch has changed since the plan.
     Lose(Vec<Deletion>),
 }
 
-/// Continues a volume with the log of one replica, whatever the others hold.
+/// An operator's decision to continue a volume with the log of one replica, whatever the other
+/// replicas hold.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reset {
     pub id: VolumeId,
     pub member: Member,
-    /// The end of its log.
+    /// The end position of the chosen replica's log.
     pub position: Position,
-    /// The new epoch is above this. It follows the clock, so that it is also above those of lost masters.
+    /// A lower bound that the new epoch must exceed. It is derived from the clock, so that the
+    /// epoch also exceeds any that lost masters began.
     pub above: Epoch,
-    /// The coding state for which it was planned.
+    /// The volume's erasure-coding state when the reset was planned. The reset is skipped if that
+    /// state has changed.
     pub coding: Option<Box<Coding>>,
-    /// Otherwise the shards are of another history.
+    /// Whether the volume keeps its erasure-coding state. False if the shards belong to a different
+    /// history than the chosen replica.
     pub keeps_coding: bool,
 }
 
@@ -63,7 +70,8 @@ impl Marks {
         }
     }
 
-    /// What accompanies a configuration of the same state.
+    /// Returns the mark to send along with `config`, which must come from the same replicated
+    /// state.
     pub fn for_config(&self, config: &VolumeConfig) -> VolumeMark {
         VolumeMark { volume: config.id, epoch: config.epoch, mark: self.of(config.id) }
     }
@@ -77,7 +85,8 @@ impl Marks {
         state.volume(id).or_else(|| self.lost.get(&id).map(|config| &**config))
     }
 
-    /// Whether a volume's files go to the trash wherever they turn up.
+    /// Whether a volume was deleted, as opposed to lost, so that its files go to the trash wherever
+    /// they appear.
     pub fn is_deleted(&self, state: &ClusterState, id: VolumeId) -> bool {
         state.deleted.contains(id) && !self.lost.contains_key(&id)
     }
@@ -103,20 +112,21 @@ impl Marks {
         }
     }
 
-    /// Drops all that is recorded about a volume. Returns whether it was lost.
+    /// Removes everything recorded about a volume. Returns whether the volume was recorded as lost.
     pub(super) fn remove(&mut self, id: VolumeId) -> bool {
         self.positions.remove(&id);
         self.resets.remove(&id);
         self.lost.remove(&id).is_some()
     }
 
-    /// A configuration from a sidecar is a reset: an absent replica may have acknowledged writes of its epoch that
-    /// the present ones lack. The volume's first member then reports a new position.
+    /// Records a reset for a volume whose configuration was recovered from a sidecar, because an
+    /// absent replica may have acknowledged writes in that epoch which the present replicas lack.
+    /// The volume's first member then reports a new position.
     pub(super) fn recover(&mut self, config: &VolumeConfig) {
         self.begin_log(config.id, Epoch(config.epoch.0.saturating_add(1)));
     }
 
-    /// A volume begins a new log in `epoch`, which an operator chose.
+    /// Clears a volume's mark, and records that the volume was reset to a new log in `epoch`.
     pub(super) fn begin_log(&mut self, id: VolumeId, epoch: Epoch) {
         self.remove(id);
         self.resets.insert(id, epoch);

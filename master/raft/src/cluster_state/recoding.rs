@@ -12,20 +12,21 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, NextEpoch, Outcome, VolumeChange};
 
-/// Two replicas on any two servers of a rack.
+/// The replication `001`: two replicas on any two servers of one rack.
 pub const TWO_REPLICAS: ReplicaPlacement = ReplicaPlacement::from_byte(1);
 
-/// One volume's next coding state.
+/// A command that sets one volume's next erasure-coding state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Recoding {
     pub id: VolumeId,
     /// The epoch for which the step was planned.
     pub epoch: Epoch,
     pub coding: Option<Coding>,
-    /// Members that the log no longer needs.
+    /// The members to remove from the volume, because its log no longer needs them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dismissed: Vec<ServerId>,
-    /// Whether the volume is exempt from automatic coding from now on, if that changes.
+    /// Whether the volume is exempt from automatic erasure coding from now on. `None` leaves that
+    /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stays_replicated: Option<bool>,
 }
@@ -51,8 +52,8 @@ impl ClusterState {
         }
         let config = Arc::make_mut(config);
         config.coding = recoding.coding.clone().map(Box::new);
-        // A volume with a single replica is read without a lease, and that replica never counts as
-        // surplus. A log with several members needs both.
+        // A log with several members needs read leases and the removal of surplus replicas. A
+        // volume whose replication is a single replica gets neither.
         if config.placement.copies() == 1 {
             config.placement = TWO_REPLICAS;
         }

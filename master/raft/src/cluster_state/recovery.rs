@@ -15,10 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome, Refusal};
 
-/// Far more than a leader's key range (a million keys at most), plus the keys of late uploads.
+/// The number of needle keys that a recovery skips. It far exceeds a leader's key range (a million
+/// keys at most) plus the keys of late uploads.
 const KEY_MARGIN: u64 = 1 << 32;
 
-/// Far more than the volumes that can have been created and lost without a trace.
+/// The number of volume ids that a recovery skips. It far exceeds the number of volumes that can
+/// have been created and lost without a trace.
 const VOLUME_ID_MARGIN: u32 = 10_000;
 
 /// The cluster to take over, and where id allocation resumes.
@@ -32,7 +34,7 @@ pub struct Recovery {
     pub next_volume_id: u32,
 }
 
-/// The higher of two next volume ids. 0 means exhausted, and is the highest.
+/// Returns the higher of two next volume ids, where 0 means exhausted and counts as the highest.
 fn later_id(one: u32, other: u32) -> u32 {
     if one == 0 || other == 0 { 0 } else { one.max(other) }
 }
@@ -50,7 +52,8 @@ impl ClusterState {
                 return Err(Refusal::OtherCluster { ours });
             }
             self.cluster = Some(cluster);
-            // It was the default of the cluster that is given up. Earlier releases keep it.
+            // The coding default belonged to the unused cluster that is being replaced. Earlier
+            // releases keep it, so clear it only from feature level 3 on.
             self.codes_by_default &= self.feature_level < FeatureLevel::CONVERGENCE;
         }
         self.next_key = self.next_key.max(next_key);
@@ -58,7 +61,7 @@ impl ClusterState {
         Ok(Outcome::Founded { cluster })
     }
 
-    /// Skips volumes that are already known or were deleted.
+    /// Adds recovered volumes to the state, skipping those that are already known or were deleted.
     pub(super) fn recover_volumes(
         &mut self,
         cluster: ClusterId,
@@ -81,7 +84,8 @@ impl ClusterState {
     }
 }
 
-/// The next ids that are safe after the loss of masters, given the highest ones known to be used.
+/// Returns the next needle key and volume id that are safe to assign after a loss of masters, given
+/// the highest ones known to be in use.
 pub fn ids_above(cluster: ClusterId, max_key: u64, max_id: u32) -> Recovery {
     let next_volume_id = max_id.checked_add(VOLUME_ID_MARGIN).unwrap_or(max_id.wrapping_add(1));
     Recovery { cluster, next_key: max_key.saturating_add(KEY_MARGIN), next_volume_id }

@@ -13,7 +13,7 @@ pub enum Refusal {
     /// All 32-bit volume ids are used.
     #[error("cannot create a volume: all volume IDs up to 4294967295 have been used")]
     OutOfVolumeIds,
-    /// A volume needs a member.
+    /// The command would create a volume without any member.
     #[error("invalid volume configuration: at least one replica is required")]
     NoMembers,
     /// Another volume has the id.
@@ -22,7 +22,7 @@ pub enum Refusal {
     /// A volume of this id was deleted.
     #[error("volume {id} was deleted, and its ID cannot be reused")]
     VolumeIdDeleted { id: VolumeId },
-    /// Another cluster has volumes here.
+    /// The masters already belong to another cluster, `ours`, which has had volumes.
     #[error(
         "cannot recover the cluster: the masters already belong to cluster {ours}, which has \
          volumes"

@@ -1,20 +1,21 @@
 //! Assigns a lost volume to the server that receives its files from a backup.
 //!
-//! This is the only way in which a deleted id returns: it names the same volume again.
+//! A restore can bring back a deleted id, because the id then names the same volume again.
 
 use dulse_shared::wire::{Epoch, LastWritable, Member, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome, Refusal, state::writable_config};
 
-/// A volume that starts over on one server.
+/// A volume that is being restored from a backup, with one server as its only member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RestoredVolume {
     pub volume: VolumeSpec,
     pub member: Member,
-    /// Its epoch when it was found to be lost. `None` if the cluster had no such volume.
+    /// The volume's epoch when it was found to be lost, or `None` if the cluster had no such
+    /// volume.
     pub replaces: Option<Epoch>,
-    /// Above the epoch of every replica that might return.
+    /// The restored volume's epoch, which is above that of every old replica that might return.
     pub epoch: Epoch,
 }
 

@@ -1,8 +1,10 @@
-//! The volume servers that belong to the cluster, from feature level 4 on. Pure and deterministic.
+//! The roster: the volume servers that belong to the cluster, from feature level 4 on. All changes
+//! are pure and deterministic.
 //!
-//! A server leaves the roster only when an operator forgets it. Each entry has the latest token that the server
-//! drew, which tells its directory from older copies. The server stores a token before it presents it, so the
-//! true directory has the roster's token whenever either side crashes.
+//! A server leaves the roster only when an operator forgets it. Each entry has the server's latest
+//! random token, which distinguishes its data directory from older copies. The server stores a
+//! token before presenting it, so the original directory has the roster's token even if either side
+//! crashes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,35 +19,39 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Roster {
-    /// That of the latest entry, though it may have been removed since.
+    /// The token generation of the latest entry, even if that entry has since been removed.
     generation: u64,
     pub servers: BTreeMap<ServerId, Arc<RosterEntry>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RosterEntry {
-    /// Its host names the machine.
+    /// The server's public address. Its host identifies the machine.
     pub url: String,
     pub cluster_url: String,
     pub data_center: String,
     pub rack: String,
     pub disks: BTreeSet<DiskType>,
     pub run: Incarnation,
-    /// `None` until the server has drawn one.
+    /// The server's latest token, or `None` until the server has generated one.
     pub token: Option<u64>,
-    /// Orders the entries of all servers. In a proposal, it is the generation that the server presented.
+    /// The token generation: a counter that orders the entries of all servers. In a proposal, it is
+    /// the value that the server presented.
     pub generation: u64,
-    /// That of a directory which has diverged from this one. Only an operator may choose it.
+    /// The token generation of another copy of the directory that has diverged from this one. Only
+    /// an operator may choose that copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rival_generation: Option<u64>,
 }
 
-/// What a directory presents with each heartbeat.
+/// The tokens that a server presents with each heartbeat, to prove that its data directory is not
+/// an older copy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Claim {
-    /// That of the last token which it knows the roster to have had.
+    /// The token generation of the last token that the server knows the roster to have recorded.
     pub generation: u64,
-    /// That token, and those that it has drawn since.
+    /// The last token known to be in the roster, and the tokens that the server has generated
+    /// since.
     pub tokens: Vec<u64>,
 }
 
@@ -58,8 +64,8 @@ impl Roster {
         self.servers.get(&server).map(|entry| &**entry)
     }
 
-    /// Does nothing unless the server's entry still has the generation `replaces`, so that only one of two
-    /// directories succeeds.
+    /// Adds or replaces a server's entry, but only if its current token generation is still
+    /// `replaces`, so that only one of two competing directories succeeds.
     pub(super) fn enroll(&mut self, server: ServerId, entry: &RosterEntry, replaces: Option<u64>) {
         if self.entry(server).map(|known| known.generation) == replaces {
             self.generation = self.generation.max(entry.generation).saturating_add(1);
@@ -70,15 +76,16 @@ impl Roster {
 }
 
 impl RosterEntry {
-    /// Whether a directory has all the history that this entry stands for. It has more if this master lags, or was
-    /// restored.
+    /// Whether the directory that presents `claim` has all the history that this entry records. It
+    /// may have more, if this master lags or was restored.
     pub fn is_met_by(&self, claim: &Claim) -> bool {
         self.token.is_none_or(|token| claim.tokens.contains(&token))
             || (claim.generation > self.generation && !self.is_rival(claim))
     }
 
-    /// Whether `other` has history that this entry and the directory with its token, `recorded`, both lack.
-    /// That happens when the masters are restored together with an older copy of the directory.
+    /// Whether the directory that presents `other` has history unknown both to this entry and to
+    /// `recorded`, the directory with the entry's token. This happens when the masters are restored
+    /// together with an older copy of the directory.
     pub fn has_diverged(&self, recorded: &Claim, other: &Claim) -> bool {
         self.token
             .is_some_and(|token| recorded.tokens.contains(&token) && !other.tokens.contains(&token))

@@ -37,7 +37,8 @@ pub struct ClusterState {
     /// The replica placement of collections that have one of their own.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placements: BTreeMap<Collection, ReplicaPlacement>,
-    /// Servers in maintenance, and when that ends, in Unix seconds.
+    /// The servers in maintenance, each with the Unix time in seconds at which its maintenance
+    /// ends.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub awaited: BTreeMap<ServerId, u64>,
     /// Servers that are drained, or being drained.
@@ -46,13 +47,14 @@ pub struct ClusterState {
     /// Moves of single replicas. Each ends when `from` has deleted its replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub moves: BTreeMap<VolumeId, Move>,
-    /// Servers that were given up for good, each with its last run.
+    /// The servers that were given up as permanently lost, each with its last run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub forgotten: BTreeMap<ServerId, Incarnation>,
     /// The index of the last log entry that changed the catalog.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub catalog: u64,
-    /// The formats and rules that are in force. It never decreases.
+    /// The cluster's feature level, which decides the formats and rules in force. It never
+    /// decreases.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_initial")]
     pub feature_level: FeatureLevel,
     /// Whether full volumes are erasure-coded unless a flag says otherwise. Upgraded clusters must
@@ -98,30 +100,30 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// A volume's configuration.
     pub fn volume(&self, id: VolumeId) -> Option<&VolumeConfig> {
         self.volumes.get(&id).map(|config| &**config)
     }
 
-    /// Whether a server's replica of a volume is to move elsewhere, by a drain or a single move.
+    /// Whether a server's replica of a volume is due to move elsewhere, because of a drain or a
+    /// single move.
     pub fn is_leaving(&self, volume: VolumeId, server: ServerId) -> bool {
         let moved = self.moves.get(&volume);
         self.leaving.contains(&server) || moved.is_some_and(|moved| moved.from == server)
     }
 
-    /// Whether a server that is not a member may have a former replica of the volume. For an
-    /// unreplicated volume that is so only while it moves away from there. Otherwise the file is
-    /// another volume with the same id.
+    /// Whether a file on a non-member server may be a former replica of the volume, and not a
+    /// different volume with the same id. For an unreplicated volume, this is true only while the
+    /// volume is moving off that server.
     pub fn may_have_had(&self, config: &VolumeConfig, server: ServerId) -> bool {
         config.placement.copies() > 1 || self.is_leaving(config.id, server)
     }
 
-    /// Whether this run of a server was given up.
+    /// Whether this run of a server was given up as permanently lost.
     pub fn has_forgotten(&self, server: ServerId, run: Incarnation) -> bool {
         self.forgotten.get(&server).is_some_and(|last| run <= *last)
     }
 
-    /// All configurations, by id.
+    /// Iterates over the configurations of all volumes, in order of id.
     pub fn configs(&self) -> impl Iterator<Item = &VolumeConfig> {
         self.volumes.values().map(|config| &**config)
     }
@@ -238,8 +240,8 @@ impl ClusterState {
         Ok(Outcome::Volumes { configs })
     }
 
-    /// An admitted volume is closed. It is also read-only if its placement needs more replicas than
-    /// the one imported.
+    /// Adds an imported volume, closed to new fids. The volume is also read-only if its replication
+    /// needs more replicas than the one imported.
     pub(super) fn admit_volume(&mut self, mut config: VolumeConfig) -> Result<Outcome, Refusal> {
         if self.volumes.contains_key(&config.id) {
             return Err(Refusal::VolumeIdTaken { id: config.id });
@@ -259,7 +261,8 @@ impl ClusterState {
         Ok(Outcome::Volumes { configs: vec![config] })
     }
 
-    /// Needs no seal, because no other server can have written to a volume with one member.
+    /// Begins a new writable epoch for each of these volumes that only `server` writes. No seal is
+    /// needed, because no other server can have written to them.
     fn renew_epochs(&mut self, server: ServerId, run: Incarnation, ids: &[VolumeId]) -> Outcome {
         let mut renewed = Vec::with_capacity(ids.len());
         for id in ids {
@@ -276,7 +279,8 @@ impl ClusterState {
         Outcome::Changed { ids: renewed }
     }
 
-    /// The epochs stay as they are. The repair that adds the replicas begins the next one.
+    /// Sets a collection's replication, and raises that of its volumes with fewer replicas. Their
+    /// epochs stay the same until the repair that adds the replicas.
     pub(super) fn place_collection(
         &mut self,
         collection: &Collection,

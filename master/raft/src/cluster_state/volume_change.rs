@@ -15,20 +15,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome};
 
-/// One volume's next epoch.
+/// A planned change that begins one volume's next epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct VolumeChange {
     pub id: VolumeId,
     /// The epoch for which the change was planned.
     pub epoch: Epoch,
-    /// The new members, each with its current run. In a repair the others copy from the first, and
-    /// in a writable epoch it is the primary.
+    /// The new members, each with its current run. The first member is the source in a repair, and
+    /// the primary in a writable epoch.
     pub members: Vec<Member>,
     #[serde(flatten)]
     pub to: NextEpoch,
 }
 
-/// What a volume's next epoch is for.
+/// The purpose of a volume's next epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "to", rename_all = "snake_case")]
 pub enum NextEpoch {
@@ -42,7 +42,7 @@ pub enum NextEpoch {
 }
 
 impl ClusterState {
-    /// Changes the volumes that are still at the planned epoch.
+    /// Applies each change whose volume is still at the planned epoch, and skips the others.
     pub(super) fn change_volumes(&mut self, changes: &[VolumeChange]) -> Outcome {
         let mut ids = Vec::with_capacity(changes.len());
         for change in changes.iter().filter(|change| names_each_once(&change.members)) {

@@ -11,10 +11,10 @@ use parking_lot::RwLock;
 
 use super::type_config::{Membership, NodeId, Peer};
 
-/// More than a cluster ever has masters.
+/// The maximum number of addresses remembered, which is more than a cluster ever has masters.
 const MAX_ADDRESSES: usize = 100;
 
-/// Clones share the addresses.
+/// The latest address that each master has announced. Clones share the addresses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AddressBook {
     addresses: Arc<RwLock<BTreeMap<NodeId, ServerAddress>>>,
@@ -40,8 +40,9 @@ impl AddressBook {
     }
 }
 
-/// The new addresses of the members, given those at which they were `heard`. A silent member whose address is taken
-/// gets one that the others have left: an empty master can replace it only at an address of its own.
+/// Returns the address changes to commit, given the addresses at which members were `heard`. An
+/// unreachable member whose address another member has taken gets a vacated address, because an
+/// empty master can replace it only at a distinct address.
 pub(super) fn address_changes(
     membership: &Membership,
     heard: &BTreeMap<NodeId, Peer>,

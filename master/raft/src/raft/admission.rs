@@ -1,8 +1,10 @@
-//! Decides whether the masters that `--peers` lists may be added to a running cluster. Pure.
+//! Decides whether the masters that `--peers` lists may be added to a running cluster. The decision
+//! is pure.
 //!
-//! They are added only if all of them respond with the same list, that list includes every member, and each
-//! is a member, or empty and never removed. So no two clusters are merged and no removal is undone. They are
-//! added together and only to an odd count, because two voters are less available than one.
+//! Masters are added only if all of them respond with the same list, that list includes every
+//! member, and each is either a member, or empty and never removed. So no two clusters are merged
+//! and no removal is undone. They are added together and only up to an odd count, because two
+//! voters are less available than one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,29 +19,29 @@ use super::{
     type_config::{Membership, NodeId, Peer},
 };
 
-/// The cluster as one of its members knows it.
+/// The cluster's current id, feature level and membership, as one member knows them.
 pub(super) struct Current {
     pub(super) cluster: Option<ClusterId>,
     pub(super) level: FeatureLevel,
     pub(super) membership: Membership,
-    /// The addresses that an operator removed.
+    /// The addresses of the masters that an operator removed.
     pub(super) removed: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Plan {
-    /// The voters are what the flags ask for.
+    /// No master needs to be added: the voters already satisfy `--peers`.
     Complete,
-    /// The flags are not taken as a request for more masters.
+    /// Do nothing yet, because it is unclear whether `--peers` asks for more masters.
     Undecided,
-    /// Make exactly these the learners.
+    /// Make these masters the learners, and remove any other learners.
     AddLearners(BTreeMap<NodeId, Peer>),
-    /// Give all learners their votes once they have the log.
+    /// Promote all learners to voters once they have caught up with the log.
     Promote,
     Blocked(Obstacle),
 }
 
-/// Why listed masters cannot be added. Its text includes the remedy.
+/// Why the masters listed in `--peers` cannot be added. The `Display` text includes the remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Obstacle {
     Unreachable(String),
@@ -53,10 +55,10 @@ pub(super) enum Obstacle {
         advertised: String,
     },
     OtherCluster(String),
-    /// It has this cluster's state, but is not a member.
+    /// The master at this address has this cluster's state, but is no longer a member.
     FormerMember(String),
     Removed(String),
-    /// A voter lost its directory and has not been replaced yet.
+    /// The voter at this address lost its directory, and has not been replaced yet.
     Rejoining(String),
     UnlistedMember(String),
     EvenCount(usize),
@@ -64,8 +66,8 @@ pub(super) enum Obstacle {
     NotFinalized,
 }
 
-/// The listed masters that should have a vote and do not. A list that is no longer than `voters` asks for
-/// nothing: it is merely older than a replacement or a move.
+/// Returns the masters in `listed` that should be voters and are not. A list that is no longer than
+/// `voters` yields none, because it merely predates a replacement or a move.
 pub(super) fn missing(
     listed: &[Peer],
     voters: &BTreeSet<String>,
@@ -78,14 +80,16 @@ pub(super) fn missing(
     listed.filter(|address| !voters.contains(address) && !removed.contains(address)).collect()
 }
 
-/// The next step for the member `me`, given the other masters' `responses`.
+/// Decides the next step in adding masters for the member `me`, given the other masters'
+/// `responses`.
 pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) -> Plan {
     let voters: BTreeSet<NodeId> = current.membership.voter_ids().collect();
     if voters.len() >= me.peers.len() {
         return Plan::Complete;
     }
     let listed: Vec<Listed> = me.peers.iter().map(|peer| Listed::of(peer, me, responses)).collect();
-    // The flags are being changed by a rolling restart, which waits for health after each master.
+    // If voters disagree, a rolling restart is changing `--peers`. It waits for health after each
+    // master, so do not report an obstacle.
     let disagrees = |introduction: &Introduction| {
         voters.contains(&introduction.node) && introduction.peers != me.peers
     };
@@ -97,7 +101,8 @@ pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) 
         if absent.iter().all(|one| current.removed.contains(&one.address)) {
             return Plan::Complete;
         }
-        // Removals are not recorded yet, so these may have been removed.
+        // Removals are not recorded at this feature level, so the absent masters may have been
+        // removed.
         if current.level < FeatureLevel::CONVERGENCE && voters.len() > 1 {
             return Plan::Undecided;
         }
@@ -152,7 +157,8 @@ impl<'a> Listed<'a> {
         self.introduction.map(|introduction| introduction.node)
     }
 
-    /// By its node, since it may have moved, or by its address, since it may be down.
+    /// Whether this listed master is a voter. It is matched by node id, because it may have moved,
+    /// or by address, because it may be down.
     fn is_voter(&self, current: &Current) -> bool {
         let membership = &current.membership;
         let is_here = |voter| membership.get_node(&voter) == Some(self.peer);
@@ -199,7 +205,8 @@ impl<'a> Listed<'a> {
     }
 }
 
-/// Whether a leader of this cluster made it a learner, and was replaced before that was committed.
+/// Whether the introduced master was made a learner by a leader of this cluster that lost
+/// leadership before the change was committed.
 fn was_being_added(introduction: &Introduction, current: &Current) -> bool {
     let MasterState::Member { members, .. } = &introduction.state else {
         return false;

@@ -44,18 +44,21 @@ use crate::{
     config::MasterOptions,
 };
 
-/// Entries in one append. The log store also bounds its size.
+/// The maximum number of entries in one append request. The log store also bounds the request's
+/// size.
 const ENTRIES_PER_REQUEST: u64 = 1_024;
-/// Sending and installing a snapshot: a large one takes seconds.
+/// The timeout for sending and installing a snapshot. A large snapshot takes seconds.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(20);
-/// Messages that may wait for the core.
+/// The maximum number of messages that wait in each of the Raft core's queues.
 const CORE_QUEUE: u64 = 4_096;
 /// The pauses before an unreachable peer is called again.
 const BACKOFF: &str = "50ms 100ms ...500ms";
-/// A single master is elected within a few syncs. After this long, its disk has stalled.
+/// The timeout for a single master to elect itself. That takes a few syncs, so a longer delay means
+/// that its disk has stalled.
 const LEAD_LIMIT: Duration = Duration::from_secs(30);
 
-/// Opens the node. It takes part in Raft, but is not elected yet.
+/// Opens the database and starts the Raft node. The node then takes part in Raft, but is not
+/// elected yet.
 pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let (database, contents, catalog) = open_files(&config.dir).await?;
     let timing = prepare_timing(&config, contents.voters()).await?;
@@ -124,7 +127,8 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     Ok(Raft(Arc::new(node)))
 }
 
-/// A copy of a file has a creation time of its own. Where that is not kept, it usually has another inode.
+/// Returns a number that distinguishes a file from its copies: its creation time, or its inode
+/// number if the file system keeps no creation time.
 fn file_identity(path: &std::path::Path) -> Option<u64> {
     let metadata = std::fs::metadata(path).ok()?;
     let created =
@@ -133,7 +137,7 @@ fn file_identity(path: &std::path::Path) -> Option<u64> {
     Some(created_ns.unwrap_or_else(|| std::os::unix::fs::MetadataExt::ino(&metadata)))
 }
 
-/// A node that runs on the runtime on which it was started.
+/// The parts of a newly started Raft node, whose tasks run on the runtime that started it.
 struct Started {
     id: NodeId,
     core: Core,
@@ -182,20 +186,22 @@ pub(super) fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, R
         .as_ref()
         .map_or((0, None), |(meta, state)| (state.cluster.catalog, meta.last_log_id));
     let log_end = contents.last().max(snapshot).map_or(0, |log_id| log_id.index);
-    // A file that is ahead of the log may be of another history. If a transfer left it, that is repeated.
+    // A catalog that is ahead of the log may belong to another history, so it counts as damaged. If
+    // a transfer left it, the transfer is repeated.
     Catalog::open(dir, oldest..=log_end.max(oldest)).map_err(|error| RaftStartError::NotOurs {
         path: dir.join(CATALOG_FILE),
         reason: error.to_string(),
     })
 }
 
-/// Chooses the timers, and waits until this master may vote.
+/// Chooses the Raft timeouts, and waits until this master may vote.
 async fn prepare_timing(config: &RaftConfig, voters: usize) -> Result<Timing, RaftStartError> {
     let RaftConfig { dir, address, peers, options, .. } = config;
     if peers.is_empty() && voters <= 1 {
         return Ok(Timing::new(options, Duration::ZERO, Duration::ZERO));
     }
-    // Before it stopped, it may have promised a leader to vote for no other for this long.
+    // Before this master stopped, it may have promised a leader not to vote for another for this
+    // long.
     let promise = tokio::time::sleep(if voters > 1 { VOTE_DELAY } else { Duration::ZERO });
     let others: Vec<_> = peers.iter().filter(|peer| *peer != address).cloned().collect();
     let timing = Timing::measure(options, dir, &others).await;
@@ -203,7 +209,7 @@ async fn prepare_timing(config: &RaftConfig, voters: usize) -> Result<Timing, Ra
     timing.map_err(|source| RaftStartError::Unwritable { path: dir.clone(), source })
 }
 
-/// Founds a cluster of `members`; only on a node that has never been in one.
+/// Founds a cluster of `members`. Call this only on a node that has never been in a cluster.
 pub(super) async fn initialize(
     raft: &Raft,
     members: impl IntoIterator<Item = (NodeId, ServerAddress)>,
@@ -214,7 +220,8 @@ pub(super) async fn initialize(
     initialized.map_err(|error| raft.failed(error))
 }
 
-/// Makes a lone master lead. One that has peers is left to elections.
+/// Makes a single master the leader, founding its cluster if necessary. Does nothing if there are
+/// other voters, which need an ordinary election.
 pub(super) async fn lead_alone(raft: &Raft) -> Result<(), RaftStartError> {
     let is_initialized = raft.core.is_initialized().await;
     if !is_initialized.map_err(|error| raft.failed(error))? {
@@ -248,7 +255,8 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
     is_alone.await
 }
 
-/// Gives the cluster its id and its first feature level, if it has no id and may get one.
+/// Gives the cluster its id and its initial feature level, if it has no id yet and nothing prevents
+/// it from getting one.
 pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
     if !raft.applied.is_named() && raft.naming.is_due() {
         // A member that supports only the initial level could not decode the command.
@@ -277,11 +285,12 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
     }
     let timeout_ms = milliseconds(timing.election_timeout);
     let snapshot_entries = u64::from(options.snapshot_entries.get());
-    // For followers that lag only a little.
+    // Keep some entries before the snapshot, for followers that lag only a little.
     let entries_kept = snapshot_entries / 5;
     let config = Config {
         cluster_name: "dulse".to_owned(),
-        // Deadlines and the leader's lease; the ticker sets the pace. They have to ascend strictly.
+        // These values only set deadlines and the leader's lease, because our ticker triggers
+        // heartbeats and elections. openraft requires them to ascend strictly.
         heartbeat_interval: timeout_ms - 2,
         election_timeout_min: timeout_ms - 1,
         election_timeout_max: timeout_ms,

@@ -14,13 +14,15 @@ use tokio::time::timeout;
 
 use super::type_config::TypeConfig;
 
-/// How much later than the leader a follower may apply the last entry.
+/// The longest that a new commit index is held back, and so how much later than the leader a
+/// follower may apply the last entry.
 const MAX_DELAY: Duration = Duration::from_millis(10);
 
 type Requests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 
-/// Omits each request without entries that another follows within [`MAX_DELAY`]. That one begins at the same
-/// position, and its commit index is no older. A heartbeat is the only request of its stream, so it does not wait.
+/// Drops each append request without entries if another request follows within [`MAX_DELAY`]. The
+/// later request begins at the same position, and its commit index is no older. A heartbeat is the
+/// only request of its stream, so it is not delayed.
 pub(super) fn defer_commit_index(requests: Requests) -> Requests {
     let next = stream::unfold(requests.fuse(), async |mut requests| {
         let mut request = requests.next().await?;

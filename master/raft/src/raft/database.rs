@@ -39,14 +39,15 @@ use crate::{
     },
 };
 
-/// The database's name in the master's directory.
+/// The name of the Raft database file in the master's directory.
 pub const DATABASE_FILE: &str = "raft.redb";
-/// redb's page cache. The log is kept in memory as well, so reads hardly ever need it.
+/// The size of redb's page cache. The log is kept in memory as well, so reads hardly ever need the
+/// cache.
 const CACHE_BYTES: usize = 8 << 20;
 
-/// Index to [`EntryJson`].
+/// The table of log entries, which maps each index to an encoded [`EntryJson`].
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// The single values: header, vote, positions and snapshot.
+/// The table of single values: the header, vote, log positions and snapshot.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const HEADER: &str = "header";
 const VOTE: &str = "vote";
@@ -54,10 +55,10 @@ const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
 
-/// An open database. No other process can open it meanwhile.
+/// The open Raft database. No other process can open it meanwhile.
 pub(super) struct Database {
     path: PathBuf,
-    /// `None` for a simulated file.
+    /// The check that the file is still at its path. `None` for a simulated file.
     pinned: Option<PinnedPath>,
     redb: redb::Database,
     pub(super) retries: Retries,
@@ -71,17 +72,17 @@ pub(super) struct Database {
 pub(super) enum Change {
     /// Adds entries at the end of the log.
     Append(Vec<Entry>),
-    /// Removes the entries after this index; all without one.
+    /// Removes the entries after this index, or all entries if it is `None`.
     Truncate(Option<u64>),
     /// Removes the entries up to and including this one.
     Purge(LogId),
     Vote(Vote),
-    /// Sets how far entries are known to be committed.
+    /// Records the last entry that is known to be committed.
     Committed(Option<LogId>),
     Snapshot(Box<SnapshotJson>),
 }
 
-/// What a database held when it was opened.
+/// The contents of the Raft database: the vote, log positions, log entries and snapshot.
 #[derive(Clone, Default)]
 pub(super) struct Contents {
     pub(super) vote: Option<Vote>,
@@ -112,7 +113,7 @@ impl Contents {
 pub(super) enum DatabaseError {
     #[error(transparent)]
     Redb(#[from] redb::Error),
-    /// Its contents are invalid.
+    /// The database's contents are invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
     /// The file is no longer at its path.
@@ -169,7 +170,7 @@ impl Database {
         self.node
     }
 
-    /// Reads everything. Call it first after opening.
+    /// Reads the database's whole contents. Call this first after opening it.
     pub(super) fn load(&mut self) -> Result<Contents, RaftStartError> {
         let loaded = self.load_contents();
         let contents = loaded.map_err(|error| RaftStartError::NotOurs {
@@ -223,7 +224,7 @@ impl Database {
         committed
     }
 
-    /// Makes it the database of another node, in the same commit as the changes.
+    /// Commits `changes` and changes the database's node id to `node`, atomically.
     pub(super) fn commit_as(self, node: NodeId, changes: &[Change]) -> Result<(), DatabaseError> {
         let write = self.redb.begin_write().map_err(redb::Error::from)?;
         put(&write, HEADER, &HeaderJson { version: Version, node })?;
@@ -253,7 +254,7 @@ impl Database {
     }
 }
 
-/// Why redb would not open the file.
+/// Converts redb's failure to open the file into a startup error.
 fn refused(path: &Path, error: redb::DatabaseError) -> RaftStartError {
     let path = path.to_owned();
     match error {

@@ -1,7 +1,7 @@
-//! Opens the database's file.
+//! Opens the file of the Raft database.
 //!
-//! Invariants: once it is open, the directory entries that lead to it are durable, and reads return
-//! what is on the disk.
+//! Invariants: once the file is open, the directory entries that lead to it are durable, and reads
+//! return what is on the disk.
 
 use std::{
     fs::{File, OpenOptions},
@@ -17,11 +17,12 @@ use dulse_shared::{
 /// Opens or creates the file. Its directory must exist.
 pub(super) fn open_file(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-    // The process that created them may have been killed before it synced them.
+    // The process that created the file and its directory may have been killed before it synced
+    // them.
     let dir = parent(path);
     fsync_dir(dir)?;
     match fsync_dir(parent(dir)) {
-        // Then somebody else created the directory, earlier.
+        // If the parent is unreadable, another user created the directory earlier.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         synced => synced?,
     }

@@ -20,16 +20,16 @@ use super::{
     sole_voter, stray, timeline,
 };
 
-/// Joining may include the transfer of a snapshot.
+/// The timeout of a request to join the cluster, which may include the transfer of a snapshot.
 const JOIN_LIMIT: Duration = Duration::from_secs(45);
-/// A learner that has the snapshot and still no vote after this long asks for it.
+/// How long a learner that has the snapshot waits to be promoted before it asks the leader.
 const LEARNER_LIMIT: Duration = Duration::from_secs(4);
-/// Between two rounds of a new master.
+/// The pause between discovery rounds on a master that is not yet in a cluster.
 const NEW_PAUSE: Duration = Duration::from_millis(200);
-/// Between two rounds of a member that expects more masters, or knows no leader: one that moved may be
-/// what is missing.
+/// The pause between discovery rounds on a member that expects more masters or knows no leader. The
+/// missing master may have moved to another address.
 const SHORT_PAUSE: Duration = Duration::from_millis(500);
-/// Between two rounds of a member otherwise.
+/// The pause between discovery rounds on a member that has a leader and expects no more masters.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Discovery {
@@ -120,8 +120,8 @@ impl Discovery {
         if has_leader && !expects_masters { PAUSE } else { SHORT_PAUSE }
     }
 
-    /// A master is a learner only until it has the log. If it still is one later, the request that
-    /// added it timed out, or the leader changed.
+    /// Asks the leader to promote this master if it has been a learner for too long. That happens
+    /// if the request that added it timed out, or the leader changed.
     async fn ask_for_vote(&mut self, me: &Introduction) {
         let now = self.clock.boot();
         if self.raft.status.membership().voter_ids().any(|voter| voter == me.node) {
@@ -136,7 +136,8 @@ impl Discovery {
         }
     }
 
-    /// On the leader: commits changed addresses, and completes an interrupted membership change.
+    /// Commits changed addresses, and completes an interrupted membership change. Runs only on the
+    /// leader.
     async fn update_members(&self, me: &Introduction, responses: &Responses) {
         let membership = self.raft.status.membership();
         let introductions = responses.values().flatten().chain([me]);
@@ -158,7 +159,8 @@ impl Discovery {
     }
 }
 
-/// The address of another process with this node id, which must run on a copy of this directory.
+/// Finds the address of another master with this master's node id, which must be running on a copy
+/// of the same directory.
 fn same_node<'a>(me: &Introduction, responses: &'a Responses) -> Option<&'a String> {
     let same = |introduction: &Introduction| {
         introduction.node == me.node && introduction.address != me.address
@@ -169,8 +171,8 @@ fn same_node<'a>(me: &Introduction, responses: &'a Responses) -> Option<&'a Stri
         .map(|(at, _)| at)
 }
 
-/// Whether another master that knows a leader omits this one from the membership. It must be of the
-/// same cluster, unless this master's cluster has no id.
+/// Whether this master has been removed: another master that knows a leader omits it from the
+/// membership. That master must be of the same cluster, unless this master's cluster has no id.
 fn is_expelled(me: &Introduction, responses: &Responses) -> bool {
     let MasterState::Member { cluster: ours, .. } = &me.state else {
         return false;

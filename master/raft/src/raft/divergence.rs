@@ -18,14 +18,16 @@ use super::{
     type_config::{LogId, Vote},
 };
 
-/// An empty file in the master's directory.
+/// The name of the empty file in the master's directory that marks the master as diverged.
 const MARKER_FILE: &str = "diverged";
-/// Names no command, because one master cannot tell which history to keep. Short enough for a finding.
+/// The message with which a diverged master stops. It names no command, because one master cannot
+/// tell which history to keep, and it must be short enough for a finding.
 const REASON: &str = "this master has diverged from the leader, because a master on an older copy of \
     its directory has voted: keep all masters' directories, and choose one history as \
     docs/reference/masters.md says under \"Diverged masters\"";
 
-/// Checks a request of the `leader`, which names these entries of its log.
+/// Checks a request from `leader`, which names these `entries` of its log. If this master has
+/// diverged from that leader, stops this master and fails.
 pub(super) fn check(
     raft: &Raft,
     leader: &Vote,
@@ -39,7 +41,7 @@ pub(super) fn check(
     Err(Problem::new(Code::Conflict, REASON))
 }
 
-/// Refuses the directory of a master that has diverged.
+/// Fails if `dir` has the marker file of a master that has diverged.
 pub(super) fn require_no_marker(dir: &Path) -> Result<(), RaftStartError> {
     let path = dir.to_owned();
     match dir.join(MARKER_FILE).try_exists() {
@@ -49,7 +51,8 @@ pub(super) fn require_no_marker(dir: &Path) -> Result<(), RaftStartError> {
     }
 }
 
-/// Blocks on the disk, so that the process cannot exit first.
+/// Writes the divergence marker. This blocks on the disk deliberately, so that the process cannot
+/// exit first.
 fn write_marker(dir: &Path) {
     let marker = dir.join(MARKER_FILE);
     if let Err(error) = replace_file(&marker, b"") {
@@ -60,7 +63,8 @@ fn write_marker(dir: &Path) {
 fn has_diverged(raft: &Raft, leader: &Vote, mut entries: impl Iterator<Item = LogId>) -> bool {
     let (Some(own), committed) = raft.log.vote_and_committed() else { return false };
     if is_rival(&own, leader) {
-        // Both sides see a rival. The one that has a quorum continues.
+        // Each of two leaders of one term sees the other as a rival. The one that has a quorum
+        // continues.
         return raft.status.leader().is_none();
     }
     // A deposed leader may lack committed entries, and the core refuses it.
@@ -76,7 +80,7 @@ fn is_rival(one: &Vote, other: &Vote) -> bool {
         && one.leader_id != other.leader_id
 }
 
-/// Whether no log can have both entries. In one log, terms never fall as the index rises.
+/// Whether two entries cannot belong to the same log, in which terms never fall as the index rises.
 fn excludes(one: LogId, other: LogId) -> bool {
     one.cmp(&other) != one.index.cmp(&other.index)
 }

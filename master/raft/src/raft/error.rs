@@ -1,4 +1,4 @@
-//! What can go wrong when a master starts, and when it proposes a change.
+//! The errors of starting a master's Raft node, and of proposing a change.
 
 use std::{io, path::PathBuf};
 
@@ -16,7 +16,7 @@ pub enum RaftStartError {
     /// The directory cannot be created or written.
     #[error("cannot use {path} for the master's state: {source}; {}", remedy(.source))]
     Unwritable {
-        /// The directory or the database in it.
+        /// The path of the directory, or of the database in it.
         path: PathBuf,
         #[source]
         source: io::Error,
@@ -47,13 +47,14 @@ fn remedy(error: &io::Error) -> &'static str {
 /// Why a command was not committed, or may not have been.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Another master leads, or none; nothing was changed.
+    /// This master is not the leader. Nothing was changed.
     #[error("this master is not the leader: {}", ask(.leader))]
     NotLeader {
         /// The leader, if one is known.
         leader: Option<ServerAddress>,
     },
-    /// Leadership or the quorum was lost meanwhile. The change may be committed, now or later.
+    /// Leadership or the quorum was lost during the proposal. The change may be committed, now or
+    /// later.
     #[error("the change may or may not have been made: {reason}")]
     Unknown { reason: String },
     /// Too many changes are under way; nothing was changed.
@@ -103,7 +104,8 @@ fn ask(leader: &Option<ServerAddress>) -> String {
     }
 }
 
-/// For commands that are safe to repeat. Catalog commits are not, and have their own mapping.
+/// Converts the error for a command that is safe to retry. Catalog commits are not, and have their
+/// own conversion.
 impl From<ProposeError> for Problem {
     fn from(error: ProposeError) -> Self {
         let code = match error {

@@ -34,7 +34,7 @@ pub(super) enum FormatError {
         #[source]
         source: serde_json::Error,
     },
-    /// Voters without an address.
+    /// A membership has a voter without an address.
     #[error("invalid Raft membership: a voter has no address")]
     Membership,
 }
@@ -44,7 +44,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, FormatError> {
     serde_json::to_vec(value).map_err(|source| FormatError::Json { what, source })
 }
 
-/// `what` names the value in the error.
+/// Decodes a value from JSON. `what` names the value in the error.
 pub(super) fn decode<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
@@ -52,7 +52,8 @@ pub(super) fn decode<T: DeserializeOwned>(
     serde_json::from_slice(bytes).map_err(|source| FormatError::Json { what, source })
 }
 
-/// Written as the number [`VERSION`]; reading any other number fails.
+/// A format version field, which serializes as the number [`VERSION`]. Reading any other number
+/// fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Version;
 
@@ -87,14 +88,15 @@ pub(super) struct HeaderJson {
     pub(super) node: NodeId,
 }
 
-/// A position in the log; a later one is greater.
+/// The stored form of a position in the Raft log. A later position compares as greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct LogIdJson {
     pub(super) term: u64,
     pub(super) index: u64,
 }
 
-/// A position in the log by itself, as the database keeps it.
+/// A log position with its own format version, as the database stores the committed and purged
+/// positions.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct PositionJson {
     pub(super) version: Version,
@@ -107,7 +109,7 @@ pub(super) struct VoteJson {
     pub(super) version: Version,
     pub(super) term: u64,
     pub(super) node: NodeId,
-    /// A quorum has granted it, so that node leads.
+    /// Whether a quorum has granted the vote, so that `node` is the leader.
     pub(super) leads: bool,
 }
 
@@ -119,11 +121,11 @@ pub(super) struct EntryJson {
     pub(super) payload: PayloadJson,
 }
 
-/// What a log entry does.
+/// The stored form of a log entry's payload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PayloadJson {
-    /// Nothing: a new leader's first entry.
+    /// An empty entry, such as a new leader's first one.
     Blank,
     /// Changes the cluster's state.
     Command(Command),
@@ -136,20 +138,20 @@ pub(super) enum PayloadJson {
 /// The Raft membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct MembershipJson {
-    /// The voters; two sets while changing from one to the other.
+    /// The set of voters, or two sets during a joint-consensus change from the first to the second.
     pub(super) voters: Vec<BTreeSet<NodeId>>,
     /// Every voter and learner, with its address.
     pub(super) nodes: BTreeMap<NodeId, Peer>,
 }
 
-/// The state after all entries up to `last_applied`.
+/// The stored form of a snapshot: the state after all entries up to `last_applied`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotJson {
     /// The state's feature level, so that a build which does not support it refuses the snapshot.
     #[serde(deserialize_with = "supported_level")]
     pub(super) version: FeatureLevel,
     pub(super) last_applied: Option<LogIdJson>,
-    /// The entry that set `membership`.
+    /// The position of the log entry that set `membership`.
     pub(super) membership_at: Option<LogIdJson>,
     pub(super) membership: MembershipJson,
     pub(super) state: ClusterState,
@@ -241,7 +243,7 @@ impl From<&Membership> for MembershipJson {
 }
 
 impl MembershipJson {
-    /// The membership; an empty one is that of a node which is in no cluster yet.
+    /// Converts to openraft's membership. An empty one belongs to a node that is in no cluster yet.
     pub(super) fn into_membership(self) -> Result<Membership, FormatError> {
         if self.voters.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
@@ -251,7 +253,6 @@ impl MembershipJson {
 }
 
 impl SnapshotJson {
-    /// A snapshot of `state`.
     pub(super) fn new(meta: &SnapshotMeta, state: impl Into<ReplicatedState>) -> Self {
         let ReplicatedState { cluster: state, desired } = state.into();
         Self {

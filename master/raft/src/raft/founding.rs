@@ -1,5 +1,5 @@
 //! Decides the next step of an empty master that has peers: found a cluster with them, replace the
-//! member that it was before it lost its directory, or wait. Pure.
+//! member that it was before it lost its directory, or wait. The decision is pure.
 //!
 //! A cluster is founded only when *all* peers respond that they are new and list the same peers. A
 //! majority is not enough: two of three masters that lost their directories would found a second
@@ -19,7 +19,7 @@ pub(super) type Responses = BTreeMap<String, Option<Introduction>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// Found a cluster of these.
+    /// Found a new cluster with these masters as its members.
     Found(BTreeMap<NodeId, ServerAddress>),
     /// Ask this leader to replace the member that has this master's address.
     Join { leader: ServerAddress },
@@ -29,7 +29,7 @@ pub(super) enum Step {
     NeedsOperator(String),
 }
 
-/// The next step of the new master `me`, given its peers' `responses`.
+/// Decides the next step of the empty master `me`, given its peers' `responses`.
 pub(super) fn next_step(me: &Introduction, responses: &Responses) -> Step {
     let introduction: Vec<(&String, &Introduction)> = responses
         .iter()
@@ -96,7 +96,7 @@ fn obstacle_to_founding(
     waits.then(|| Step::Wait(format!("waiting for {} to initialize the cluster", lowest.address)))
 }
 
-/// Two addresses that lead to one master.
+/// Finds two addresses in `--peers` at which the same node responded, if any.
 fn same_master(
     me: &Introduction,
     introduction: &[(&String, &Introduction)],
@@ -108,7 +108,7 @@ fn same_master(
     })
 }
 
-/// Some of the peers are in a cluster.
+/// Decides the next step of an empty master when some of its peers are already in a cluster.
 fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction)]) -> Step {
     let mut clusters = BTreeMap::new();
     let mut left = BTreeSet::new();
@@ -148,7 +148,7 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
     }
     match leader {
         Some(leader) => Step::Join { leader: leader.address.clone() },
-        // They are electing one.
+        // The remaining members have a quorum, and are electing a leader.
         None if left.len() > members.len() / 2 => joining(),
         None => Step::NeedsOperator(format!(
             "cannot join the cluster: its state remains on only {} of {} masters ({}), and a \
@@ -162,7 +162,7 @@ fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction
     }
 }
 
-/// As `--peers` takes them.
+/// Formats addresses as a comma-separated list, as `--peers` takes them.
 pub(super) fn list(peers: &[Peer]) -> String {
     let addresses: Vec<String> = peers.iter().map(|peer| peer.address.to_string()).collect();
     addresses.join(",")

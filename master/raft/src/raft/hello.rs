@@ -18,33 +18,39 @@ use super::{
 };
 use crate::finding::Finding;
 
-/// `POST` an [`Introduction`]. Returns the receiver's.
+/// The route to which a master posts its [`Introduction`], and which returns the receiver's.
 pub(super) const HELLO: &str = "/raft/hello";
-/// `POST` a [`JoinRequest`] to the leader. Returns [`Joined`] once the change is committed.
+/// The route on the leader to which a master posts a [`JoinRequest`]. It returns [`Joined`] once
+/// the change is committed.
 pub(super) const JOIN: &str = "/raft/join";
 
-/// Who a master is and what it knows.
+/// A master's description of its identity and its view of the cluster, which masters exchange to
+/// discover each other.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Introduction {
     pub(super) version: Version,
     pub(super) node: NodeId,
-    /// Where others reach it.
+    /// The address at which other masters reach this one.
     pub(super) address: Peer,
-    /// Its `--peers`, including itself, sorted.
+    /// The master's `--peers` list, sorted and including the master itself.
     pub(super) peers: Vec<Peer>,
     pub(super) state: MasterState,
-    /// The highest level of its build. Builds below level 3 omit it.
+    /// The highest feature level that the master's build supports. Builds below level 3 omit this
+    /// field.
     #[serde(default)]
     pub(super) supported: FeatureLevel,
-    /// The log index of the last membership that it applied. Builds below level 3 omit it.
+    /// The log index of the last membership that the master applied. Builds below level 3 omit this
+    /// field.
     #[serde(default)]
     pub(super) membership_index: Option<u64>,
-    /// Whether its own log has it as a learner. Builds below level 3 omit it.
+    /// Whether the master is a learner according to its own log. Builds below level 3 omit this
+    /// field.
     #[serde(default)]
     pub(super) is_learner: bool,
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub(super) timeline: Timeline,
-    /// Its finding, if it knows itself to be a stray, or to have been removed.
+    /// The master's finding about itself, if it knows that it was removed, or that it founded a
+    /// stray cluster of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) stray: Option<Finding>,
 }
@@ -53,11 +59,11 @@ pub(super) struct Introduction {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum MasterState {
-    /// It never was.
+    /// The master has never been in a cluster.
     New,
-    /// It is, or was.
+    /// The master is, or was, a member of a cluster.
     Member {
-        /// `None` until the cluster has an id.
+        /// The cluster's id, or `None` until it has one.
         cluster: Option<ClusterId>,
         members: BTreeMap<NodeId, Peer>,
         /// The leader, if one is known.
@@ -65,7 +71,7 @@ pub(super) enum MasterState {
     },
 }
 
-/// A new master at a member's address asks to take that member's place.
+/// The request of an empty master to replace the member that had its address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct JoinRequest {
     pub(super) version: Version,
@@ -73,7 +79,7 @@ pub(super) struct JoinRequest {
     pub(super) address: Peer,
 }
 
-/// It is a member.
+/// The response to a successful `JoinRequest`: the requesting master is now a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Joined {
     pub(super) version: Version,

@@ -1,8 +1,9 @@
 //! Adds the masters that `--peers` lists to a running cluster, and reports those that are missing.
 //!
-//! [`super::admission`] decides. Each round of discovery takes one short step, so a new leader continues
-//! where its predecessor stopped. The finding follows from the flags and the membership alone, and only its
-//! cause from the last round: it is therefore present from the start of the process.
+//! [`super::admission`] decides. Each round of discovery takes one short step, so a new leader
+//! continues where its predecessor stopped. The finding about missing masters depends only on the
+//! flags and the membership, so it is present from the start of the process. Only its stated cause
+//! comes from the last round.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -21,19 +22,21 @@ use super::{
 };
 use crate::finding::Finding;
 
-/// An empty master introduces itself several times a second, or every two if a peer is silent.
+/// How long an empty master counts as waiting to join after it last introduced itself. It does so
+/// several times a second, or every two seconds if a peer is unreachable.
 const REMEMBER_APPLICANT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Joining {
-    /// What the last round decided.
+    /// The decision of the last discovery round.
     plan: Mutex<Option<Plan>>,
-    /// The last empty master that lists this one but is not in its list, and when it said so.
+    /// The last empty master that introduced itself although this master's `--peers` omits it, and
+    /// when it did so.
     applicant: Mutex<Option<(Introduction, BootTime)>>,
 }
 
-/// Decides on one round of responses, and takes the step if this master leads. Returns whether
-/// masters are still expected.
+/// Plans the addition of masters from one round of responses, and takes the next step if this
+/// master leads. Returns whether more masters are still expected.
 pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Responses) -> bool {
     let current = Current {
         cluster: raft.applied.read(|state| state.cluster),
@@ -63,14 +66,14 @@ pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Response
     true
 }
 
-/// Notes a master that introduced itself, if it waits for a cluster that does not expect it.
+/// Remembers a master that introduced itself, if it is empty and this master's `--peers` omits it.
 pub(super) fn hear(raft: &Raft, other: &Introduction) {
     if other.state == MasterState::New && !raft.peers.given.contains(&other.address.address) {
         *raft.joining.applicant.lock() = Some((other.clone(), Clock::default().boot()));
     }
 }
 
-/// That the cluster has fewer voters than its flags ask for, and why.
+/// Returns a finding, with the cause, if the cluster has fewer voters than `--peers` asks for.
 pub(super) fn finding(raft: &Raft) -> Option<Finding> {
     if !raft.applied.is_named() {
         return None;
@@ -87,7 +90,7 @@ fn missing_from_list(raft: &Raft) -> Option<String> {
     let missing = missing(&listed, &voters, &raft.applied.desired().removed_masters);
     let cause = match &*raft.joining.plan.lock() {
         Some(Plan::Undecided) if voters.len() > 1 => return None,
-        // It was started again, although it is not expected.
+        // A removed master was started again, although it is not expected to join.
         Some(Plan::Blocked(removed @ Obstacle::Removed(_))) if voters.len() < listed.len() => {
             removed.to_string()
         }
@@ -102,7 +105,8 @@ fn missing_from_list(raft: &Raft) -> Option<String> {
     ))
 }
 
-/// New servers were started with `--peers`, but the first was not restarted with it.
+/// Returns a message if a new master is waiting to join this single master, which was not restarted
+/// with `--peers`.
 fn unlisted_applicant(raft: &Raft) -> Option<String> {
     let (applicant, heard) = raft.joining.applicant.lock().clone()?;
     let is_waiting = Clock::default().since(heard) < REMEMBER_APPLICANT;
@@ -117,8 +121,8 @@ fn unlisted_applicant(raft: &Raft) -> Option<String> {
     })
 }
 
-/// The addresses of the voters that no unfinished change concerns. Until a change is committed, the loss of
-/// an old voter can still stop the cluster.
+/// Returns the addresses of the voters that no unfinished membership change affects. Until a change
+/// is committed, the loss of an old voter can still stop the cluster.
 fn settled_voters(raft: &Raft) -> BTreeSet<String> {
     let memberships = [raft.status.membership(), raft.applied.membership().membership().clone()];
     let addresses = |membership: &Membership| -> Vec<BTreeSet<String>> {

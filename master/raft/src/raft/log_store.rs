@@ -29,9 +29,10 @@ use crate::{
     cluster_state::{Command, desired::Proposal},
 };
 
-/// An append ends with the entry that reaches this size, so that it delays no heartbeat for long.
+/// The target size of one append request, which ends with the entry that reaches it, so that no
+/// heartbeat is delayed for long.
 const APPEND_BYTES: usize = 256 << 10;
-/// About what JSON adds to an entry or a commit.
+/// The approximate JSON overhead of one log entry or catalog commit.
 const FRAMING_BYTES: usize = 100;
 
 /// The approximate size of an entry as JSON.
@@ -46,7 +47,7 @@ pub(super) fn entry_bytes(entry: &Entry) -> usize {
     FRAMING_BYTES + payload
 }
 
-/// The log; clones share it.
+/// A handle to the Raft log, in memory and on disk. Clones share the log.
 #[derive(Clone)]
 pub(super) struct LogStore {
     mirror: Arc<RwLock<Contents>>,
@@ -54,7 +55,8 @@ pub(super) struct LogStore {
 }
 
 impl LogStore {
-    /// The log that a database held when it was opened, and the thread that now owns it.
+    /// Creates the store from the `contents` that the database held when it was opened, and the
+    /// storage thread that now owns the database.
     pub(super) fn new(contents: Contents, storage: Storage) -> Self {
         Self { mirror: Arc::new(RwLock::new(contents)), storage }
     }
@@ -72,7 +74,7 @@ impl Contents {
         last.map(|(_, entry)| entry.log_id).or(self.purged)
     }
 
-    /// The entries of `range`; an error if one in the middle is missing.
+    /// Returns the log entries in `range`, or an error if they are not consecutive.
     fn entries(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<Entry>> {
         if is_empty(&range) {
             return Ok(Vec::new());
@@ -90,7 +92,8 @@ impl Contents {
     }
 }
 
-/// Whether no index can lie in `range`; a map panics when asked for a range that runs backwards.
+/// Whether `range` contains no index. Check this first, because `BTreeMap::range` panics on a range
+/// that runs backwards.
 fn is_empty(range: &impl RangeBounds<u64>) -> bool {
     match (range.start_bound(), range.end_bound()) {
         (Bound::Included(start), Bound::Included(end)) => start > end,

@@ -8,15 +8,16 @@ use super::{node::Raft, state_machine::flush};
 use crate::catalog::is_corrupt;
 
 const TICK: Duration = Duration::from_secs(1);
-/// A migration that failed, probably for lack of disk space, is tried again after this long.
+/// The pause before retrying a migration that failed, probably for lack of disk space.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Keeps the unflushed rows and the log small. Runs until the node ends.
+/// Flushes the catalog and takes snapshots, to keep the unflushed rows and the log small. Runs
+/// until the node stops.
 pub(super) async fn flush_and_snapshot(raft: &Raft) {
     loop {
         sleep(TICK).await;
         if raft.catalog.is_due() {
-            // Not left to the snapshot, which a transfer may postpone.
+            // Flush here instead of in the snapshot, which a catalog transfer may postpone.
             if let Err(error) = flush(&raft.catalog, &raft.storage).await {
                 report(raft, "flush", &error);
             }
@@ -28,7 +29,8 @@ pub(super) async fn flush_and_snapshot(raft: &Raft) {
     }
 }
 
-/// Scrubs at start and then at `interval`, unless that is zero. Migrates once the feature level allows.
+/// Scrubs the catalog at start and then every `interval`, unless that is zero. Also migrates its
+/// file format once the feature level allows.
 pub(super) async fn scrub_and_migrate(raft: &Raft, interval: Duration) {
     let mut next_scrub = Some(Instant::now());
     loop {
@@ -53,7 +55,8 @@ pub(super) async fn scrub_and_migrate(raft: &Raft, interval: Duration) {
 }
 
 impl Raft {
-    /// Damage is no error here: the catalog records it.
+    /// Scrubs the catalog file, and shrinks it if needed. Corruption is not returned as an error,
+    /// because the catalog records it itself.
     pub(super) async fn scrub_catalog(&self) -> io::Result<()> {
         let stop = self.stopping.clone();
         match self.catalog.blocking(move |catalog| catalog.scrub_and_shrink(&stop)).await {

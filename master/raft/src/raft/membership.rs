@@ -29,11 +29,13 @@ use super::{
 };
 use crate::cluster_state::desired::DesiredChange;
 
-/// How long a request waits for a learner to catch up. One that needs longer asks for its vote itself.
+/// How long a request waits for a learner to catch up. A learner that needs longer later asks for
+/// promotion itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
-/// A change that is not committed by then lacks a quorum.
+/// The timeout for committing a membership change. A change that takes longer lacks a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
-/// How long a change waits for another one, such as a step of automatic joining.
+/// How long a membership change waits for another one to finish, such as a step of automatic
+/// joining.
 const TURN_LIMIT: Duration = Duration::from_secs(3);
 
 pub struct Members {
@@ -87,7 +89,7 @@ impl Members {
             return Err(self.not_leading().into());
         }
         self.require_quorum(&[], &[node])?;
-        // First, or a new leader could add it again from `--peers`.
+        // Record the removal first, or a new leader could add the master again from `--peers`.
         self.record(DesiredChange::RemoveMaster { address: address.to_string() }).await?;
         let nodes = BTreeSet::from([node]);
         let is_voter = membership.voter_ids().any(|voter| voter == node);
@@ -101,7 +103,7 @@ impl Members {
         Ok(())
     }
 
-    /// Makes the master at `address` lead, or any other one.
+    /// Transfers leadership to the master at `address`, or to any other voter if it is `None`.
     pub async fn transfer_to(&self, address: Option<&ServerAddress>) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         let membership = self.status.membership();
@@ -158,7 +160,8 @@ impl Members {
         Ok(())
     }
 
-    /// Makes exactly these the learners. It is one change, so that none is ever promoted without the others.
+    /// Replaces the set of learners with `new`. This is a single change, so that no learner is ever
+    /// promoted without the others.
     pub(super) async fn set_learners(&self, new: &BTreeMap<NodeId, Peer>) -> Result<(), Problem> {
         let decided_on = self.status.membership();
         let _change = self.begin_change().await?;
@@ -173,7 +176,8 @@ impl Members {
         .await
     }
 
-    /// Gives all learners their votes in one change, if all have caught up. Returns whether it did.
+    /// Promotes all learners to voters in one change, if all have caught up. Returns whether they
+    /// were promoted.
     pub(super) async fn promote_learners(&self) -> Result<bool, Problem> {
         let _change = self.begin_change().await?;
         self.promote().await
@@ -181,7 +185,7 @@ impl Members {
 
     async fn promote(&self) -> Result<bool, Problem> {
         let membership = self.status.membership();
-        // One at a voter's address takes that voter's place instead.
+        // Skip a learner at a voter's address, which replaces that voter instead.
         let (learners, addresses): (Vec<NodeId>, Vec<String>) = membership
             .learner_ids()
             .filter_map(|node| Some((node, &membership.get_node(&node)?.address)))
@@ -205,7 +209,8 @@ impl Members {
         self.record(DesiredChange::AdmitMaster { address }).await
     }
 
-    /// Below the level at which masters join automatically, there is nothing to record.
+    /// Commits a change to the list of removed masters. Does nothing below feature level 3, where
+    /// masters do not join automatically.
     async fn record(&self, change: DesiredChange) -> Result<(), Problem> {
         if self.status.applied.feature_level() >= FeatureLevel::CONVERGENCE {
             self.proposals.propose(change).await?;
@@ -213,7 +218,7 @@ impl Members {
         Ok(())
     }
 
-    /// Commits the addresses at which members were heard.
+    /// Commits the new addresses of members, given those at which they responded.
     pub(super) async fn record_addresses(
         &self,
         heard: &BTreeMap<NodeId, Peer>,
@@ -229,7 +234,8 @@ impl Members {
         Ok(())
     }
 
-    /// Removes the learners that were to replace a voter which has returned, and was `heard` at their address.
+    /// Removes each learner that was to replace a voter, if that voter has returned and was `heard`
+    /// at the learner's address.
     pub(super) async fn remove_displaced_learners(
         &self,
         heard: &BTreeMap<NodeId, Peer>,
@@ -248,14 +254,14 @@ impl Members {
         self.change(ChangeMembers::RemoveNodes(displaced)).await
     }
 
-    /// Completes a joint membership that a previous leader left.
+    /// Completes a joint-consensus change that a previous leader left unfinished.
     pub(super) async fn finish_change(&self) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
-    /// If this master leads, transfers leadership to `successor`, or else to the voter with the
-    /// longest log. Returns whether that one is known to lead.
+    /// Transfers leadership, if this master leads, to `successor` or else to the voter with the
+    /// longest log. Returns whether the successor is known to have taken over.
     pub(super) async fn hand_over(&self, successor: Option<NodeId>) -> bool {
         let Some(successor) = self.successor(successor) else {
             return false;
@@ -269,15 +275,15 @@ impl Members {
         let taken_over = tokio::time::timeout(limit, self.status.wait_until(leads)).await;
         let taken_over = taken_over.unwrap_or(false);
         if taken_over {
-            // The successor's first append may still be in progress, and would note this too late
-            // for a caller that reports the new leader.
+            // Record the new leader now. Its first append may still be in progress, and would do so
+            // too late for a caller that reports the leader.
             self.status.hear_leader();
         }
         taken_over
     }
 
-    /// `wanted`, or else the other voter with the longest log, if it is responsive and this node
-    /// leads.
+    /// Chooses the next leader: `wanted`, or else the other voter with the longest log. Returns
+    /// `None` if no candidate is responsive, or this node does not lead.
     fn successor(&self, wanted: Option<NodeId>) -> Option<NodeId> {
         self.status.confirmed_term()?;
         let membership = self.status.membership();
@@ -287,7 +293,8 @@ impl Members {
         others.max_by_key(|voter| self.status.replicated(*voter))
     }
 
-    /// Serializes membership changes. A second one waits briefly, and is then refused.
+    /// Takes the lock that serializes membership changes. Fails if another change holds it for too
+    /// long, or if this master does not lead.
     async fn begin_change(&self) -> Result<MutexGuard<'_, ()>, Problem> {
         let change =
             tokio::time::timeout(TURN_LIMIT, self.change.lock()).await.map_err(|_| busy())?;
@@ -301,7 +308,8 @@ impl Members {
         ProposeError::NotLeader { leader: self.status.leadership().leader }
     }
 
-    /// The node at `address`, if it is in no cluster or was being added to this one.
+    /// Returns the node id of the master at `address`. Fails unless that master is in no cluster,
+    /// or was already being added to this one.
     async fn new_master_at(&self, address: &ServerAddress) -> Result<NodeId, Problem> {
         let me = self.peers.introduction().await?;
         let there = self.peers.ask(address, &me).await.map_err(|_| {
@@ -334,8 +342,9 @@ impl Members {
         }
     }
 
-    /// Refuses a change after which the responsive voters would not be a majority: nothing could be
-    /// committed any more, not even another change. The nodes in `more` have just responded.
+    /// Fails if, after adding `more` and removing `fewer`, the responsive voters would not be a
+    /// majority, so that nothing could be committed any more. The nodes in `more` count as
+    /// responsive.
     fn require_quorum(&self, more: &[NodeId], fewer: &[NodeId]) -> Result<(), Problem> {
         let membership = self.status.membership();
         let mut voters: BTreeSet<NodeId> =
@@ -387,12 +396,13 @@ impl Members {
                 return Err(Problem::new(Code::NotReady, message));
             }
         };
-        // Otherwise the leader would keep sending it a log that nobody needs.
+        // Remove the learner, or the leader would keep sending it the log.
         let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
         Err(error)
     }
 
-    /// Waits until a learner has the log up to `index`. `false` if it falls silent before.
+    /// Waits until a learner has the log up to `index`. Returns `false` if the learner stops
+    /// responding first.
     async fn await_position(&self, node: NodeId, index: u64) -> bool {
         loop {
             let reached = self.status.wait_until(|status| status.replicated(node) >= Some(index));
@@ -416,7 +426,8 @@ impl Members {
     }
 }
 
-/// A learner may be at the address of the voter that it is to replace.
+/// Returns the voter at `address`, ignoring any learner that has the same address in order to
+/// replace it.
 fn voter_at(membership: &Membership, address: &ServerAddress) -> Option<NodeId> {
     let is_there = |id: &NodeId| membership.get_node(id).is_some_and(|p| p.address == *address);
     membership.voter_ids().find(is_there)
@@ -435,7 +446,8 @@ fn busy() -> Problem {
     Problem::new(Code::Overloaded, message)
 }
 
-/// The master at `address` advertises another address, or is not the one that asked.
+/// Builds the error for a master at `address` that advertises a different address, or is not the
+/// node that asked to join.
 fn another_there(address: &ServerAddress) -> Problem {
     let message = format!(
         "the master at {address} has an unexpected node ID: check that each master has a unique \

@@ -1,4 +1,4 @@
-//! What `/metrics` shows of the Raft log and of the catalog file.
+//! The Prometheus metrics of the Raft log and of the catalog file.
 
 use std::{fmt, sync::Arc};
 

@@ -1,8 +1,10 @@
-//! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
-//! one, which have a full or stalled disk. Each condition is a health finding, and a log line when it begins. Without a
-//! leader every master watches, since such disks may be the reason.
+//! The leader's monitoring of its followers: which ones lag, have a damaged catalog, fail to
+//! receive a catalog, or have a full or stalled disk. Each condition is a health finding, and is
+//! logged when it begins. Without a leader every master monitors the others, because such disks may
+//! be the reason.
 //!
-//! A leader whose own catalog is damaged, or whose own disk is blocked, makes way if it finds a successor.
+//! A leader whose own catalog is damaged, or whose own disk is blocked, steps down if it finds a
+//! successor.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -22,11 +24,13 @@ use super::{joining, naming, node::Raft, rpc, stray, type_config::NodeId};
 use crate::finding::{Finding, Verdict};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// A follower is stalled if it lacks an entry that the leader had this many rounds ago.
+/// The number of monitoring rounds after which a follower that still lacks an entry counts as
+/// lagging.
 const STALL_ROUNDS: usize = 3;
-/// A master responds from memory.
+/// The timeout of a request for another master's report, which it answers from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
-/// Followers that take longer to store an entry would lead no better.
+/// The time within which the followers must commit a test entry for a leader with a stalled disk to
+/// step down. Slower followers would lead no better.
 const SUCCESSOR_LIMIT: Duration = Duration::from_secs(1);
 
 /// What a master reports about its catalog and its disk.
@@ -36,12 +40,12 @@ pub(super) struct CatalogReport {
     pub(super) transfer_failure: Option<String>,
     #[serde(default)]
     pub(super) is_disk_full: bool,
-    /// Names its disk, if that has stalled.
+    /// A message that names the master's disk, if the disk has stalled.
     #[serde(default)]
     pub(super) disk_stall: Option<String>,
 }
 
-/// What the last rounds found.
+/// The results of the latest monitoring rounds.
 #[derive(Default)]
 pub(super) struct Observations {
     reports: Vec<(NodeId, CatalogReport)>,
@@ -64,7 +68,8 @@ pub(super) async fn run(raft: &Raft) {
 }
 
 async fn observe(raft: &Raft) {
-    // One with a full disk refuses the leader's heartbeats, so it appears unreachable.
+    // Ask even unreachable masters: one with a full disk refuses the leader's heartbeats, and so
+    // only appears unreachable.
     let follows = raft.status.leader().is_some_and(|leader| leader != raft.status.id);
     let reports = reports(raft, |_| !follows).await;
     let log_end = raft.status.log_bounds().last;
@@ -76,7 +81,8 @@ async fn observe(raft: &Raft) {
     }
 }
 
-/// The reports of the selected other members, as far as they respond.
+/// Fetches the reports of the other members that `is_asked` selects, and omits those that do not
+/// respond.
 async fn reports(raft: &Raft, is_asked: impl Fn(NodeId) -> bool) -> Vec<(NodeId, CatalogReport)> {
     let selected = raft.status.others().into_iter().filter(|(node, _)| is_asked(*node));
     let asked = selected
@@ -84,7 +90,8 @@ async fn reports(raft: &Raft, is_asked: impl Fn(NodeId) -> bool) -> Vec<(NodeId,
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// A master that is too old to detect damage counts as healthy.
+/// Fetches another master's report on its catalog and disk. A master that is too old to detect
+/// damage counts as healthy.
 pub(super) async fn ask(
     raft: &Raft,
     node: NodeId,
@@ -97,7 +104,8 @@ pub(super) async fn ask(
     }
 }
 
-/// Hands leadership to a healthy follower. Without one this master keeps leading, for the fid API.
+/// Transfers leadership to a healthy follower if this master's catalog is damaged. If there is
+/// none, this master keeps leading, to serve the fid API.
 pub(super) async fn step_down_if_damaged(raft: &Raft) {
     if raft.catalog.damage().is_none() {
         return;
@@ -111,7 +119,8 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
     }
 }
 
-/// Judges this master's disk, and resigns when that is blocked while a quorum of the others can write.
+/// Monitors this master's disk, and gives up leadership if the disk is blocked while a quorum of
+/// the other masters can write.
 pub(super) async fn watch_own_disk(raft: &Raft) {
     let disk = raft.disk_progress();
     let changed = Notify::new();
@@ -133,8 +142,9 @@ pub(super) async fn watch_own_disk(raft: &Raft) {
     tokio::join!(watch, resign);
 }
 
-/// Whether an entry is committed in time, although this master cannot store it. The followers' own reports would not
-/// do: storage that all masters share blocks them at once, and an idle master notices that later.
+/// Whether the other masters commit a test entry in time, although this master cannot store it.
+/// Their own reports are not enough: shared storage blocks all masters at once, and an idle master
+/// notices that late.
 async fn others_commit(raft: &Raft) -> bool {
     let began = Instant::now();
     raft.core.write_blank().await.is_ok() && began.elapsed() < SUCCESSOR_LIMIT
@@ -146,16 +156,17 @@ impl Raft {
         stalled.chain(full_masters(self)).collect()
     }
 
-    /// What is wrong with this master's catalog, with the number of voters and, on the leader, with its followers.
+    /// Returns the health findings about this master's catalog, the number of voters and, on the
+    /// leader, the followers.
     pub fn findings(&self) -> Vec<Finding> {
         let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
         let own =
             self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
-        // Without a leader, it is reported as the reason for that.
+        // Without a leader, a full disk is reported as the reason for that instead.
         let full = self.status.leader().and_then(|_| full_disks(self));
         let full = full.map(|message| Finding::new(FindingCode::MasterDiskFull, message));
         if let Some(stray) = self.status.stray.get() {
-            // Its other findings would ask for changes to the real cluster.
+            // A stray's other findings would ask for changes to the real cluster.
             return vec![stray.clone()];
         }
         let stalled = stalled_masters(self).into_iter().map(|(master, stall)| {
@@ -191,7 +202,8 @@ fn full_masters(raft: &Raft) -> Vec<String> {
     own.into_iter().chain(others).map(|at| at.to_string()).collect()
 }
 
-/// Names those masters and the remedy, if there are any.
+/// Returns a message that names the masters with full disks and the remedy, or `None` if there are
+/// none.
 pub(super) fn full_disks(raft: &Raft) -> Option<String> {
     let full = full_masters(raft);
     (!full.is_empty()).then(|| {

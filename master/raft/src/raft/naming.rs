@@ -1,8 +1,9 @@
 //! Decides when a new cluster gets its id, and reports the volume servers of other clusters.
 //!
-//! It gets none while volume servers of another cluster report to it, because that cluster's
-//! masters must have lost their directories. The operator then recovers that cluster, or points the
-//! servers elsewhere. The masters elect a leader meanwhile, but nothing is assigned without an id.
+//! A new cluster gets no id while volume servers of another cluster report to it, because that
+//! cluster's masters must have lost their directories. The operator then recovers that cluster, or
+//! points the servers elsewhere. The masters elect a leader meanwhile, but nothing is assigned
+//! without an id.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,26 +25,28 @@ use crate::{
     finding::{Finding, shell_word},
 };
 
-/// Servers report at least every five seconds. One that is silent for this long has stopped, or has
-/// found its own masters.
+/// How long a volume server of another cluster is remembered. Servers report at least every five
+/// seconds, so one that is silent for this long has stopped, or has found its own masters.
 const REMEMBER_HEARD: Duration = Duration::from_secs(10);
-/// Servers of other clusters that are remembered. One would suffice, but the message lists them
-/// all.
+/// The maximum number of other clusters' volume servers that are remembered. One would suffice for
+/// the decision, but the message lists them all.
 const MAX_HEARD: usize = 32;
-/// Masters with peers wait this long before they name a cluster, so that volume servers can report
-/// an existing one. Servers report twice a second, and retry every 100 ms.
+/// How long a master with peers waits before giving a new cluster its id, so that volume servers
+/// can report an existing cluster. Servers report twice a second, and retry every 100 ms.
 const LISTEN_FIRST: Duration = Duration::from_millis(1_500);
 
-/// What a master knows about volume servers of a cluster that is not its own.
+/// The state that decides whether a new cluster may get its id: mainly the volume servers of other
+/// clusters that have reported.
 #[derive(Debug)]
 pub struct Naming {
     dir: PathBuf,
     beside: Option<VolumesBeside>,
     /// When this master began to receive reports, if it has peers.
     listens_since: Option<BootTime>,
-    /// The cluster of each volume server, and when it reported.
+    /// The volume servers of other clusters by address, each with its cluster and the time of its
+    /// last report.
     heard: Mutex<BTreeMap<String, (ClusterId, BootTime)>>,
-    /// The founder whose feature level the leader is waiting to learn.
+    /// The unreachable founding master whose feature level the leader is waiting to learn, if any.
     silent_founder: Mutex<Option<ServerAddress>>,
 }
 
@@ -114,7 +117,8 @@ impl Naming {
         &self.dir
     }
 
-    /// A cluster that volume servers have reported lately, and their addresses with commas.
+    /// Returns another cluster that volume servers have recently reported, with those servers'
+    /// addresses separated by commas.
     fn other_cluster(&self, beside: Option<&VolumesBeside>) -> Option<(ClusterId, String)> {
         let now = Clock::default().boot();
         let heard = self.heard.lock();
@@ -129,7 +133,8 @@ impl Naming {
     }
 }
 
-/// That volume servers report another cluster. Masters that never had a volume may have lost it.
+/// Returns a finding if volume servers report a different cluster. If these masters never had a
+/// volume, they may have lost that cluster's state.
 pub(super) fn finding(raft: &Raft) -> Option<Finding> {
     let (ours, is_unused) = raft.applied.read(|state| (state.cluster, state.is_unused()));
     // A master without a cluster id may just be about to join the others.

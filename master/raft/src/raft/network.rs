@@ -40,10 +40,10 @@ use crate::cluster_state::desired::ReplicatedState;
 type RpcError = RPCError<TypeConfig>;
 type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 
-/// Between two offers of a snapshot to a follower that is still receiving the catalog.
+/// The pause between offers of a snapshot to a follower that is still receiving the catalog.
 const OFFER_PAUSE: Duration = Duration::from_millis(200);
 
-/// Creates the connections of one node.
+/// The factory for one node's connections to the other masters.
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) from: NodeId,
@@ -67,13 +67,14 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// From this node to one other.
+/// A Raft connection from this node to one other master.
 pub(super) struct Connection {
     network: Network,
     to: NodeId,
-    /// Its address in the membership.
+    /// The peer's address in the committed membership, used unless it has announced a newer one.
     member_address: ServerAddress,
-    /// Heartbeats have a `Connection` of their own, so they never wait behind entries.
+    /// The client for append requests. Heartbeats have a `Connection` of their own, so they never
+    /// wait behind entries.
     appends: CallClient,
 }
 
@@ -97,7 +98,8 @@ impl Connection {
         self.network.client.post(&self.address(), path, &self.addressed(request), limit).await
     }
 
-    /// The bodies are JSON, which is the only encoding that log entries have.
+    /// Sends an append request as a framed call, or over HTTP as a fallback. The bodies are JSON,
+    /// the only encoding that log entries have.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -124,7 +126,8 @@ impl Connection {
         Addressed { version: Version, from: self.network.from, to: self.to, request }
     }
 
-    /// Offers one snapshot, and holds the log after it, until the follower has the catalog for it.
+    /// Offers a snapshot repeatedly until the follower has the matching catalog, and meanwhile
+    /// keeps the log after the snapshot from being purged.
     async fn offer(
         &self,
         request: SnapshotRequest,
@@ -143,7 +146,7 @@ impl Connection {
     }
 
     fn classify(&self, error: PeerError, action: RPCTypes, timeout: Duration) -> RpcError {
-        // Retries will not fix this.
+        // Log authentication failures, because retries will not fix them.
         if matches!(
             error,
             PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. }

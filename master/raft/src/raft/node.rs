@@ -51,35 +51,35 @@ use crate::{
     storage::presence,
 };
 
-/// How often an unnamed cluster is checked for whether it may be named.
+/// The interval at which a cluster without an id is checked for whether it may get one.
 const NAMING_PAUSE: Duration = Duration::from_millis(200);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Where a master keeps its state and who the masters are.
+/// The configuration of a Raft node: where it keeps its state, and who the masters are.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
     /// The database's directory. It is created if it is missing.
     pub dir: PathBuf,
-    /// This master, as the others reach it.
+    /// The address at which the other masters reach this one.
     pub address: ServerAddress,
     /// All masters, including this one. Empty for a single master.
     pub peers: Vec<ServerAddress>,
     pub client: PeerClient,
-    /// The volumes in the same process.
+    /// The volume servers in the same process, if they already belong to a cluster.
     pub beside: Option<VolumesBeside>,
     pub options: MasterOptions,
 }
 
-/// This master's part in Raft. Cheap to clone; all clones are the same node.
+/// A handle to this master's Raft node. Clones are cheap, and refer to the same node.
 #[derive(Clone)]
 pub struct Raft(pub(super) Arc<Node>);
 
 pub struct Node {
-    /// Who leads, and who the masters are.
+    /// This node's view of the leadership and the membership.
     pub status: Arc<Status>,
-    /// The applied state.
+    /// The replicated state, as of the last applied log entry.
     pub applied: Applied,
-    /// The applied rows of the catalog.
+    /// This master's copy of the embedded catalog.
     pub catalog: Catalog,
     pub proposals: Proposals,
     pub members: Members,
@@ -91,10 +91,11 @@ pub struct Node {
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
     pub(super) log: LogStore,
-    /// Completes when it has diverged from its leader. It then accepts no more entries.
+    /// Completed once this node has diverged from its leader, after which it accepts no more
+    /// entries.
     pub(super) divergence: Once,
     pub(super) path: PathBuf,
-    /// Differs for every copy of the file at `path`.
+    /// A number that distinguishes the database file at `path` from every copy of it.
     pub(super) file_identity: Option<u64>,
     pub(super) storage: Storage,
     pub(super) runtime: RaftRuntime,
@@ -102,11 +103,12 @@ pub struct Node {
     pub(super) resync: Resync,
     pub(super) observations: Mutex<Observations>,
     pub(super) counters: Counters,
-    /// What prevents the founding of a cluster, or this master's admission.
+    /// A message that says what prevents the founding of a cluster, or this master's admission to
+    /// one.
     pub(super) obstacle: Mutex<Option<String>>,
-    /// The volume servers that a survivor's recovery waits for.
+    /// A message that names the volume servers for which this master's recovery is waiting.
     pub(super) recovery_obstacle: Mutex<Option<String>>,
-    /// [`Raft::stop`] was called, so the node's end is no failure.
+    /// Cancelled when [`Raft::stop`] is called, so that the node's end does not count as a failure.
     pub(super) stopping: CancellationToken,
 }
 
@@ -119,9 +121,9 @@ impl Deref for Raft {
 }
 
 impl Raft {
-    /// Opens or creates the database, and starts the node. A single master leads before this
-    /// returns, within milliseconds. One with peers must find them first. A later failure of the
-    /// node stops `tasks`. A full disk is no failure: the node waits for space.
+    /// Opens or creates the database, and starts the node. A single master becomes the leader
+    /// before this returns, within milliseconds. A master with peers must find them first. If the
+    /// node fails later, it stops `tasks`. A full disk is not a failure: the node waits for space.
     pub async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
         let is_lone = config.peers.is_empty();
         let scrub_interval = config.options.scrub_interval;
@@ -153,7 +155,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Every member and listed master, and whether it responds now.
+    /// Probes every member and every master in `--peers`, and returns each address with whether it
+    /// responded.
     pub async fn reachable_masters(&self) -> Vec<(String, bool)> {
         self.peers.probe_all().await
     }
@@ -166,12 +169,12 @@ impl Raft {
         self.storage.full_disk.progress()
     }
 
-    /// Names this master's disk, if that has stalled.
+    /// A message that names this master's disk if the disk has stalled, and `None` otherwise.
     pub fn disk_stall(&self) -> Option<String> {
         self.disk_progress().describe(parent(&self.path))
     }
 
-    /// Raft's threads, which should also serve the cluster port.
+    /// The Tokio runtime of Raft's own threads, which should also serve the cluster port.
     pub fn runtime(&self) -> &Handle {
         self.runtime.handle()
     }
@@ -196,11 +199,11 @@ impl Raft {
         self.storage.close().await;
     }
 
-    /// Drives the timers, ends the process when the node fails, and names the cluster if this node comes
-    /// to lead one that has no name yet.
+    /// Spawns the tasks that drive the Raft timers, end the process if the node fails, and give the
+    /// cluster an id if this node comes to lead one without.
     pub(super) fn spawn_watch(&self, tasks: &Tasks) {
         let raft = self.clone();
-        // It fails only with the node, which the watch reports.
+        // The ticker fails only when the node does, which the watch task reports.
         self.spawn("raft ticker", tasks, async move { ticker::run(&raft).await });
         let raft = self.clone();
         let inner = tasks.clone();
@@ -215,7 +218,7 @@ impl Raft {
         });
     }
 
-    /// Finds the other masters, if there are any, for as long as the node runs.
+    /// Spawns the task that discovers the other masters for as long as the node runs.
     fn spawn_discovery(&self, tasks: &Tasks) {
         let raft = self.clone();
         let inner = tasks.clone();
@@ -255,7 +258,8 @@ impl Raft {
         });
     }
 
-    /// Returns why the node has failed, once it has.
+    /// Watches the node until it fails, and returns the reason. Meanwhile gives the cluster its id,
+    /// if this node leads one without.
     async fn watch(&self) -> String {
         let path = self.path.display();
         // Unlike the other metrics, these change only with the role, the vote and the membership.
@@ -298,8 +302,8 @@ impl Raft {
         *self.recovery_obstacle.lock() = obstacle;
     }
 
-    /// What prevents this master from taking part, or the masters from founding their cluster, if
-    /// this one knows.
+    /// A message that says what prevents this master from taking part, or the masters from founding
+    /// their cluster. `None` if no such cause is known.
     pub fn obstacle(&self) -> Option<String> {
         if self.status.stray.get().is_some() {
             return Some("this master is a stray: `dulse status` prints the remedy".to_owned());

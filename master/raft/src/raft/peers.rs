@@ -27,12 +27,12 @@ use super::{
 };
 
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
-/// A status page waits for the probes.
+/// The timeout of a reachability probe. It is short because status pages wait for the probes.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
-/// How a node finds the others.
+/// The client through which a node discovers and probes the other masters.
 pub(super) struct Peers {
-    /// `--peers`: the masters that the cluster should have, this one included.
+    /// The addresses from `--peers`: the masters that the cluster should have, including this one.
     pub(super) given: Vec<ServerAddress>,
     pub(super) client: PeerClient,
     pub(super) core: Core,
@@ -41,7 +41,8 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) async fn introduction(&self) -> Result<Introduction, ProposeError> {
-        // One that has heard a leader but still waits for its first snapshot is new, and may join again.
+        // A master that has heard from a leader but still awaits its first snapshot counts as new,
+        // and may join again.
         let is_member = self.core.with_raft_state(|state| {
             state.membership_state.effective().membership().nodes().next().is_some()
         });
@@ -69,7 +70,7 @@ impl Peers {
         })
     }
 
-    /// `--peers`, in the order in which lists are compared.
+    /// Returns the `--peers` list, sorted and deduplicated so that masters can compare their lists.
     pub(super) fn listed(&self) -> Vec<Peer> {
         let peers = self.given.iter().map(|address| Peer { address: address.clone() });
         let mut peers: Vec<Peer> = peers.collect();
@@ -108,7 +109,8 @@ impl Peers {
         responses
     }
 
-    /// Every member and given master, this one included and sorted by address, and whether it responds.
+    /// Probes every member and every master in `--peers`, including this one. Returns their
+    /// addresses in order, each with whether it responded.
     pub(super) async fn probe_all(&self) -> Vec<(String, bool)> {
         let here = &self.status.address;
         let members = self.status.others().into_iter().map(|(_, address)| address);
@@ -121,14 +123,16 @@ impl Peers {
         join_all(probes).await
     }
 
-    /// Does not involve the other master's Raft core, which may be waiting for its disk.
+    /// Whether a master responds at `address`. The probe avoids that master's Raft core, which may
+    /// be waiting for its disk.
     async fn responds(&self, address: &ServerAddress) -> bool {
         let address = address.cluster();
         let levels = tokio::time::timeout(PROBE_LIMIT, fetch_levels(&self.client, &address)).await;
         matches!(levels, Ok(Ok(_)))
     }
 
-    /// The highest feature level that all members support, or the address of one that does not respond.
+    /// Returns the highest feature level that all members support. The error is the address of a
+    /// member that did not respond.
     pub(super) async fn common_level(&self) -> Result<FeatureLevel, ServerAddress> {
         let mut common = FeatureLevel::HIGHEST;
         for (_, address) in self.status.others() {
@@ -142,7 +146,8 @@ impl Peers {
         Ok(common)
     }
 
-    /// Remembers where a master says it is, if it is a member or this one's leader.
+    /// Remembers the address that another master announced, if that master is a member or this
+    /// node's leader.
     pub(super) fn learn(&self, other: &Introduction) {
         if self.status.membership().get_node(&other.node).is_some()
             || self.status.followed() == Some(other.node)

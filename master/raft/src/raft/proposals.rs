@@ -7,23 +7,26 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::{error::ProposeError, status::Status, type_config::Core};
 use crate::cluster_state::{Outcome, desired::Proposal};
 
-/// Concurrent proposals. Each stays in memory until it is applied.
+/// The maximum number of concurrent proposals. Each stays in memory until it is applied.
 const MAX_PROPOSALS: usize = 1_024;
-/// The largest command, as JSON.
+/// The maximum size of a command, as JSON.
 const MAX_COMMAND_BYTES: usize = 512 << 10;
-/// A command that is not committed by then lacks a quorum.
+/// The timeout for committing a command. A command that takes longer lacks a quorum.
 const LIMIT: Duration = Duration::from_secs(5);
-/// The limit while the leader's disk is stalled, and no successor has taken over.
+/// The longer commit timeout that applies while the leader's disk is stalled and no successor has
+/// taken over.
 const STALLED_LIMIT: Duration = Duration::from_secs(60);
 
-/// A new leader settles its predecessor's entries within a few round trips.
+/// The maximum wait for pending proposals after a transfer of leadership. The new leader decides
+/// them within a few round trips.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct Proposals {
     core: Core,
     places: Semaphore,
-    /// Present if a proposal waits for a stalled disk.
+    /// The node's status, present only if proposals should keep waiting while the leader's disk is
+    /// stalled.
     status: Option<Arc<Status>>,
 }
 
@@ -32,7 +35,8 @@ impl Proposals {
         Self { core, places: Semaphore::new(MAX_PROPOSALS), status: None }
     }
 
-    /// For the commands of clients, which would rather wait than get an unknown outcome.
+    /// Makes proposals wait longer while the leader's disk is stalled. Used for clients' commands,
+    /// where waiting is better than an unknown outcome.
     pub(super) fn outlasting_stalls(self, status: Arc<Status>) -> Self {
         Self { status: Some(status), ..self }
     }
@@ -65,7 +69,8 @@ impl Proposals {
         status.is_some_and(|status| status.full_disk.progress().is_stalled() && status.is_elected())
     }
 
-    /// After a transfer of leadership, waits until the successor has decided the open proposals.
+    /// Waits, after a transfer of leadership, until the new leader has decided the pending
+    /// proposals.
     pub(super) async fn await_outcomes(&self) {
         let decided = async {
             while self.places.available_permits() < MAX_PROPOSALS {

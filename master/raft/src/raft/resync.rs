@@ -1,5 +1,5 @@
-//! Fetches the catalog from another master when this one's is damaged, or older than a snapshot that
-//! the leader offers. A transfer belongs to no request, so it may take any time.
+//! Fetches the catalog from another master when this master's is damaged, or older than a snapshot
+//! that the leader offers. A transfer runs outside any request, so it has no time limit.
 
 use std::{
     io,
@@ -21,26 +21,28 @@ use tokio::{
 use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
 use crate::{catalog::mark_outdated, cluster_state::Command};
 
-/// The pause after a failed round doubles from the first to the last.
+/// The first pause after a failed attempt to fetch the catalog. It doubles up to
+/// `LAST_RETRY_PAUSE`.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(200);
 const LAST_RETRY_PAUSE: Duration = Duration::from_secs(3);
-/// A snapshot request waits this long for the catalog. Then the leader is told to ask again.
+/// How long a snapshot request waits for the catalog transfer, before the leader is told to retry.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(1);
-/// A source starts its stream within this time.
+/// The timeout for another master to start streaming its catalog.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Resync {
-    /// The catalog entry that an offered snapshot needs.
+    /// The log index that the catalog must reach before an offered snapshot can be installed.
     wanted: AtomicU64,
     requested: Notify,
     finished: Notify,
-    /// Why the last round failed, until one succeeds.
+    /// Why the last transfer failed. Cleared once the catalog is healthy and up to date.
     pub(super) failure: Mutex<Option<String>>,
     salvaging: tokio::sync::Mutex<()>,
 }
 
-/// Keeps the catalog usable for as long as the node runs.
+/// Fetches the catalog from another master whenever it is damaged or behind an offered snapshot.
+/// Runs until the node stops.
 pub(super) async fn run(raft: &Raft) {
     let resync = &raft.resync;
     let mut pause = FIRST_RETRY_PAUSE;
@@ -61,7 +63,8 @@ pub(super) async fn run(raft: &Raft) {
     }
 }
 
-/// Succeeds if the catalog includes `entry`, or soon does. Otherwise its transfer continues.
+/// Requests a catalog transfer unless the catalog includes log entry `entry`, and waits briefly for
+/// it. If this fails, the transfer continues in the background.
 pub(super) async fn require(raft: &Raft, entry: u64) -> Result<(), Problem> {
     let resync = &raft.resync;
     let finished = resync.finished.notified();
@@ -95,7 +98,7 @@ async fn fetch_from_any(raft: &Raft, wanted: u64) -> bool {
     false
 }
 
-/// The leader, then the other members.
+/// Lists the masters from which to fetch the catalog: the leader first, then the other members.
 async fn sources(raft: &Raft) -> Vec<(NodeId, ServerAddress)> {
     let status = &raft.status;
     let leader = raft.status.followed();
@@ -126,7 +129,8 @@ async fn fetch(raft: &Raft, node: NodeId, address: &ServerAddress, wanted: u64) 
 }
 
 impl Raft {
-    /// On the leader: salvages its catalog if that of every master is damaged. `None` if it is healthy.
+    /// Salvages the leader's catalog if every master's catalog is damaged. Returns `None` if this
+    /// catalog is healthy. Fails unless this master leads.
     pub async fn salvage_catalog(&self) -> Result<Option<Salvage>, Problem> {
         let busy = |_| {
             Problem::new(
@@ -141,7 +145,7 @@ impl Raft {
                 format!("salvaging the damaged S3 catalog failed: {error}"),
             )
         };
-        // So that a rebuild does not stop at damage which no read has met yet.
+        // Scrub first, so that a rebuild does not stop at damage which no read has found yet.
         self.scrub_catalog().await.map_err(failed)?;
         let term = self.status.confirmed_term().ok_or(ProposeError::NotLeader { leader: None })?;
         if self.catalog.damage().is_none() {
@@ -151,7 +155,8 @@ impl Raft {
         self.proposals.propose(mark_outdated()).await?;
         self.proposals.propose(Command::SalvageCatalog).await?;
         let entry = self.catalog.salvage_entry();
-        // Else the entry may be that of a later leader, which salvages too.
+        // If the term has changed, the salvage entry may belong to a later leader, which salvages
+        // too.
         if self.core.with_raft_state(|state| state.vote_ref().leader_id.term).await != Ok(term) {
             return Err(ProposeError::NotLeader { leader: None }.into());
         }
@@ -163,7 +168,7 @@ impl Raft {
     }
 }
 
-/// A salvage loses rows, so it is refused while any master may still have them.
+/// Fails if any other master may still have a healthy catalog, because a salvage loses rows.
 async fn require_all_damaged(raft: &Raft) -> Result<(), Problem> {
     let membership = raft.status.membership();
     let purged = raft.status.log_bounds().purged;
@@ -171,7 +176,7 @@ async fn require_all_damaged(raft: &Raft) -> Result<(), Problem> {
         let is_voter = membership.voter_ids().any(|voter| voter == node);
         let message = match monitor::ask(raft, node, &address).await {
             Ok(report) if report.damage.is_some() => continue,
-            // It needs purged entries, so it cannot catch up without a healthy catalog.
+            // This master needs purged entries, so it cannot catch up without a healthy catalog.
             Ok(report)
                 if report.transfer_failure.is_some()
                     && raft.status.replicated(node) < Some(purged) =>

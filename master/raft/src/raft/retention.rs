@@ -1,21 +1,25 @@
-//! Decides whether a snapshot may be taken now, since the log before it is purged.
+//! Decides whether a snapshot may be taken now, which purges the log before it.
 //!
-//! A master that receives the catalog continues with the log written meanwhile. Were that purged, it
-//! would need the catalog again, and under load never finish. So a transfer postpones snapshots.
+//! A master that receives the catalog continues with the log written meanwhile. If that log were
+//! purged, it would need the catalog again, and under load would never finish. So a transfer
+//! postpones snapshots.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Log bytes after which a snapshot is due, however few the entries.
+/// The size of the log since the last snapshot at which a new one is due, however few the entries.
 const DUE_BYTES: usize = 16 << 20;
-/// The log is mirrored in memory. Beyond this size no transfer holds it.
+/// The size of the log beyond which a catalog transfer no longer postpones snapshots, because the
+/// log is also kept in memory.
 pub(super) const MAX_HELD_BYTES: usize = 1 << 30;
-/// A running transfer renews its hold more often than this.
+/// How long each sign of progress from a catalog transfer postpones snapshots. A running transfer
+/// progresses more often than this.
 const HOLD: Duration = Duration::from_secs(5);
 
-/// Clones share the state.
+/// The state that decides when a snapshot is due, and when a catalog transfer postpones it. Clones
+/// share the state.
 #[derive(Clone, Default)]
 pub(super) struct Retention(Arc<Mutex<State>>);
 
@@ -27,14 +31,14 @@ struct State {
 }
 
 impl Retention {
-    /// Counts an applied entry. Returns the log's size since the last snapshot.
+    /// Adds the size of an applied entry, and returns the log's size since the last snapshot.
     pub(super) fn count(&self, bytes: usize) -> usize {
         let mut state = self.0.lock();
         state.bytes_since_snapshot += bytes;
         state.bytes_since_snapshot
     }
 
-    /// Notes that a transfer is alive.
+    /// Postpones snapshots for a few seconds, because a catalog transfer is in progress.
     pub(super) fn hold(&self) {
         self.0.lock().held_until = Some(Instant::now() + HOLD);
     }

@@ -45,17 +45,21 @@ use super::{
 };
 use crate::cluster_state::desired::ReplicatedState;
 
-/// Votes and the like: a few hundred bytes.
+/// The maximum body size of votes and similar requests, which normally take a few hundred bytes.
 const MAX_SMALL_BYTES: usize = 64 << 10;
-/// The most entries of one append, each of the largest size, plus JSON overhead.
+/// The maximum body size of an append request, with room for the largest entries and their JSON
+/// overhead.
 const MAX_APPEND_BYTES: usize = 48 << 20;
-/// A snapshot: about half a million volumes. It is decoded in memory.
+/// The maximum body size of a snapshot, which is decoded in memory. It is enough for about half a
+/// million volumes.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 
-/// More elections than an absent master can have missed.
+/// The furthest that a request's term may be ahead of the current one: more elections than an
+/// absent master can have missed.
 const MAX_LEAP: u64 = 1 << 32;
 
-/// A heartbeat that the core has not acknowledged by then waits for the disk.
+/// How long the Raft core may take to acknowledge a heartbeat before it is assumed to be waiting
+/// for the disk.
 const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 type JsonResult<T> = Result<Json<T>, Problem>;
@@ -74,7 +78,8 @@ pub(super) fn routes(raft: Raft, tasks: Tasks) -> Router {
         .route(rpc::APPEND, appends.layer(DefaultBodyLimit::max(MAX_APPEND_BYTES)))
         .route(rpc::SNAPSHOT, post(snapshot).layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)))
         .route_layer(middleware::from_fn_with_state(raft.clone(), refuse_outdated))
-        // Open to an outdated master, so that it goes on to ask for a join and logs the refusal.
+        // This route stays open to a master of too old a version, so that it goes on to request a
+        // join and logs the refusal.
         .route(HELLO, post(hello).layer(DefaultBodyLimit::max(MAX_SMALL_BYTES)))
         .with_state(raft)
 }
@@ -88,7 +93,8 @@ async fn refuse_outdated(
     Ok(next.run(request).await)
 }
 
-/// The request in `body`, if it is for this node and this node takes requests.
+/// Decodes the Raft request in `body`. Fails if it is addressed to another node, or if this node
+/// does not take requests now.
 fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
     let request = addressed_here(raft, body)?;
     require_participation(raft).map(|()| request)
@@ -120,8 +126,8 @@ fn require_participation(raft: &Raft) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Refuses a term that is implausibly far ahead. Terms rise by one per election, and after the
-/// highest no leader could ever be elected.
+/// Fails if a vote's term is implausibly far ahead. Terms rise by one per election, and after the
+/// highest term no leader could ever be elected.
 fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
     let term = vote.leader_id.term;
     let known = raft.status.leadership().term;
@@ -170,8 +176,9 @@ async fn append(
     Ok(Json(response))
 }
 
-/// Whether a request is a heartbeat whose vote and position are already durable here. The position is of the
-/// leader's own term, so any later one on the disk implies it.
+/// Whether a request is a heartbeat whose vote and log position are already durable on this node.
+/// The position must be from the leader's own term, so that any later position on the disk implies
+/// it.
 fn is_stored(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let AppendEntriesRequest { vote, prev_log_id, entries, .. } = request;
     entries.is_empty()
@@ -221,7 +228,8 @@ async fn snapshot(
     raft.core.install_full_snapshot(vote, snapshot).await.map(Json).map_err(fatal)
 }
 
-/// The query of a `GET`. Masters that support only feature level 1 send none.
+/// The query of a catalog `GET` request, which names the intended node. Masters that support only
+/// feature level 1 send none.
 #[derive(Deserialize)]
 struct Target {
     node: Option<NodeId>,
@@ -278,7 +286,8 @@ async fn transfer_leader(
     raft.core.handle_transfer_leader(request(&raft, &body)?).await.map(Json).map_err(fatal)
 }
 
-/// Not addressed to a node, because the caller wants to learn who is here.
+/// Exchanges introductions with another master. The request names no recipient, because the caller
+/// wants to learn which node is at this address.
 async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
     let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
     let me = raft.peers.introduction().await?;

@@ -1,7 +1,7 @@
-//! The JSON bodies of `POST /raft/...` on the cluster port.
+//! The routes and JSON bodies of `/raft/...` on the cluster port.
 //!
-//! Each request names its sender and its recipient, because a node that has forgotten all of its
-//! predecessor's promises can take over an address. The payload is in the consensus library's own
+//! Each request names its sender and its recipient, because a new node can take over an address
+//! without knowing its predecessor's promises. The payload is in the consensus library's own
 //! format, and a test fails if a release of the library changes it.
 
 use serde::{Deserialize, Serialize};
@@ -11,21 +11,22 @@ use super::{
     type_config::{NodeId, Vote},
 };
 
-/// Entries, or a heartbeat.
+/// The route for append requests, which carry log entries or a heartbeat.
 pub(super) const APPEND: &str = "/raft/append";
 pub(super) const VOTE: &str = "/raft/vote";
-/// Asks how a vote would end, and changes nothing.
+/// The route for pre-votes, which ask how an election would end and change nothing.
 pub(super) const PRE_VOTE: &str = "/raft/pre-vote";
-/// `POST` a [`SnapshotRequest`].
+/// The route to which the leader posts a [`SnapshotRequest`].
 pub(super) const SNAPSHOT: &str = "/raft/snapshot";
-/// `GET` all rows of the catalog. The query may name the `node` that is meant.
+/// The `GET` route that streams all rows of the catalog. The query may name the intended `node`.
 pub(super) const CATALOG: &str = "/raft/catalog";
-/// `GET` whether the catalog is damaged, with the same query.
+/// The `GET` route that reports the health of a master's catalog and disk. The query may name the
+/// intended `node`.
 pub(super) const CATALOG_REPORT: &str = "/raft/catalog-report";
-/// The leader asks the receiver to lead.
+/// The route by which the leader asks the receiver to take over leadership.
 pub(super) const TRANSFER_LEADER: &str = "/raft/transfer-leader";
 
-/// A request and the two nodes it is between.
+/// A Raft request with the node ids of its sender and recipient.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Addressed<T> {
     pub(super) version: Version,
@@ -34,7 +35,8 @@ pub(super) struct Addressed<T> {
     pub(super) request: T,
 }
 
-/// The whole state, for a node that lacks entries which are purged.
+/// A request to install a snapshot of the whole state, sent to a node that lacks entries which have
+/// been purged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotRequest {
     pub(super) vote: Vote,

@@ -1,17 +1,18 @@
-//! Raft's own threads. They run its core, its requests and the cluster port, so that neither an
-//! upload nor a report of 100,000 volumes delays a heartbeat.
+//! A Tokio runtime with threads dedicated to Raft. They run its core, its requests and the cluster
+//! port, so that neither an upload nor a report of 100,000 volumes delays a heartbeat.
 
 use std::io;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// One for the core, and one to encode and decode large messages meanwhile.
+/// The number of Raft threads: one for the core, and one to encode and decode large messages
+/// meanwhile.
 const THREADS: usize = 2;
 
-/// Dropping it ends the threads, and drops their tasks.
+/// The Tokio runtime dedicated to Raft. Dropping it ends its threads and drops their tasks.
 #[derive(Debug)]
 pub(super) struct RaftRuntime {
-    /// Taken when this is dropped, and only then.
+    /// The runtime, which is `None` only during drop.
     runtime: Option<Runtime>,
     handle: Handle,
 }

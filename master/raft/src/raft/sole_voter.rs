@@ -1,10 +1,11 @@
-//! Keeps a master that starts on an old copy of its directory, from when it was the only voter, from
-//! leading a second cluster beside the one that has since grown.
+//! Keeps a master that starts on an old copy of its directory, from when it was the only voter,
+//! from leading a second cluster beside the one that has since grown.
 //!
-//! Such a copy cannot be told from a single master that has just been given `--peers`, so both ask their
-//! peers first. They lead unless a quorum of those might be running out of reach, and stop as soon as any
-//! master shows a later membership. A sole voter also accepts no Raft request: had it led on a copy, its log
-//! would have other entries under the same terms and indexes.
+//! Such a copy is indistinguishable from a single master that has just been given `--peers`, so
+//! every sole voter asks its peers first. It leads unless a quorum of them might be running but
+//! unreachable, and stops as soon as any master shows a later membership. A sole voter also accepts
+//! no Raft request: if it had led on a copy, its log would have different entries under the same
+//! terms and indexes.
 
 use std::{
     io,
@@ -26,14 +27,15 @@ use super::{
     node::Raft,
 };
 
-/// A host that runs refuses a connection within one round trip.
+/// The timeout for a probe's connection to be refused. A running host refuses it within one round
+/// trip.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) struct SoleVoterGuard {
     has_checked_peers: AtomicBool,
-    /// Why this master does not lead yet.
+    /// Why this master may not call an election yet, if there is a reason.
     obstacle: parking_lot::Mutex<Option<String>>,
-    /// Why it must stop.
+    /// Why this master must stop, set once its directory is known to be outdated.
     outdated: OnceLock<String>,
     found_outdated: CancellationToken,
 }
@@ -57,7 +59,7 @@ impl SoleVoterGuard {
         self.obstacle.lock().clone()
     }
 
-    /// Ends the master, whose directory is outdated.
+    /// Stops this master because its directory is outdated. Only the first `reason` is kept.
     pub(super) fn stop(&self, reason: String) {
         self.outdated.get_or_init(|| reason);
         self.found_outdated.cancel();
@@ -70,7 +72,8 @@ impl SoleVoterGuard {
     }
 }
 
-/// Checks one round of responses, and calls the first election once they allow it.
+/// Checks one discovery round's responses for signs that this master is an old copy, and calls the
+/// first election once they rule that out.
 pub(super) async fn check_responses(raft: &Raft, responses: &Responses) {
     let guard = &raft.sole_voter;
     for introduction in responses.values().flatten() {
@@ -81,7 +84,8 @@ pub(super) async fn check_responses(raft: &Raft, responses: &Responses) {
     }
     let since = sole_voter_since(raft).await;
     let is_sole_voter = since.is_some();
-    // The operator of a recovery has declared the others lost.
+    // After a recovery the check is skipped, because the operator has declared the other masters
+    // lost.
     let may_be_copy =
         is_sole_voter && since != raft.applied.desired().continuation.map(|it| it.index);
     let obstacle = if may_be_copy { hidden_quorum(raft, responses).await } else { None };
@@ -91,13 +95,13 @@ pub(super) async fn check_responses(raft: &Raft, responses: &Responses) {
     guard.has_checked_peers.store(obstacle.is_none(), Ordering::Release);
     *guard.obstacle.lock() = obstacle;
     if is_sole_voter && guard.allows_election() {
-        // It fails only with the node, which the watch reports.
+        // The trigger fails only when the node does, which the watch task reports.
         let _ = raft.core.trigger().elect(false).await;
     }
 }
 
-/// Stops this master if it is the sole voter, and `other` has applied a later membership of its cluster.
-/// Nothing is committed without a sole voter, so it must have lost that entry.
+/// Stops this master if it is the sole voter and `other` has applied a later membership of its
+/// cluster. Nothing is committed without the sole voter, so this master must have lost that entry.
 pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
     let MasterState::Member { cluster, members, leader } = &other.state else {
         return;
@@ -120,8 +124,9 @@ pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
     }
 }
 
-/// The log index of the membership, if it has this master as the only voter. Asks the core, because
-/// the metrics may be older than the response that they are compared with.
+/// Returns the log index of the current membership if this master is its only voter, and `None`
+/// otherwise. Asks the Raft core, because the metrics may be older than the response that they are
+/// compared with.
 async fn sole_voter_since(raft: &Raft) -> Option<u64> {
     let id = raft.status.id;
     let since = raft.core.with_raft_state(move |state| {
@@ -132,9 +137,11 @@ async fn sole_voter_since(raft: &Raft) -> Option<u64> {
     since.await.ok().flatten()
 }
 
-/// A message, if the peers that neither respond nor are known to be down could be a quorum.
+/// Returns a message if the peers that neither respond nor are known to be down could form a
+/// quorum, and `None` otherwise.
 async fn hidden_quorum(raft: &Raft, responses: &Responses) -> Option<String> {
-    // Removals are not recorded yet, so the silent peers may have been removed long ago.
+    // Removals are not recorded at this feature level, so the unreachable peers may have been
+    // removed long ago.
     if raft.applied.feature_level() < FeatureLevel::CONVERGENCE {
         return None;
     }
@@ -156,7 +163,8 @@ async fn hidden_quorum(raft: &Raft, responses: &Responses) -> Option<String> {
     })
 }
 
-/// Whether the host is reachable and no master runs there.
+/// Whether the peer's host is reachable but refuses connections, which shows that no master runs
+/// there.
 async fn is_down(peer: &ServerAddress) -> bool {
     let connected = timeout(REFUSAL_LIMIT, TcpStream::connect(peer.cluster())).await;
     matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)

@@ -39,15 +39,18 @@ use crate::{
 
 type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 
-/// The applied state and its log position. Clones share them.
+/// The replicated state as of the last applied log entry, and that entry's position. Clones share
+/// them.
 #[derive(Clone)]
 pub struct Applied {
     inner: Arc<RwLock<Inner>>,
     /// The index of the last applied entry, 0 before the first.
     index: watch::Sender<u64>,
-    /// Whether the cluster has an id. Every assignment checks it, so it needs no lock.
+    /// Whether the cluster has an id. It is kept outside the lock because every assignment checks
+    /// it.
     is_named: Arc<AtomicBool>,
-    /// Whether a survivor has yet to catch up from the volume servers. Checked as often.
+    /// Whether this master survived a lost quorum and has yet to catch up from the volume servers.
+    /// It is kept outside the lock because every assignment checks it.
     is_recovering: Arc<AtomicBool>,
 }
 
@@ -59,7 +62,7 @@ struct Inner {
 }
 
 impl Applied {
-    /// The state as of `snapshot`, or the empty one.
+    /// Creates the applied state from `snapshot`, or an empty state if there is none.
     pub(super) fn new(snapshot: Option<(SnapshotMeta, ReplicatedState)>) -> Self {
         let inner = snapshot.map_or_else(Inner::default, |(meta, state)| Inner::of(&meta, state));
         let (index, _) = watch::channel(inner.index());
@@ -74,12 +77,14 @@ impl Applied {
         read(&inner.state.cluster)
     }
 
-    /// The same, with the desired state of the same moment.
+    /// Runs `read` on the cluster state and the desired state of the same moment. It must be quick,
+    /// because nothing is applied meanwhile.
     pub fn read_all(&self, read: &mut dyn FnMut(&ReplicatedState)) {
         read(&self.inner.read().state);
     }
 
-    /// Do not call it inside [`Applied::read`].
+    /// Returns the applied desired state. Do not call this inside [`Applied::read`], which holds
+    /// the same lock.
     pub fn desired(&self) -> Arc<DesiredState> {
         self.inner.read().state.desired.clone()
     }
@@ -116,7 +121,8 @@ impl Applied {
         grown.map_or(seen, |index| *index)
     }
 
-    /// Records a catalog entry. It changes nothing else, so no subscriber is woken.
+    /// Records that a catalog entry was applied. Subscribers are not woken, because such an entry
+    /// changes nothing else in the state.
     fn note_catalog(&self, log_id: LogId, changed_last: u64) {
         let mut inner = self.inner.write();
         inner.last = Some(log_id);
@@ -164,7 +170,8 @@ impl Inner {
     }
 }
 
-/// What Raft applies entries to. A clone builds snapshots beside it.
+/// The state machine to which Raft applies committed entries. A clone of it builds snapshots
+/// concurrently.
 #[derive(Clone)]
 pub(super) struct StateMachine {
     applied: Applied,
@@ -174,7 +181,8 @@ pub(super) struct StateMachine {
 }
 
 impl StateMachine {
-    /// Applies to `applied` and `catalog`; snapshots go to `storage`.
+    /// Creates a state machine that applies entries to `applied` and `catalog`, and saves snapshots
+    /// to `storage`.
     pub(super) fn new(
         applied: Applied,
         catalog: Catalog,
@@ -209,7 +217,7 @@ impl StateMachine {
                 level.admit("this master", FeatureLevel::HIGHEST).map_err(io::Error::other)?;
                 self.catalog.raise_level(*level);
             }
-            // No subscriber is woken, so that no layouts are rebuilt.
+            // Raising marks wakes no subscriber, so that no layouts are rebuilt.
             EntryPayload::Normal(Proposal::Desired(DesiredChange::ChangeMarks {
                 change: MarkChange::Raise(_),
             })) => {
@@ -245,7 +253,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self> {
-        // The log is all that a damaged master has of its backlog after a restart.
+        // Keep the log while the catalog is damaged: after a restart, it is the only record of the
+        // backlog.
         if !force && (self.retention.is_held() || self.catalog.damage().is_some()) {
             self.retention.request_snapshot();
             return None;
@@ -262,7 +271,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: ReplicatedState,
     ) -> Result<(), io::Error> {
-        // Its rows may be only in memory here, and their log entries are purged next.
+        // Flush first: the catalog's rows may be only in memory, and their log entries are purged
+        // next.
         flush(&self.catalog, &self.storage).await?;
         let stored = SnapshotJson::new(meta, snapshot.clone());
         self.storage.save_snapshot(stored).await?;
@@ -281,11 +291,12 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (meta, mut snapshot) = self.applied.snapshot();
-        // The log entries before the snapshot may be purged afterwards.
+        // Flush first, because the log entries before the snapshot may be purged afterwards.
         let flushed = flush(&self.catalog, &self.storage).await?;
         // A transfer may have begun during the flush.
         let Some(flushed) = flushed.filter(|_| !self.retention.is_held()) else {
-            // An error would stop the node. A snapshot that is no newer is ignored, and purges nothing.
+            // Return the old snapshot, which is ignored and purges nothing. An error would stop the
+            // node.
             self.retention.request_snapshot();
             let (meta, snapshot) = self.storage.snapshot().await?.unwrap_or_default();
             return Ok(Snapshot { meta, snapshot });
@@ -298,7 +309,8 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     }
 }
 
-/// Flushes the catalog. Returns the last entry in its file, or `None` if it is damaged.
+/// Flushes the catalog. Returns the index of the last log entry in its file, or `None` if the
+/// catalog is damaged.
 pub(super) async fn flush(catalog: &Catalog, storage: &Storage) -> io::Result<Option<u64>> {
     let full_disk = storage.full_disk.clone();
     match catalog.blocking(move |catalog| catalog.flush_on(&full_disk)).await {

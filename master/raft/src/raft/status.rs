@@ -32,12 +32,12 @@ use super::{
 };
 use crate::{finding::Finding, storage::full_disk::FullDisk};
 
-/// Who leads, as far as this master knows.
+/// The cluster's current leadership, as far as this master knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// This master leads, a quorum confirmed it within the election timeout (a single master is its
-    /// own quorum), it has applied everything that its predecessors committed, the cluster has an
-    /// id, and no recovery from a survivor is pending.
+    /// Whether this master is the confirmed leader: a quorum confirmed it within the election
+    /// timeout (a single master is its own quorum), it has applied everything that its predecessors
+    /// committed, the cluster has an id, and no recovery from a surviving master is pending.
     pub is_leader: bool,
     /// The current term; each has at most one leader.
     pub term: u64,
@@ -45,14 +45,15 @@ pub struct Leadership {
     pub leader: Option<ServerAddress>,
 }
 
-/// Indexes in this master's log; 0 where there is none.
+/// The indexes of the last purged entry, the last entry in the snapshot, and the last entry of this
+/// master's log. Each is 0 if there is none.
 pub(super) struct LogBounds {
     pub(super) purged: u64,
     pub(super) snapshot: u64,
     pub(super) last: u64,
 }
 
-/// One node's view of its cluster.
+/// One Raft node's view of its cluster's leadership and membership.
 pub struct Status {
     pub(super) id: NodeId,
     pub(super) address: ServerAddress,
@@ -63,15 +64,19 @@ pub struct Status {
     /// When the last message from a leader arrived.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
     pub(super) full_disk: FullDisk,
-    /// The last leader whose entries were refused because of the disk. The core may not know of it.
+    /// The last leader whose entries this master refused because its disk was full or stalled. The
+    /// Raft core may not know of that leader.
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
-    /// Set before this master closes its ports.
+    /// Whether this master is shutting down. Set before it closes its ports.
     pub(super) is_leaving: AtomicBool,
-    /// The last term in which this master asked another to lead. That one does not wait for the lease to end.
+    /// The last term in which this master began a transfer of leadership. The successor does not
+    /// wait for this master's read lease to end.
     pub(super) transferred_term: AtomicU64,
-    /// Set once this master has turned out to be a stray.
+    /// The finding that this master is a stray, which founded its own cluster although another
+    /// cluster expects it. Never cleared once set.
     pub stray: OnceLock<Finding>,
-    /// Present while the other masters say that it is no member.
+    /// The finding that this master was removed, present while the other masters say that it is not
+    /// a member.
     pub removal: parking_lot::Mutex<Option<Finding>>,
 }
 
@@ -85,8 +90,9 @@ impl Status {
         Leadership { is_leader: self.is_confirmed(&metrics), term, leader }
     }
 
-    /// The leader, unless that is this master. A stopping master hears from none, so its requests in
-    /// progress go to the last one.
+    /// The leader's address for forwarded requests, or `None` if this master leads or knows no
+    /// leader. A stopping master no longer hears from the leader, so its requests in progress go to
+    /// the last known one.
     pub fn forwarding_target(&self) -> Option<ServerAddress> {
         let last = || self.last_leader().filter(|_| self.is_leaving.load(Ordering::Relaxed));
         self.address_of(self.leader().or_else(last).filter(|leader| *leader != self.id)?)
@@ -97,8 +103,8 @@ impl Status {
         self.address_book.address(node).or_else(member_address)
     }
 
-    /// The current leader. One that is unconfirmed or silent does not count, because it may have a
-    /// successor.
+    /// The current leader, if one is known. A leader that is unconfirmed or has been silent does
+    /// not count, because it may have a successor.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let metrics = self.metrics.borrow_watched();
         if let Some(leader) = self.newer_leader(&metrics) {
@@ -109,12 +115,13 @@ impl Status {
         })
     }
 
-    /// A leader that the core missed because the disk was full or stalled.
+    /// A current leader that the Raft core does not know of, because its entries were refused while
+    /// the disk was full or stalled.
     fn newer_leader(&self, metrics: &Metrics) -> Option<LeaderId> {
         self.refused_leader.lock().filter(|leader| leader.term >= metrics.current_term)
     }
 
-    /// The last leader that is known, though it may lead no more.
+    /// The last known leader, which may no longer lead.
     pub(super) fn last_leader(&self) -> Option<NodeId> {
         self.metrics.borrow_watched().current_leader
     }
@@ -136,7 +143,8 @@ impl Status {
         self.is_sidelined_by(&self.metrics.borrow_watched())
     }
 
-    /// A leader without a successor stays, because it serves reads and assigns fids from memory.
+    /// Whether a full or blocked disk keeps this master out of Raft. A leader with a blocked disk
+    /// stays until it has a successor, because it serves reads and assigns fids from memory.
     fn is_sidelined_by(&self, metrics: &Metrics) -> bool {
         let is_replaceable = || {
             metrics.state != ServerState::Leader
@@ -146,8 +154,8 @@ impl Status {
         self.full_disk.is_full() || (self.is_blocked_by(metrics) && is_replaceable())
     }
 
-    /// Whether this master's disk is blocked, and there are other voters. Any progress ends that, so that masters
-    /// that are all overloaded still elect a leader.
+    /// Whether this master's disk is blocked and there are other voters. Any disk progress ends
+    /// this state, so that masters that are all overloaded still elect a leader.
     pub(super) fn is_blocked(&self) -> bool {
         self.is_blocked_by(&self.metrics.borrow_watched())
     }
@@ -156,7 +164,7 @@ impl Status {
         self.full_disk.progress().is_blocked() && !has_one_voter(metrics)
     }
 
-    /// Notes a message from a leader.
+    /// Records that a message from a leader has just arrived.
     pub(super) fn hear_leader(&self) {
         *self.heard_leader.lock() = Some(Clock::default().boot());
     }
@@ -179,13 +187,14 @@ impl Status {
         self.heard_leader.lock().map(|heard| Clock::default().since(heard))
     }
 
-    /// The other node that this one last accepted as leader, member or not.
+    /// The other node that this node last accepted as leader, whether or not it is in the known
+    /// membership.
     pub(super) fn followed(&self) -> Option<NodeId> {
         let vote = self.metrics.borrow_watched().vote;
         Some(vote.leader_id.voted_for).filter(|node| vote.committed && *node != self.id)
     }
 
-    /// The other members, learners included, and where they are.
+    /// The node id and address of every other member, including learners.
     pub(super) fn others(&self) -> Vec<(NodeId, ServerAddress)> {
         let membership = self.membership();
         let others = membership.nodes().filter(|(node, _)| **node != self.id);
@@ -217,13 +226,15 @@ impl Status {
             && self.transferred_term.load(Ordering::SeqCst) < metrics.current_term
     }
 
-    /// Call it before leadership is transferred. A leader whose disk is blocked then resigns.
+    /// Stops serving reads under the lease for this term. Call this before a transfer of
+    /// leadership. A leader whose disk is blocked then resigns.
     pub(super) fn give_up_read_lease(&self) {
         let term = self.metrics.borrow_watched().current_term;
         self.transferred_term.fetch_max(term, Ordering::SeqCst);
     }
 
-    /// The term in which this master leads, if [`Leadership::is_leader`] holds. Cheaper.
+    /// The current term if [`Leadership::is_leader`] holds, and `None` otherwise. This is cheaper
+    /// than calling `leadership`.
     pub fn confirmed_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         self.is_confirmed(&metrics).then_some(metrics.current_term)
@@ -276,12 +287,13 @@ impl Status {
         heard.is_some_and(|heard| heard.elapsed() < self.timing.election_timeout * 2)
     }
 
-    /// The last entry that a follower has, if this node leads.
+    /// The index of the last entry that a follower has stored. `None` unless this node leads.
     pub(super) fn replicated(&self, node: NodeId) -> Option<u64> {
         replicated(&self.metrics.borrow_watched(), node)
     }
 
-    /// Whether a follower responds and has the log up to the current membership, if this node leads.
+    /// Whether a follower responds and has the log up to the current membership entry. Only the
+    /// leader can know this.
     pub(super) fn has_caught_up(&self, node: NodeId) -> bool {
         let membership = *self.metrics.borrow_watched().membership_config.log_id();
         self.was_heard(node) && self.replicated(node) >= membership.map(|log_id| log_id.index)

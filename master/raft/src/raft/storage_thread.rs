@@ -21,21 +21,24 @@ use super::{
 };
 use crate::{cluster_state::desired::ReplicatedState, storage::full_disk::FullDisk};
 
-/// Raft awaits most of its writes, so the queue stays short. If it is full, appends wait too.
+/// The capacity of the storage thread's queue. Raft awaits most of its writes, so the queue stays
+/// short. If it is full, appends wait too.
 const QUEUE: usize = 1024;
-/// Writes that share a transaction: enough to keep up under load, few enough that the first is
-/// not kept waiting while thousands are encoded.
+/// The maximum number of writes in one transaction: enough to keep up under load, and few enough
+/// that the first does not wait while thousands are encoded.
 const MAX_BATCH: usize = 256;
 
 type Snapshot = (SnapshotMeta, ReplicatedState);
 
-/// Sends to the thread. Cheap to clone.
+/// A handle that sends requests to the storage thread. Cloning is cheap.
 #[derive(Clone)]
 pub(super) struct Storage {
     queue: mpsc::Sender<Request>,
-    /// The latest commit index. It is queued with the next request, so that it does not wake the thread.
+    /// The latest commit index, if it is not queued yet. It is queued with the next request, so
+    /// that it does not wake the thread by itself.
     unsent: Arc<Mutex<Option<Change>>>,
-    /// The catalog is on the same disk, and shares it.
+    /// The state of writes that wait for disk space. The catalog shares it, because it is on the
+    /// same disk.
     pub(super) full_disk: FullDisk,
 }
 
@@ -47,14 +50,15 @@ enum Request {
 
 /// Who is notified when a write is durable or has failed.
 enum Done {
-    /// Losing the write only costs work, and a failure shows with the next one.
+    /// Nobody waits for the write. Losing it only costs repeated work, and a failure surfaces with
+    /// the next write.
     Nobody,
     Waiting(oneshot::Sender<io::Result<()>>),
     Raft(IOFlushed<TypeConfig>),
 }
 
 impl Storage {
-    /// Hands `database` to a new thread.
+    /// Starts the storage thread, which takes ownership of `database`.
     pub(super) fn spawn(database: Database) -> io::Result<Self> {
         let (queue, requests) = mpsc::channel(QUEUE);
         let full_disk = FullDisk::on(DiskProgress::of(parent(database.path())));

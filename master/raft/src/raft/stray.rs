@@ -1,8 +1,9 @@
-//! Recognizes that this master has founded a cluster of its own where another cluster expects it, as after a start
-//! on an empty directory without `--peers`.
+//! Detects that this master is a *stray*: it has founded a cluster of its own although another
+//! cluster expects it, as after a start on an empty directory without `--peers`.
 //!
-//! A stray neither leads nor accepts volume servers until it is restarted: it would deny the files of the real
-//! cluster, and keep uploads where that cluster never finds them. It tells the other masters its remedy.
+//! A stray neither leads nor accepts volume servers until it is restarted. Otherwise it would
+//! report the real cluster's files as missing, and store uploads where that cluster never finds
+//! them. It sends its finding, with the remedy, to the other masters.
 
 use std::{
     collections::BTreeMap,
@@ -23,18 +24,20 @@ use super::{
 };
 use crate::finding::{Finding, Verdict, move_aside, shell_word};
 
-/// Masters of other clusters that are remembered.
+/// The maximum number of other clusters' masters that are remembered.
 const MAX_FOREIGN: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Strays {
     /// The latest introduction of each master that belongs to another cluster, by its address.
     foreign: Mutex<BTreeMap<String, Introduction>>,
-    /// What the masters of the last round said about themselves.
+    /// The findings by which other masters reported themselves as strays or as removed in the last
+    /// discovery round.
     reported: Mutex<Vec<Finding>>,
 }
 
-/// Takes in one round of responses.
+/// Processes one discovery round's responses: checks whether this master is a stray, and records
+/// the findings that other masters report about themselves.
 pub(super) fn check_responses(raft: &Raft, me: &Introduction, responses: &Responses) {
     responses.values().flatten().for_each(|other| hear(raft, me, other));
     let removed = &raft.applied.desired().removed_masters;
@@ -46,11 +49,12 @@ pub(super) fn check_responses(raft: &Raft, me: &Introduction, responses: &Respon
     *raft.strays.reported.lock() = reported.map(|it| it.at_most(Verdict::AtRisk)).collect();
 }
 
-/// Takes in another master's introduction, and declares this master a stray if that settles it.
+/// Records another master's introduction, and declares this master a stray if enough masters of
+/// another cluster are now known.
 pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
     let mut foreign = raft.strays.foreign.lock();
     let address = other.address.address.to_string();
-    // A master that has moved is still one witness.
+    // Count a master that has moved only once.
     foreign.retain(|at, known| *at != address && known.node != other.node);
     let Some(theirs) = foreign_cluster(me, other) else { return };
     if foreign.len() < MAX_FOREIGN {
@@ -64,13 +68,13 @@ pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
     }
 }
 
-/// The other masters that say they are strays.
+/// Returns the findings by which other masters report themselves as strays or as removed.
 pub(super) fn findings(raft: &Raft) -> Vec<Finding> {
     raft.strays.reported.lock().clone()
 }
 
-/// The cluster of `other`, if the two have separate histories. A master that is joining has no cluster id yet
-/// either, but is never the only member.
+/// Returns the cluster of `other` if its history is separate from that of `me`. If `me` has no
+/// cluster id, that requires it to be its own only member, which a joining master never is.
 fn foreign_cluster(me: &Introduction, other: &Introduction) -> Option<ClusterId> {
     let MasterState::Member { cluster: ours, members: own_members, .. } = &me.state else {
         return None;
@@ -85,8 +89,8 @@ fn foreign_cluster(me: &Introduction, other: &Introduction) -> Option<ClusterId>
     (is_separate && !members.contains_key(&me.node)).then_some(*theirs)
 }
 
-/// Whether the masters of one other cluster are most of `--peers`, or are a quorum that has a member at this
-/// address.
+/// Whether `witnesses`, the masters of one other cluster, are a majority of `--peers`, or are a
+/// quorum whose membership includes this master's address.
 fn is_outnumbered(me: &Introduction, witnesses: &[&Introduction]) -> bool {
     let listed = witnesses.iter().filter(|other| me.peers.contains(&other.address)).count();
     // A member that responds elsewhere has moved away from this address.
@@ -122,7 +126,7 @@ fn own_finding(raft: &Raft, witnesses: &[&Introduction]) -> Finding {
     Finding::new(FindingCode::MasterStray, sentence).with_commands([command]).on_host(&here.host)
 }
 
-/// For a master that its own cluster no longer has as a member.
+/// Builds the finding for a master that is no longer a member of its own cluster.
 pub(super) fn removal_finding(raft: &Raft) -> Finding {
     let here = &raft.status.address;
     let dir = raft.naming.dir();
@@ -134,7 +138,8 @@ pub(super) fn removal_finding(raft: &Raft) -> Finding {
     Finding::new(FindingCode::MasterRemoved, sentence).with_commands([command]).on_host(&here.host)
 }
 
-/// The master's directory, or that of the whole server if its volumes belong to the stray cluster too.
+/// Returns the directory to move aside for a stray: the master's own, or the whole server's if its
+/// volumes belong to the stray cluster too.
 fn stray_dir(master_dir: &Path, cluster: Option<ClusterId>) -> PathBuf {
     #[derive(Deserialize)]
     struct Identity {
@@ -149,7 +154,8 @@ fn stray_dir(master_dir: &Path, cluster: Option<ClusterId>) -> PathBuf {
     dir.parent().filter(is_stray_too).unwrap_or(&dir).to_owned()
 }
 
-/// A mount point cannot be renamed, so its contents are moved.
+/// Returns the shell command that moves `dir` aside. If `dir` is a mount point, which cannot be
+/// renamed, the command moves its contents.
 fn command_for(dir: &Path) -> String {
     let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
     let path = dir.display().to_string();

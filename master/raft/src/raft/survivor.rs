@@ -38,7 +38,8 @@ use crate::{
     },
 };
 
-/// Why a directory cannot continue alone. The text says what to do.
+/// Why a surviving master's directory cannot be recovered to run alone. The message includes the
+/// remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SurvivorError(String);
@@ -49,12 +50,13 @@ impl From<RaftStartError> for SurvivorError {
     }
 }
 
-/// The directory of a stopped master. No master can start on it while this exists.
+/// The opened directory of a stopped master, from which a cluster that lost its quorum can be
+/// recovered. No master can start on the directory while this value exists.
 pub struct Survivor {
     dir: PathBuf,
     database: Database,
     contents: Contents,
-    /// The replicated state that its log leads to.
+    /// The replicated state that results from replaying the master's log.
     state: ReplicatedState,
     cluster: ClusterId,
     here: Peer,
@@ -82,28 +84,31 @@ impl Survivor {
         Ok(Self { dir, database, contents, state, cluster, here, others })
     }
 
-    /// The cluster that it belongs to.
+    /// The id of the cluster that the master belongs to.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// The other masters that it knows.
+    /// The addresses of the other masters in this master's membership.
     pub fn others(&self) -> &[ServerAddress] {
         &self.others
     }
 
-    /// The term and index of its last log entry. Of several survivors, the one with the highest knows most.
+    /// The term and index of the master's last log entry. Of several survivors, the one with the
+    /// highest pair has the most recent state.
     pub fn last_entry(&self) -> (u64, u64) {
         let snapshot = self.contents.snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
         self.contents.last().max(snapshot).map_or((0, 0), |last| (*last.leader_id, last.index))
     }
 
-    /// Whether continuing raises the feature level, after which earlier releases are refused.
+    /// Whether continuing from this master raises the feature level, after which earlier releases
+    /// are refused.
     pub fn finalizes_upgrade(&self) -> bool {
         self.state.cluster.feature_level < FeatureLevel::CONVERGENCE
     }
 
-    /// Makes it the only voter. Returns the directory that has a copy of its files as they were.
+    /// Makes this master the only voter of its cluster. Returns the directory that holds a copy of
+    /// its files from before the change.
     pub async fn continue_alone(self) -> Result<PathBuf, SurvivorError> {
         let (last_term, last_index) = self.last_entry();
         let term = self.contents.vote.map_or(0, |vote| vote.leader_id.term).max(last_term) + 1;
@@ -145,7 +150,8 @@ impl Survivor {
     }
 }
 
-/// The lost masters may have replaced such an entry by another with the same epoch. If it was committed, the
+/// Blanks the uncommitted log entries that change volumes, because the lost masters may have
+/// replaced such an entry with another for the same epoch. If the entry was in fact committed, the
 /// volume servers have its result.
 fn drop_uncommitted_volume_changes(contents: &mut Contents) {
     let first = contents.committed.map_or(0, |log_id| log_id.index + 1);
@@ -190,7 +196,8 @@ fn keep_copy(dir: &Path, timeline: Timeline) -> io::Result<PathBuf> {
     Ok(copy)
 }
 
-/// The changes that leave `state` as the whole history of a new node, the only voter.
+/// Returns the database changes that replace the whole history with one snapshot of `state`, in
+/// which the new `node` is the only voter.
 fn new_history(
     log_id: LogId,
     node: NodeId,

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{node::Raft, type_config::TypeConfig};
 
-/// Runs until the node ends.
+/// Sends heartbeats while this node leads, and otherwise calls elections when they are due. Runs
+/// until the node stops.
 pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     while raft.status.wait_until(|status| !status.leads_nobody()).await {
         if is_leader(raft) {
@@ -50,7 +51,8 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
             (since, wait, attempts) = (heard, election_delay(raft, 0), 0);
             was_suspended = false;
         } else if now >= since + wait + status.timing.election_timeout && !was_suspended {
-            // This master did not run, so it could not hear the leader. It listens once more.
+            // This process was suspended, so it could not hear the leader. Wait once more before an
+            // election.
             since = now;
             was_suspended = true;
         } else if now >= since + wait {
@@ -67,18 +69,19 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     Ok(())
 }
 
-/// Two clocks that are read one after the other may differ by this much.
+/// The tolerance for comparing times from two clocks that were read one after the other.
 const CLOCK_SLACK: Duration = Duration::from_millis(1);
 
-/// How long to wait after this many failed elections. Random, so that masters rarely collide.
+/// Returns how long to wait before the next election, after `attempts` failed ones. The delay is
+/// random, so that masters rarely collide.
 fn election_delay(raft: &Raft, attempts: u8) -> Duration {
     let timeouts = match attempts {
-        // A damaged master leads only if no other can.
+        // A master with a damaged catalog leads only if no other can.
         _ if raft.catalog.damage().is_some() => 2.0..3.0,
         0 => 1.02..1.3,
-        // Probably a split vote.
+        // The first failure was probably a split vote, so retry soon.
         1 => 0.25..0.5,
-        // Perhaps an election takes longer than that.
+        // An election may need more time than the short retry allowed.
         _ => 0.5..1.2,
     };
     raft.status.timing.election_timeout.mul_f64(rand::random_range(timeouts))

@@ -1,4 +1,5 @@
-//! Keeps masters apart that a recovery has put on different timelines: the lower one is ignored, and stops.
+//! Separates masters that a recovery has put on different timelines: a master on a lower timeline
+//! is ignored, and stops.
 
 use dulse_shared::{id::ClusterId, wire::Timeline};
 
@@ -10,7 +11,8 @@ use super::{
 use crate::finding::move_aside;
 
 impl Raft {
-    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    /// Stops this master if a server of its cluster, named by `witness`, is on a higher timeline.
+    /// Returns the reason if it stops.
     pub fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
         (theirs > self.applied.desired().timeline).then(|| {
             let reason = format!(
@@ -39,7 +41,8 @@ fn cluster_of(master: &Introduction) -> Option<ClusterId> {
     }
 }
 
-/// Whether a recovery has replaced `one` by `other`.
+/// Whether a recovery has superseded master `one`: `other` belongs to the same cluster, on a higher
+/// timeline.
 pub(super) fn is_superseded(one: &Introduction, other: &Introduction) -> bool {
     one.timeline < other.timeline && cluster_of(one).is_some_and(|it| cluster_of(other) == Some(it))
 }

@@ -1,6 +1,8 @@
-//! This master's Raft timers, from its flags or from the latency of its disk and network at start.
+//! This master's Raft timers, set by its flags or derived from the latency of its disk and network
+//! at start.
 //!
-//! Masters need not agree on them: whatever safety rests on uses only the constants here.
+//! Masters need not agree on their timers, because safety depends only on the constants in this
+//! file.
 
 use std::{
     fs::File,
@@ -15,37 +17,42 @@ use tokio::net::{TcpStream, lookup_host};
 
 use crate::config::MasterOptions;
 
-/// No master of any version votes for another within this time of hearing a leader, or of starting.
+/// The time after hearing from a leader, or after starting, during which no master of any version
+/// votes for another candidate.
 pub(super) const VOTE_DELAY: Duration = Duration::from_millis(300);
-/// A leader serves reads for this long after a quorum heard it. Clocks may run at different rates.
+/// The read lease: how long a leader serves reads after a quorum acknowledged it. It is shorter
+/// than `VOTE_DELAY`, because clocks may run at different rates.
 pub(super) const LEASE: Duration = Duration::from_millis(250);
 /// The election timeout on a LAN, and the shortest that can be set.
 pub(super) const MIN_ELECTION_TIMEOUT: Duration = *MasterOptions::ELECTION_TIMEOUTS.start();
 
-/// Measurements raise the election timeout no further.
+/// The longest election timeout that is derived from measured latency.
 const MAX_MEASURED_TIMEOUT: Duration = Duration::from_secs(3);
-/// An election takes several syncs, one after the other.
+/// The minimum election timeout as a multiple of the disk's sync latency. An election takes several
+/// syncs in sequence.
 const SYNCS_PER_TIMEOUT: u32 = 10;
-/// A request on a new TLS connection takes three round trips; the rest is margin.
+/// The minimum election timeout as a multiple of the network round trip. A request on a new TLS
+/// connection takes three round trips, and the rest is margin.
 const ROUND_TRIPS_PER_TIMEOUT: u32 = 8;
-/// Syncs that are measured. The second slowest counts.
+/// The number of syncs that are timed at start. The second slowest is used.
 const SYNCS: usize = 20;
-/// Connections that are timed per peer. The fastest counts.
+/// The number of connections that are timed for each peer. The fastest is used.
 const CONNECTIONS: usize = 3;
-/// An unreachable peer delays the start by this much.
+/// The timeout for measuring the round trip to a peer, and so the most that an unreachable peer
+/// delays the start.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
-/// What a sync writes: a page, as the database does.
+/// The data written before each timed sync: one page, as the database writes.
 const PAGE: [u8; 4096] = [0x64; 4096];
-/// The file that is written to and removed.
+/// The name of the temporary file on which syncs are timed.
 const PROBE_FILE: &str = "sync-probe";
-/// The slowest link on which an append still meets its deadline: 1 Mbit/s.
+/// The lowest bandwidth at which an append still meets its deadline: 1 Mbit/s.
 const MIN_BYTES_PER_MS: u64 = 125;
 
 /// The timers of one master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Timing {
     pub(super) heartbeat: Duration,
-    /// The silence after which a leader is presumed lost.
+    /// How long a leader may be silent before it is presumed lost.
     pub(super) election_timeout: Duration,
 }
 
@@ -57,7 +64,8 @@ impl Timing {
         Self { heartbeat: options.heartbeat_interval, election_timeout }
     }
 
-    /// Measures the disk under `dir` and the round trip to the farthest of `peers`.
+    /// Derives the timers from the measured sync latency in `dir` and the round trip to the
+    /// farthest of `peers`.
     pub(super) async fn measure(
         options: &MasterOptions,
         dir: &Path,
@@ -78,13 +86,14 @@ impl Timing {
         Ok(timing)
     }
 
-    /// The deadline of an append with this many bytes.
+    /// The timeout of an append request of `bytes` bytes.
     pub(super) fn append_limit(&self, bytes: usize) -> Duration {
         self.election_timeout * 4 + Duration::from_millis(bytes as u64 / MIN_BYTES_PER_MS)
     }
 }
 
-/// Times TCP handshakes. A refusal takes a round trip too, so the peer need not be running.
+/// Measures the round trip to `peer` by timing TCP handshakes, or returns `None` if it is
+/// unreachable. A refusal takes a round trip too, so the master need not be running.
 async fn round_trip(peer: &ServerAddress) -> Option<Duration> {
     let clock = Clock::default();
     let mut times = Vec::new();
@@ -99,7 +108,7 @@ async fn round_trip(peer: &ServerAddress) -> Option<Duration> {
         }
         Some(())
     };
-    // The samples taken until then count.
+    // On a timeout, use the samples taken so far.
     let _ = tokio::time::timeout(PROBE_LIMIT, probing).await;
     times.into_iter().min()
 }

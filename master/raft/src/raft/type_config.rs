@@ -11,7 +11,7 @@ use super::state_machine::StateMachine;
 use crate::cluster_state::{Outcome, desired::Proposal};
 
 openraft::declare_raft_types!(
-    /// The types of our Raft.
+    /// The concrete types with which openraft is instantiated.
     pub(super) TypeConfig:
         D = Proposal,
         R = Option<Outcome>,
@@ -33,9 +33,9 @@ pub(super) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 random_id! {
-    /// Identifies one data directory of a master. It is drawn when the database is created, and
-    /// never reused. A master that lost its disk returns under a new id, because it has forgotten
-    /// its votes.
+    /// A Raft node id, which identifies one data directory of a master. It is generated randomly
+    /// when the database is created, and never reused. A master that lost its disk returns under a
+    /// new id, because it has forgotten its votes.
     NodeId(u64)
 }
 

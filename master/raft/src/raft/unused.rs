@@ -18,21 +18,22 @@ use crate::cluster_state::{
     desired::{Proposal, ReplicatedState},
 };
 
-/// A catalog with this many rows is in use, whatever they are.
+/// The number of catalog rows at which a cluster counts as used, whatever the rows are.
 const MAX_ROWS: usize = 1_000;
 
 /// A cluster that has had only one master, and never a volume or a setting.
 #[non_exhaustive]
 pub struct UnusedCluster {
     pub id: ClusterId,
-    /// The volume servers that have joined it.
+    /// The volume servers that have joined the cluster.
     pub servers: Vec<ServerId>,
-    /// The keys of all rows in its catalog.
+    /// The keys of all rows in the cluster's catalog.
     pub catalog_keys: Vec<String>,
 }
 
 impl UnusedCluster {
-    /// Reads the master in `dir`. `None` if its cluster was used, or if that is in any doubt. Blocks on the disk.
+    /// Reads the stopped master in `dir`, and describes its cluster if that was never used. Returns
+    /// `None` if it was used, or if there is any doubt. Blocks on the disk.
     pub fn find(dir: &Path) -> Option<Self> {
         if !dir.join(DATABASE_FILE).exists() {
             return None;
@@ -63,7 +64,8 @@ fn is_untouched(ReplicatedState { cluster, desired }: &ReplicatedState) -> bool 
         && desired.timeline.is_initial()
 }
 
-/// Applies the log's commits to the catalog's file, in memory only.
+/// Lists the catalog's keys after applying the log's commits in memory, without writing them.
+/// Returns `None` if the catalog is unreadable or has too many rows.
 fn catalog_keys(dir: &Path, contents: &Contents) -> Option<Vec<String>> {
     let catalog = open_catalog(dir, contents).ok()?;
     for entry in unapplied(contents) {

@@ -1,8 +1,9 @@
-//! Lets a master's databases outlast a full disk.
+//! Lets a master's databases survive a full disk.
 //!
-//! redb refuses all work after one failed write, and Raft ends on any storage error. So a write that lacks
-//! space does not fail: it waits beneath redb and is retried. To both, a full disk is a slow disk, and nothing
-//! is acknowledged before it is durable. Meanwhile [`FullDisk::is_full`] takes the master out of elections.
+//! redb refuses all work after one failed write, and Raft stops on any storage error. So a write
+//! that lacks space does not fail: it waits beneath redb and is retried. To redb and Raft, a full
+//! disk looks like a slow disk, and nothing is acknowledged before it is durable. Meanwhile
+//! [`FullDisk::is_full`] takes the master out of elections.
 
 use std::{
     io,
@@ -19,10 +20,11 @@ use dulse_protocol::disk_progress::DiskProgress;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
-/// Between two attempts. A write that fails costs one system call.
+/// The pause between retries of a write that lacks space. It can be short, because a failed write
+/// costs one system call.
 const RETRY_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 250 });
 
-/// The writes of one master that wait for space. Clones share them.
+/// Tracks and retries one master's writes that wait for disk space. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FullDisk(Arc<State>);
 
@@ -43,12 +45,14 @@ impl FullDisk {
         self.0.waiting.load(Ordering::Acquire) > 0
     }
 
-    /// Each attempt counts by itself, so a full disk is not a stalled one.
+    /// The tracker that detects a stalled disk. Each retry counts as a separate operation, so a
+    /// full disk does not appear stalled.
     pub(crate) fn progress(&self) -> &DiskProgress {
         &self.0.progress
     }
 
-    /// Until this is called writes fail instead, because a master that is starting cannot say why it waits.
+    /// Lets writes wait for space from now on. Until this is called they fail, because a master
+    /// that is starting cannot report why it waits.
     pub(crate) fn allow_waiting(&self) {
         self.0.may_wait.store(true, Ordering::Release);
     }
@@ -58,7 +62,8 @@ impl FullDisk {
         self.0.may_wait.store(false, Ordering::Release);
     }
 
-    /// Repeats `attempt` for as long as it lacks space. Blocks.
+    /// Repeats `attempt` for as long as it fails for lack of space and waiting is allowed. This
+    /// call blocks.
     pub(crate) fn retry<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut result = attempt();
         if !self.should_retry(&result) {
@@ -85,12 +90,13 @@ impl FullDisk {
     }
 }
 
-/// Turns on the retries of one [`RetryingFile`], which its database owns.
+/// A switch that enables the retries of one [`RetryingFile`] after its database has taken ownership
+/// of it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Retries(Arc<OnceLock<FullDisk>>);
 
 impl Retries {
-    /// Call it between two transactions.
+    /// Makes the file's writes wait for space from now on. Call this only between transactions.
     pub(crate) fn enable(&self, full_disk: &FullDisk) {
         self.0.get_or_init(|| full_disk.clone());
     }

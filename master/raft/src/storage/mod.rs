@@ -1,4 +1,4 @@
-//! The file beneath the Raft log's and the catalog's databases, and its stand-in for tests.
+//! The file layer beneath the Raft database and the catalog, and a simulated file for tests.
 
 pub(crate) mod full_disk;
 pub(crate) mod presence;

@@ -1,6 +1,7 @@
-//! Stops a master whose database is no longer at its path, even while it writes nothing.
+//! Stops a master whose database is no longer at its path, even while the master writes nothing.
 //!
-//! Its next start would not find what it has acknowledged, so it must not count as a working master.
+//! The master's next start would not find what it has acknowledged, so it must not count as a
+//! working master.
 
 use std::{future::pending, io, path::Path, time::Duration};
 
@@ -9,7 +10,8 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Resolves with the reason once `path` has failed two checks in a row.
+/// Waits until two checks in a row find that the file is no longer at `path`, and returns the error
+/// message.
 pub(crate) async fn await_loss(path: &Path) -> String {
     // A simulated database has no file.
     let Ok(pinned) = PinnedPath::new(path) else { return pending().await };
@@ -25,7 +27,7 @@ pub(crate) async fn await_loss(path: &Path) -> String {
     }
 }
 
-/// The failed check of a master's file, with its remedy.
+/// Formats the error for a master's file that is no longer at its path, with the remedy.
 pub(crate) fn describe_loss(error: &io::Error) -> String {
     format!(
         "the master cannot use its files: {error}; mount the disk or put the files back, and \

@@ -15,10 +15,10 @@ use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use redb::StorageBackend;
 
-/// What a disk writes whole or not at all.
+/// The size of a sector, which a disk writes completely or not at all.
 const SECTOR_BYTES: usize = 512;
 
-/// The file. Clones are the same one.
+/// A simulated file on a disk that can lose, tear and fail writes. Clones refer to the same file.
 #[derive(Clone)]
 pub(crate) struct SimulatedFile(Arc<Mutex<State>>);
 
@@ -33,16 +33,16 @@ pub(crate) enum Operation {
 struct State {
     random: SmallRng,
     cache: Vec<u8>,
-    /// What survives a power cut for certain.
+    /// The durable contents, which are certain to survive a power cut.
     disk: Vec<u8>,
-    /// What the disk may or may not have.
+    /// The unsynced changes, which a power cut may keep or lose.
     pending: Vec<Change>,
-    /// Counts the processes that had the file open. Handles of earlier ones are dead.
+    /// The number of the current simulated process. Handles opened by earlier processes fail.
     process: u64,
-    /// How many operations that change something are left until power goes off.
+    /// The number of modifying operations left before the power goes off, if a cut is planned.
     charge: Option<u64>,
     is_off: bool,
-    /// The operation that will fail, after so many others of its kind.
+    /// The kind of operation that is planned to fail, and how many of that kind succeed first.
     fault: Option<(Operation, u64)>,
     written_bytes: usize,
 }
@@ -52,7 +52,8 @@ enum Change {
     SetLen(usize),
 }
 
-/// How much of what is pending survives: the extremes are as likely as what lies between.
+/// How many of the unsynced changes survive a power cut. The two extremes together are as likely as
+/// a partial result.
 #[derive(Clone, Copy)]
 enum Mood {
     Nothing,
@@ -80,22 +81,22 @@ impl SimulatedFile {
         self.0.lock()
     }
 
-    /// Opens it, in the process that runs now.
+    /// Opens the file in the current simulated process.
     pub(crate) fn open(&self) -> Handle {
         Handle { file: self.clone(), process: self.state().process }
     }
 
-    /// Power goes off at one of the next operations that change something: after `operations`.
+    /// Plans a power cut after `operations` more modifying operations.
     pub(crate) fn cut_after(&self, operations: u64) {
         self.state().charge = Some(operations);
     }
 
-    /// The `nth` such operation from now on fails (0 is the next).
+    /// Makes the `nth` future operation of this kind fail, where 0 is the next one.
     pub(crate) fn fail(&self, operation: Operation, nth: u64) {
         self.state().fault = Some((operation, nth));
     }
 
-    /// Nothing that was planned happens any more.
+    /// Cancels any planned power cut and fault.
     pub(crate) fn disarm(&self) {
         let mut state = self.state();
         state.charge = None;
@@ -107,7 +108,7 @@ impl SimulatedFile {
         self.state().is_off
     }
 
-    /// Power is lost, if it was not yet, and comes back.
+    /// Simulates a power cut and a restart: some unsynced changes are lost, and open handles fail.
     pub(crate) fn power_cut(&self) {
         let mut state = self.state();
         state.settle();
@@ -115,12 +116,12 @@ impl SimulatedFile {
         state.next_process();
     }
 
-    /// The process ends; the kernel goes on.
+    /// Simulates killing the process: open handles fail, but the page cache survives.
     pub(crate) fn kill(&self) {
         self.state().next_process();
     }
 
-    /// Writes what is to be written, and reads the disk from now on.
+    /// Syncs the file and drops the page cache, so that reads return what is on the disk.
     pub(crate) fn forget_cached(&self) {
         let mut state = self.state();
         state.sync();
@@ -140,7 +141,7 @@ impl State {
         self.fault = None;
     }
 
-    /// Lets an operation begin, unless power is off or the operation is to fail.
+    /// Counts an operation, and fails it if the power is off or it is the planned fault.
     fn begin(&mut self, operation: Operation) -> io::Result<()> {
         if operation != Operation::Read && self.charge == Some(0) {
             self.is_off = true;
@@ -176,7 +177,7 @@ impl State {
         }
     }
 
-    /// Some of what is pending reaches the disk, the rest never will.
+    /// Writes a random part of the unsynced changes to the disk, and discards the rest.
     fn settle(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         let mood = Mood::draw(&mut self.random);
@@ -236,7 +237,7 @@ impl Change {
     }
 }
 
-/// The sectors of a file of `len` bytes that some of the changes make different.
+/// Returns the sectors that `changes` may modify in a file of `len` bytes.
 fn touched_sectors(changes: &[Change], len: usize) -> Vec<usize> {
     let mut touched = Vec::new();
     let mut len = len;
@@ -292,7 +293,7 @@ impl std::fmt::Debug for Handle {
 }
 
 impl Handle {
-    /// The file, if this handle's process lives.
+    /// Locks the file's state, or fails if the process that opened this handle has ended.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.file.state();
         if state.process == self.process {
@@ -302,7 +303,7 @@ impl Handle {
         }
     }
 
-    /// Makes the change, or part of it and then fails.
+    /// Applies a change. If the operation fails, part of the change may still be applied.
     fn change(&self, operation: Operation, change: Change) -> io::Result<()> {
         let mut state = self.state()?;
         let was_off = state.is_off;
@@ -317,7 +318,7 @@ impl Handle {
 }
 
 impl Change {
-    /// What a write that fails may have done before.
+    /// Cuts a write to its first half, as a failed write may leave it.
     fn first_part(mut self) -> Self {
         if let Self::Write { bytes, .. } = &mut self {
             bytes.truncate(bytes.len().div_ceil(2));
@@ -350,7 +351,7 @@ impl StorageBackend for Handle {
         let begun = state.begin(Operation::Sync);
         match &begun {
             Ok(()) => state.sync(),
-            // Power that fails in the middle is settled when it does.
+            // If the power failed during the sync, `power_cut` decides which changes survive.
             Err(_) if state.is_off || was_off => {}
             Err(_) => state.settle(),
         }

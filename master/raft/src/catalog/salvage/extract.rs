@@ -21,7 +21,8 @@ const PAGE_BYTES: usize = 4096;
 /// The first byte of a leaf page in redb's file format.
 const LEAF: u8 = 1;
 
-/// Keys from `from` up to, but excluding, `to`. Without `to` it has no end.
+/// A key range in which rows may be lost, from `from` up to but excluding `to`. The range has no
+/// end if `to` is `None`.
 pub(super) struct Gap {
     pub(super) from: String,
     pub(super) to: Option<String>,
@@ -83,7 +84,9 @@ fn leaf_keys(path: &Path) -> io::Result<BTreeSet<String>> {
     Ok(keys.collect())
 }
 
-/// A leaf has its type (2 bytes), its row count (2), the end of each key and value (4), then the keys.
+/// Parses the first key of a redb leaf page, or returns `None` if the page is not a leaf. A leaf
+/// has its type (2 bytes), its row count (2), the end offset of each key and value (4 each), and
+/// then the keys.
 fn first_key(page: &[u8]) -> Option<&str> {
     let [LEAF, _, low, high, ends @ ..] = page else { return None };
     let start = 4 + 8 * usize::from(u16::from_le_bytes([*low, *high]));

@@ -11,10 +11,11 @@ use dulse_shared::wire::Commit;
 use super::extract::Gap;
 use crate::catalog::state::{Change, Changes, State, between, changes_of};
 
-/// Where the salvaged file may differ from the true one.
+/// The parts of the salvaged file that may differ from the undamaged catalog.
 pub(super) enum Unknown {
     Gaps(Vec<Gap>),
-    /// It is missing or outdated, or the damage cannot be located.
+    /// Any row may differ, because the file is missing or outdated, or the damage cannot be
+    /// located.
     WholeFile,
 }
 
@@ -27,7 +28,7 @@ enum Decision {
 pub(super) struct Replay<'a> {
     state: &'a mut State,
     unknown: Unknown,
-    /// Deletions of the rows last written by a commit whose outcome is unknown.
+    /// A deletion for each row that was last written by a commit whose outcome is unknown.
     dropped: Changes,
 }
 
@@ -36,7 +37,8 @@ impl<'a> Replay<'a> {
         Self { state, unknown, dropped: Changes::new() }
     }
 
-    /// Replays these entries of the backlog. Returns how many commits were dropped.
+    /// Replays the backlog's entries with indexes in `entries`. Returns the number of commits
+    /// dropped because their outcome is unknown.
     pub(super) fn run(mut self, entries: Range<u64>) -> io::Result<u64> {
         let mut commits_dropped = 0;
         let backlog = std::mem::take(&mut self.state.backlog);
