@@ -1,5 +1,6 @@
-//! Which of the running roles gets a request that came to the process: from one of its ports, or from its S3
-//! gateway. Any of them would do, since they forward; the best one saves a hop.
+//! Routes requests in a process with several disks, from its ports or its S3 gateway, to one of its
+//! running masters or volume servers. Any of them could serve a request by forwarding it, but the
+//! best choice saves a hop.
 
 use std::{
     sync::{
@@ -38,10 +39,11 @@ use dulse_volume::{
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
-/// A failed master has been removed from the running roles by then.
+/// The pause before a failed catalog read is retried. A failed master has been removed from the
+/// running roles by then.
 const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 
-/// The roles that run.
+/// The masters and volume servers that are currently running in this process.
 pub struct LiveRoles {
     masters: RwLock<Vec<Option<Arc<Master>>>>,
     volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
@@ -50,7 +52,7 @@ pub struct LiveRoles {
 
 pub struct LiveVolume {
     pub server: Arc<VolumeServer>,
-    /// A leader has acknowledged it.
+    /// Whether a leader has acknowledged the volume server.
     pub is_ready: bool,
     public: PublicPort,
     gateway: PublicPort,
@@ -103,12 +105,14 @@ impl LiveRoles {
         self.masters.read().iter().flatten().cloned().collect()
     }
 
-    /// The leader, or else one that knows it, or else any.
+    /// Returns the best running master in this process: the leader, or else one that knows the
+    /// leader, or else any.
     pub fn master(&self) -> Option<Arc<Master>> {
         self.ready_master().or_else(|| self.masters.read().iter().flatten().next().cloned())
     }
 
-    /// The leader, or else one that knows it. A master on a stalled disk applies no changes.
+    /// Returns the leader if it runs in this process, or else a master that knows the leader.
+    /// Masters on stalled disks are skipped, because they apply no changes.
     fn ready_master(&self) -> Option<Arc<Master>> {
         let masters = self.masters.read();
         let usable = || masters.iter().flatten().filter(|master| !master.has_stalled_disk());
@@ -120,8 +124,8 @@ impl LiveRoles {
         self.volumes.read()[disk].clone()
     }
 
-    /// The servers that have a volume, its primary first and stalled ones last. Without any, one that can look
-    /// it up.
+    /// Returns the local servers that hold `volume`, its primary first and stalled ones last. If
+    /// none does, returns one server that can look the volume up.
     fn servers_for(&self, volume: Option<VolumeId>) -> Vec<Arc<LiveVolume>> {
         let volumes = self.volumes.read();
         let running = || volumes.iter().flatten();
@@ -174,7 +178,7 @@ fn none_running(role: &str) -> Response {
     Problem::new(Code::NotReady, message).into_response()
 }
 
-/// The master's public port.
+/// Serves the process's master public port, by passing each request to the best running master.
 struct MasterProxy(Arc<LiveRoles>);
 
 impl Answer for MasterProxy {
@@ -186,7 +190,8 @@ impl Answer for MasterProxy {
     }
 }
 
-/// The master's cluster port.
+/// Builds the router for the process's master cluster port, which passes each request to the best
+/// running master.
 fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
     let handler = async move |mut request: Request| {
         // The master's own router must not see what this one matched.
@@ -199,11 +204,13 @@ fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
     Router::new().route("/{*path}", any(handler))
 }
 
-/// The volume server's public port, or the same routes for the S3 gateway.
+/// Serves the volume server's public port, or the same routes for the S3 gateway, by passing each
+/// request to the best disk's server.
 struct VolumeProxy(Arc<LiveRoles>, Caller);
 
 impl VolumeProxy {
-    /// The process has started once every running disk has.
+    /// Serves `/startupz`, which succeeds once the server of every running disk that is not stalled
+    /// has started.
     async fn probe_startup(&self, request: Request) -> Response {
         let (head, _) = request.into_parts();
         let running: Vec<_> = self.0.volumes.read().iter().flatten().cloned().collect();
@@ -228,7 +235,8 @@ impl Answer for VolumeProxy {
             servers.truncate(1);
         }
         let Some(last) = servers.pop() else { return none_running("volume server") };
-        // A client cannot try the other replicas itself: they all have this address.
+        // Fail over here, because all replicas have this address, so a client cannot try another
+        // itself.
         let (head, body) = request.into_parts();
         for server in servers {
             let read = Request::from_parts(head.clone(), Body::empty());
@@ -241,16 +249,18 @@ impl Answer for VolumeProxy {
     }
 }
 
-/// The disks as the S3 gateway's local volume server.
+/// The volume servers of all this process's disks, presented to the S3 gateway as its local volume
+/// server.
 pub struct LocalDisks {
     pub live: Arc<LiveRoles>,
-    /// The `host:port` of each disk.
+    /// The `host:port` of each disk's volume server.
     pub urls: Vec<String>,
     pub turn: AtomicUsize,
 }
 
 impl LocalVolumes for LocalDisks {
-    /// The running disks in turn, so that each batch of small objects goes to another.
+    /// Returns the address of each ready disk in turn, so that consecutive batches of small objects
+    /// go to different disks.
     fn url(&self) -> &str {
         let next = || self.turn.fetch_add(1, Ordering::Relaxed) % self.urls.len();
         let is_ready = |disk: &usize| {
@@ -274,7 +284,8 @@ impl LocalVolumes for LocalDisks {
         })
     }
 
-    /// On the responsive disk with the most free space.
+    /// Returns spool space on the disk with the most free space, preferring disks that are not
+    /// stalled.
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
         let disks = (0..self.urls.len()).filter_map(|disk| self.live.volume(disk));
         let free_bytes =
@@ -285,7 +296,8 @@ impl LocalVolumes for LocalDisks {
     }
 }
 
-/// The masters as the S3 gateway's: one in this process, or those on other machines while it rejoins.
+/// The S3 gateway's access to the masters: through a ready master in this process, or otherwise
+/// through those on other machines, such as while the local one rejoins.
 pub struct AnyMaster {
     pub live: Arc<LiveRoles>,
     pub remote_catalog: Arc<dyn Catalog>,
@@ -304,7 +316,8 @@ impl AnyMaster {
         }
     }
 
-    /// Only for reads, which may be repeated: the first master may be one whose disk has just failed.
+    /// Runs a catalog read, and retries it once if the master is not ready, because that master's
+    /// disk may have just failed. Use this only for reads, which are safe to repeat.
     async fn read<T, F>(&self, read: impl Fn(Arc<dyn Catalog>) -> F) -> Result<T, Problem>
     where
         F: Future<Output = Result<T, Problem>>,

@@ -1,4 +1,5 @@
-//! Carries requests between the roles of a process, and to other processes. Internal: it has no stable API.
+//! Carries requests between the roles of a process, and to other processes. This crate is internal,
+//! and has no stable API.
 //!
 //! - `local` and `disks`: within a `dulse server` with one directory, or with several.
 //! - `remote` and `primaries`: from a gateway to the servers of other processes.

@@ -8,7 +8,8 @@ use dulse_s3::GatewayConfig;
 use dulse_shared::net::gateway::LocalVolumes;
 use dulse_volume::server::VolumeServer;
 
-/// For uploads to `/submit`.
+/// Lets the master pass `/submit` uploads to the volume server in this process without a
+/// connection.
 pub fn attach_volume_server(master: &Master, volume: &VolumeServer) {
     if let Some((port, routes)) = volume.public_routes().zip(volume.metered_routes()) {
         master.attach_volume_server(port.url(), routes);

@@ -1,6 +1,8 @@
-//! Where a standalone gateway sends each volume's requests, so that no other server has to forward them.
+//! Caches each volume's primary, so that a standalone gateway can send requests there and no other
+//! server has to forward them.
 //!
-//! An entry is only a hint, because every volume server can forward. So no request waits for a lookup.
+//! An entry is only a hint, because every volume server can forward. So no request waits for a
+//! lookup.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -12,10 +14,10 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-/// An entry that is used after this time is looked up again.
+/// The age at which a cached primary is looked up again on its next use.
 const REFRESH_AFTER: Duration = Duration::from_secs(10);
 const LOOKUP_LIMIT: Duration = Duration::from_secs(3);
-/// Beyond this the cache starts over.
+/// The maximum number of cached volumes. The cache is cleared when it is full.
 const MAX_ENTRIES: usize = 64 << 10;
 
 pub(crate) struct Primaries {
@@ -23,7 +25,8 @@ pub(crate) struct Primaries {
     /// Returns the cluster address of a master.
     master: Box<dyn Fn() -> Option<String> + Send + Sync>,
     tasks: Tasks,
-    /// When the last lookup began, and the primary's cluster address.
+    /// The cache, by volume: when its last lookup began, and its primary's cluster address if
+    /// known.
     entries: Mutex<HashMap<VolumeId, (BootTime, Option<String>)>>,
 }
 
@@ -36,7 +39,8 @@ impl Primaries {
         Arc::new(Self { peers, master: Box::new(master), tasks, entries: Mutex::default() })
     }
 
-    /// The primary of the needle at `path`, as last looked up.
+    /// Returns the cached cluster address of the primary for the fid in `path`, if known. Starts a
+    /// background lookup if the entry is missing or old.
     pub(crate) fn find(self: &Arc<Self>, path: &str) -> Option<String> {
         let volume = path.strip_prefix('/')?.parse::<Fid>().ok()?.volume;
         let now = Clock::System.boot();
@@ -53,7 +57,7 @@ impl Primaries {
         primary
     }
 
-    /// Stops sending requests to a server that has failed, until a lookup names it again.
+    /// Removes a failed server from the cache, until a lookup names it as a primary again.
     pub(crate) fn suspend(&self, server: &str) {
         for (_, primary) in self.entries.lock().values_mut() {
             primary.take_if(|primary| primary == server);

@@ -26,25 +26,27 @@ use tokio::sync::Notify;
 
 use super::primaries::Primaries;
 
-/// Between two refreshes of the list of servers.
+/// The interval between refreshes of the list of servers.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The same while there is no master or no volume server, and while a request is overdue.
+/// The shorter refresh interval, used while there is no master or no volume server, and while a
+/// response is overdue.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often a request without a response checks whether its server was declared dead.
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(250);
-/// A master that has not responded to the leader for this long counts as dead, as a volume server does.
+/// How long a master may fail to respond to the leader before it counts as dead. Volume servers
+/// have the same limit.
 const MASTER_SILENCE_MS: u64 = 2_000;
 
-/// Servers that can each serve or forward any request. A volume's primary is tried first if it is known.
-/// Otherwise the first server is used until it is unreachable.
+/// A pool of servers that can each serve or forward any request. A volume's primary is tried first
+/// if it is known. Otherwise the first server is used until it is unreachable.
 struct ServerPool {
     http: GatewayClient,
     addresses: Mutex<Vec<ServerPorts>>,
     /// The cluster ports of the servers that were dead at the last refresh.
     dead: Mutex<Vec<String>>,
-    /// Asks for an early refresh.
+    /// Notified when a response is overdue, to trigger an early refresh of the list of servers.
     overdue: Notify,
-    /// For volume servers.
+    /// The cache of volume primaries. Only a pool of volume servers has one.
     primaries: Option<Arc<Primaries>>,
 }
 
@@ -66,7 +68,7 @@ impl ServerPool {
         addresses
     }
 
-    /// One attempt, which is cancelled once the masters declare the server dead.
+    /// Sends a request to one server, and cancels it if the masters declare that server dead.
     async fn send(&self, server: &ServerPorts, request: Request<Body>) -> Result<Response, String> {
         tokio::select! {
             response = self.http.send(server, request) => response.map_err(|error| one_line(&error)),
@@ -157,7 +159,8 @@ fn connect(
     GatewayConfig::new(catalog, master, volumes)
 }
 
-/// The catalog of these masters, and the transport for their fid assignments.
+/// Returns a client for the catalog of these remote masters, and the transport for assigning fids
+/// through them.
 pub fn remote_masters(
     client: Client,
     http: PeerClient,
@@ -223,7 +226,8 @@ async fn refresh_servers(
     }
 }
 
-/// The leader first, then the other members, then any that were named differently.
+/// Lists the masters' ports: the leader first, then the other members, then any address in `named`
+/// that differs from those.
 fn master_ports(named: &[String], health: &ClusterHealth) -> Vec<ServerPorts> {
     let texts = health.masters.iter().map(|master| &master.address).chain(named);
     let mut all = Vec::new();
@@ -252,14 +256,16 @@ fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
     ports
 }
 
-/// Only the leader knows when it last heard each master.
+/// Returns the cluster addresses of the masters that count as dead. The list is empty unless
+/// `health` comes from the leader, which alone knows when it last heard from each.
 fn dead_masters(health: &ClusterHealth) -> Vec<String> {
     let others = health.masters.iter().filter(|master| health.is_leader && !master.is_this_one);
     let silent = others.filter(|master| master.heard_ms.is_none_or(|ms| ms >= MASTER_SILENCE_MS));
     silent.filter_map(|master| Some(master_address(&master.address).ok()?.cluster())).collect()
 }
 
-/// A replaced server is listed as gone beside its successor at the same address.
+/// Returns the cluster addresses of the dead volume servers, except where a replacement runs at the
+/// same address.
 fn dead_volume_servers(health: &ClusterHealth) -> Vec<String> {
     let (running, dead): (Vec<_>, Vec<_>) =
         health.servers.iter().partition(|server| ["alive", "stopping"].contains(&&*server.state));

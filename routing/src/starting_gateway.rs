@@ -17,7 +17,8 @@ use dulse_shared::{
 };
 use futures_util::future::Either;
 
-/// Scripts take an open port for a started server, so their first request waits this long for it.
+/// How long a request waits for the gateway to start before it fails. Scripts assume that an open
+/// port means a started server.
 const START_WAIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 const STARTING: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>ServiceUnavailable</Code>\

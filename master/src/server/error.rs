@@ -1,4 +1,4 @@
-//! Why a master cannot start. Each message names the cause and the remedy.
+//! The errors of starting a master. Each message names the cause and the remedy.
 
 use dulse_master_raft::raft::RaftStartError;
 use dulse_shared::net::port::BindError;
@@ -12,7 +12,7 @@ pub enum MasterStartError {
     /// The advertised address is invalid.
     #[error("invalid advertised address {address:?}: pass --advertise with a host name")]
     Advertise {
-        /// What was passed.
+        /// The invalid host name that was given.
         address: String,
     },
     /// `--peers` does not list this master.
@@ -21,9 +21,9 @@ pub enum MasterStartError {
          the port to match its entry"
     )]
     NotAmongPeers {
-        /// What it advertises.
+        /// The address that this master advertises.
         here: String,
-        /// The list.
+        /// The value of `--peers`.
         peers: String,
     },
     /// The replicated state cannot be opened.

@@ -66,7 +66,8 @@ impl Master {
         Self::start_boxed(config, options, clock, metrics, tasks).await
     }
 
-    /// Not async: the crate that awaits an `async fn` compiles it, and with it every task that it spawns.
+    /// Starts the master, returning a boxed future. An `async fn` would be compiled again, with
+    /// every task that it spawns, by the crate that awaits it.
     fn start_boxed(
         config: MasterConfig,
         options: MasterOptions,
@@ -135,7 +136,8 @@ impl Master {
         self.cluster_address
     }
 
-    /// The public port's routes for an S3 gateway in this process. Never serve it on a port.
+    /// Returns the public port's routes with a gateway's privileges, for an S3 gateway in this
+    /// process. Never serve them on a port.
     pub fn door(&self) -> Router {
         let detour = detour_route().with_state(self.http.clone());
         self.public_routes.clone().merge(detour).layer(Extension(Caller::Gateway))
@@ -148,11 +150,12 @@ impl Master {
         {
             tracing::warn!("cannot finalize the upgrade: {problem}");
         }
-        // Before the first upload, so that its volume is raised if the server gains peers.
+        // Record the default before the first upload, so that its volume gets more replicas if the
+        // server gains peers.
         convergence::record_default(&self.http.cluster, &self.http.peers).await;
     }
 
-    /// The replica placement of an assignment that names none.
+    /// The replication for assignments that do not specify one.
     pub fn default_replication(&self) -> ReplicaPlacement {
         self.http.cluster.convergence.default_replication()
     }
@@ -163,7 +166,7 @@ impl Master {
         self.http.relay.attach(LocalServer::new(url, public_routes));
     }
 
-    /// Tells the file browser on which port this process serves S3.
+    /// Tells the admin pages on which port this process serves S3.
     pub fn note_s3(&self, port: u16) {
         let _ = self.http.s3_port.set(port);
     }
@@ -179,7 +182,8 @@ impl Master {
         while !self.is_ready() {
             tokio::time::sleep(READY_PAUSE).await;
         }
-        // A single master's changed flag is then in force for the first upload.
+        // Record the default now, so that a single master's changed flag applies to the first
+        // upload.
         if self.raft.status.leads_nobody() {
             convergence::record_default(&self.http.cluster, &self.http.peers).await;
         }
@@ -192,7 +196,7 @@ impl Master {
         has_leader && self.raft.applied.read(|state| state.cluster.is_some())
     }
 
-    /// Transfers leadership, before this master stops.
+    /// Transfers leadership, if this master leads. Call this before stopping the master.
     pub async fn leave(&self) {
         self.raft.leave().await;
         self.catalog.await_witness().await;
@@ -204,7 +208,8 @@ impl Master {
     }
 }
 
-/// The address for other servers, with the ports that were actually bound.
+/// Builds the address that this master advertises to other servers, with the ports that were
+/// actually bound.
 fn advertised(
     host: &str,
     public: SocketAddr,
@@ -214,7 +219,7 @@ fn advertised(
     address.parse().map_err(|_| MasterStartError::Advertise { address: host.to_owned() })
 }
 
-/// Other masters must reach this one at the address that it advertises.
+/// Fails unless `peers` is empty or lists `here`, the address that this master advertises.
 fn check_peers(peers: &[ServerAddress], here: &ServerAddress) -> Result<(), MasterStartError> {
     if peers.is_empty() || peers.contains(here) {
         return Ok(());

@@ -1,4 +1,5 @@
-//! What a process with several disks needs of its masters, which start and fail while it keeps running.
+//! The methods that a process with several disks needs for its masters, which start and fail while
+//! the process keeps running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +15,13 @@ use dulse_shared::{
 use super::Master;
 
 impl Master {
-    /// What the public port serves, for a process that serves it on another port too.
+    /// The routes of the public port, for a process that also serves them on another port.
     pub fn public_routes(&self) -> &Router {
         &self.public_routes
     }
 
-    /// The same for the cluster port, without the routes by which masters replicate.
+    /// The routes of the cluster port, without Raft's own, for a process that also serves them on
+    /// another port.
     pub fn cluster_routes(&self) -> &Router {
         &self.cluster_routes
     }
@@ -36,17 +38,18 @@ impl Master {
         self.is_ready() && self.raft.status.masters().iter().any(votes)
     }
 
-    /// Whether its disk has stopped making progress.
+    /// Whether this master's disk has stopped making progress.
     pub fn has_stalled_disk(&self) -> bool {
         self.raft.disk_progress().is_stalled()
     }
 
-    /// Lets another master lead, without waiting for anything else.
+    /// Transfers leadership if this master leads. Unlike `leave`, this waits for nothing else.
     pub async fn hand_over(&self) {
         self.raft.leave().await;
     }
 
-    /// Replaces what this master says about the volume servers of its process when one is drained.
+    /// Sets which volume servers of this process share a disk or the process with a master. A drain
+    /// consults this.
     pub fn report_colocations(&self, colocations: BTreeMap<ServerId, Colocation>) {
         *self.http.cluster.colocations.own.lock() = colocations;
     }
@@ -56,8 +59,9 @@ impl Master {
         self.raft.applied.read(|state| state.leaving.clone())
     }
 
-    /// Asks the leader whether `master` may stop and rejoin from an empty directory. Ask again every second
-    /// until it has. A master that has just started empty finds the leader among `peers`.
+    /// Asks the leader whether `master` may stop and rejoin from an empty directory. Repeat the
+    /// request every second until it has rejoined. A master that has just started empty finds the
+    /// leader among `peers`.
     pub async fn request_move(
         &self,
         master: &ServerAddress,
@@ -77,7 +81,8 @@ impl Master {
         response
     }
 
-    /// Adds the missing masters of `all`, if this one leads a cluster that has no others.
+    /// Adds the masters in `all` that are not yet members. Does nothing unless this master leads
+    /// and every current member is in `all`.
     pub async fn add_missing_masters(&self, all: &[ServerAddress]) -> Result<(), Problem> {
         let members = self.raft.status.masters();
         let members: BTreeSet<String> = members.into_iter().map(|master| master.address).collect();

@@ -1,32 +1,32 @@
-//! Histograms that keep nothing, by the names and signatures that openraft uses.
+//! No-op histograms, with the names and signatures that openraft uses.
 
 use std::{fmt, marker::PhantomData};
 
-/// A histogram that keeps nothing.
+/// A histogram that discards every value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Histogram<T = ()> {
     slots: PhantomData<T>,
 }
 
 impl<T> Histogram<T> {
-    /// An empty one.
+    /// Creates a histogram.
     pub fn new() -> Self {
         Self { slots: PhantomData }
     }
 
-    /// Takes a value that nobody will ask for.
+    /// Discards the value.
     pub fn record(&mut self, _value: u64) {}
 
-    /// Takes a value that came `_count` times.
+    /// Discards a value that occurred `_count` times.
     pub fn record_n(&mut self, _value: u64, _count: u64) {}
 
-    /// The statistics of no values.
+    /// Returns empty statistics, in which every field is zero.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
     }
 }
 
-/// The values below which a part of all values lie.
+/// The sample count and percentiles of a histogram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(missing_docs, reason = "the fields are named for the percentage")]
 pub struct PercentileStats {
@@ -47,17 +47,17 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A chart of histograms that keep nothing.
+/// A no-op chart of histograms, which displays as `not kept`.
 #[derive(Clone, Debug, Default)]
 pub struct AsciiChart;
 
 impl AsciiChart {
-    /// An empty one.
+    /// Creates an empty chart.
     pub fn new() -> Self {
         Self
     }
 
-    /// Adds a histogram.
+    /// Discards the histogram, and returns the chart unchanged.
     #[must_use]
     pub fn add(self, _name: &str, _histogram: Histogram) -> Self {
         self

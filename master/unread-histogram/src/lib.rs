@@ -1,10 +1,10 @@
-//! Stands in for the crate `base2histogram`, patched in by the workspace's `Cargo.toml`.
+//! A no-op replacement for the crate `base2histogram`, patched in by the workspace's `Cargo.toml`.
 //!
-//! openraft records sizes and latencies in that crate's histograms, which nobody reads here: its
-//! statistics are a feature that is off. The real crate fills tables for all its resolutions at
-//! the first use, 26 MB, two thirds of the memory of an idle server and a part of its start. These
-//! histograms keep nothing and read as empty. Should openraft use more of the crate, this does not
-//! compile; should it need an answer, this has to go.
+//! openraft records sizes and latencies in that crate's histograms, but nothing reads them here,
+//! because its statistics feature is off. On first use the real crate fills tables for all its
+//! resolutions. They take 26 MB, two thirds of an idle server's memory, and slow its start. These
+//! histograms store nothing and read as empty. If openraft uses more of the crate's API, the build
+//! fails. If it ever depends on the recorded values, this replacement must be removed.
 
 mod histogram;
 
