@@ -1,6 +1,7 @@
 //! The fid API as a benchmark target, used through the client library with its retries and tokens.
 //!
-//! It writes into the ordinary volumes of a collection, so repeated runs create no volumes of their own.
+//! The benchmark writes into the ordinary volumes of a collection, so repeated runs create no
+//! volumes of their own.
 
 use std::{
     fs::File,
@@ -20,7 +21,7 @@ use super::{
 pub struct FidTarget {
     client: Client,
     options: UploadOptions,
-    /// Where the fids that remain are listed.
+    /// The name of the file that lists the fids that remain after the run.
     fid_file: String,
 }
 
@@ -42,8 +43,8 @@ impl Target for FidTarget {
 
     const API: &'static str = "fid";
 
-    /// An unused fid costs nothing, and assigning one keeps the creation of the first volume out of the
-    /// latencies.
+    /// Assigns one fid, so that creating the first volume does not count in the latencies. An
+    /// unused fid costs nothing.
     async fn prepare(&self) -> Result<(), String> {
         self.client.assign(&self.options.assign).await.map(drop).map_err(|error| one_line(&error))
     }
@@ -77,7 +78,7 @@ impl Target for FidTarget {
         }
     }
 
-    /// Volumes stay, because other clients may have written to them.
+    /// Removes nothing: the volumes stay, because other clients may have written to them.
     async fn tear_down(&self) -> Result<(), String> {
         Ok(())
     }

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-/// Each power of two is divided into 2⁷ buckets, so a bucket is at most 1/128 of its values wide.
+/// The histogram's precision. Each power of two is divided into 2⁷ buckets, so a bucket's width is
+/// at most 1/128 of its values.
 const PRECISION_BITS: u32 = 7;
 
 #[derive(Debug, Default)]
@@ -30,8 +31,8 @@ impl Histogram {
         self.count += 1;
     }
 
-    /// The nearest-rank quantile in microseconds: 0 per mille is the minimum, and 1000 the maximum. `None`
-    /// without samples.
+    /// Returns the nearest-rank quantile in microseconds, or `None` if there are no samples. A
+    /// `per_mille` of 0 gives the minimum, and 1000 the maximum.
     pub(crate) fn quantile_micros(&self, per_mille: u64) -> Option<u64> {
         let rank = (self.count * per_mille).div_ceil(1000);
         if rank <= 1 {

@@ -1,4 +1,4 @@
-//! The load generator of `dulse benchmark`. Internal: it has no stable API.
+//! The load generator of `dulse benchmark`. This crate is internal and has no stable API.
 
 pub mod fid_target;
 mod histogram;

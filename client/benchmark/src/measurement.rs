@@ -23,7 +23,8 @@ use super::{
     workload::{Plan, Workload},
 };
 
-/// Workers stop at their next await; only a blocked name lookup takes longer.
+/// How long to wait for the runtime to shut down. Workers stop at their next await, so only a
+/// blocked DNS lookup takes longer.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(1);
 
 pub fn measure_fids(
@@ -50,7 +51,8 @@ fn measure<T: Target>(
     is_json: bool,
 ) -> Result<(), Exit> {
     let interruption = runtime.block_on(run_until_signals(workload))?;
-    // No worker may write after the ledger is read.
+    // Stop the workers first, so that none writes an object after the report has listed those that
+    // remain.
     runtime.shutdown_timeout(SHUTDOWN_LIMIT);
     let report = Report::new(workload, interruption.is_some());
     let printed = print(&report, is_json);
@@ -72,7 +74,8 @@ fn measure<T: Target>(
 /// Returns the number of the signal that interrupted the run, if any did.
 async fn run_until_signals<T: Target>(workload: &Arc<Workload<T>>) -> Result<Option<i32>, Exit> {
     let mut signals = Signals::listen()?;
-    // Closing the terminal interrupts too. Under nohup there is none, and SIGHUP must stay ignored.
+    // Closing the terminal also interrupts the run. Under nohup there is no terminal, and SIGHUP
+    // must stay ignored.
     let mut hangup =
         io::stderr().is_terminal().then(|| signal(SignalKind::hangup()).ok()).flatten();
     let mut interruption = None;
@@ -106,7 +109,7 @@ fn print(report: &Report, is_json: bool) -> io::Result<()> {
     stdout.flush()
 }
 
-/// Unlike `eprintln!`, it does not panic when the terminal is gone.
+/// Prints a line to stderr. Unlike `eprintln!`, this does not panic when the terminal is gone.
 fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

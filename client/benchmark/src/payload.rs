@@ -5,7 +5,8 @@
 
 use axum::body::Bytes;
 
-/// Objects have the same content only if their indexes differ by a multiple of this.
+/// The number of distinct offsets into the random buffer. Two objects have the same content only if
+/// their indexes differ by a multiple of this number.
 const OFFSETS: u32 = 1 << 20;
 
 pub(crate) struct Payload {
@@ -14,7 +15,7 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    /// The content of up to `count` objects.
+    /// Generates random content for up to `count` objects of `size_bytes` each.
     pub(crate) fn new(size_bytes: usize, count: u32) -> Self {
         let mut buffer = vec![0_u8; size_bytes + count.min(OFFSETS) as usize];
         rand::fill(&mut buffer[..]);

@@ -12,7 +12,7 @@ use super::{
 
 const COLUMNS: [&str; 11] =
     ["PHASE", "REQUESTS", "ERRORS", "REQ/S", "MB/S", "MIN", "P50", "P90", "P99", "P99.9", "MAX"];
-/// As in all sizes that dulse prints.
+/// A binary megabyte, as in all sizes that dulse prints.
 const BYTES_PER_MB: f64 = 1024.0 * 1024.0;
 
 #[derive(Debug, Serialize)]
@@ -22,7 +22,7 @@ pub(crate) struct Report {
     concurrency: u16,
     pub(crate) phases: Vec<Summary>,
     interrupted: bool,
-    /// The first error.
+    /// The first error of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,10 +31,11 @@ pub(crate) struct Report {
     is_cut_short: bool,
 }
 
-/// What was kept, or could not be deleted.
+/// The objects that remain after a run, because they were kept on request or could not be deleted.
 #[derive(Debug, Serialize)]
 struct Remaining {
-    /// An upper bound: a failed request may or may not have taken effect.
+    /// An upper bound on the number of remaining objects: a failed request may or may not have
+    /// taken effect.
     objects: usize,
     #[serde(flatten)]
     location: ObjectLocation,
@@ -72,7 +73,8 @@ impl Report {
         text
     }
 
-    /// Lines for stderr.
+    /// Returns the notes to print on stderr: that writing hit the object limit, and which objects
+    /// remain.
     pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         let limit =
             || format!("writing ended before --duration, at the limit of {MAX_OBJECTS} objects");

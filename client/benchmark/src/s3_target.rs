@@ -22,20 +22,22 @@ use super::{
     target::{Deletion, ObjectLocation, Target},
 };
 
-/// Creating or deleting an empty bucket is one commit of the catalog.
+/// The timeout for creating or deleting the empty bucket, which takes one catalog commit.
 const BUCKET_LIMIT: Duration = Duration::from_secs(10);
-/// An overloaded gateway may delay a request for a minute before it rejects it.
+/// The base timeout of an object request. An overloaded gateway may delay a request for a minute
+/// before rejecting it.
 const OBJECT_LIMIT: Duration = Duration::from_secs(90);
-/// An upload gets additional time for its body at this rate.
+/// The slowest assumed upload rate. An upload's timeout grows by the time that its body takes at
+/// this rate.
 const SLOWEST_BYTES_PER_SEC: u64 = 128 << 10;
-/// An S3 error document is a few short elements.
+/// The maximum size of an S3 error document to read. A real one has only a few short elements.
 const MAX_ERROR_BYTES: usize = 16 << 10;
 
 /// The address of a gateway.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
     pub is_https: bool,
-    /// `host` or `host:port`.
+    /// The gateway's `host` or `host:port`.
     host: String,
 }
 
@@ -50,7 +52,8 @@ impl FromStr for Endpoint {
         let (scheme, name) =
             scheme.zip(uri.host().filter(|name| !name.is_empty())).ok_or(INVALID)?;
         let host = uri.port_u16().map_or_else(|| name.to_owned(), |port| format!("{name}:{port}"));
-        // Anything else in the text would be ignored, an invalid port included.
+        // Reject any text beyond the scheme, host and port, such as an invalid port, which would
+        // otherwise be ignored.
         if text.trim_end_matches('/') != format!("{scheme}://{host}") {
             return Err(INVALID);
         }
@@ -75,7 +78,8 @@ pub struct S3Target {
 }
 
 impl S3Target {
-    /// `bucket` must be a random name: creating a bucket again succeeds for its owner.
+    /// Creates a target that uses `bucket`. The name must be random, because creating a bucket that
+    /// the caller already owns succeeds.
     pub fn new(http: PeerClient, endpoint: Endpoint, keys: Keys, bucket: String) -> Self {
         Self { http, host: endpoint.host, keys, bucket, bucket_may_exist: AtomicBool::new(false) }
     }
@@ -91,7 +95,8 @@ impl S3Target {
         self.send(method, &path, body, limit).await.map_err(|error| one_line(&error))
     }
 
-    /// The body of a successful response, whose head arrives within `limit`.
+    /// Sends a signed request, and returns the body of a successful response. The response head
+    /// must arrive within `limit`.
     async fn send(
         &self,
         method: Method,
@@ -162,7 +167,8 @@ impl Target for S3Target {
         Ok(())
     }
 
-    /// S3 does not tell whether the object existed.
+    /// Deletes an object. Success is always `Deleted`, because S3 does not report whether the
+    /// object existed.
     async fn delete(&self, key: u32) -> Result<Deletion, String> {
         self.send_to_object(Method::DELETE, key, Bytes::new()).await.map(|_| Deletion::Deleted)
     }
@@ -186,7 +192,7 @@ impl Target for S3Target {
     }
 }
 
-/// The code and message of an S3 error document.
+/// Extracts the code and message from an S3 error document.
 fn error_reason(document: &str) -> String {
     let element = |tag| Some(document.split_once(tag)?.1.split_once('<')?.0);
     match (element("<Code>"), element("<Message>")) {

@@ -14,7 +14,7 @@ pub(crate) struct Statistics {
     pub(crate) errors: u64,
     /// Errors since the last successful request.
     pub(crate) consecutive_errors: u64,
-    /// From the start of the phase to its last response.
+    /// The time from the start of the phase to its last response.
     elapsed: Duration,
     latencies: Histogram,
 }
@@ -27,10 +27,10 @@ pub(crate) struct Summary {
     pub(crate) errors: u64,
     pub(crate) seconds: f64,
     pub(crate) requests_per_second: f64,
-    /// Absent if the requests carry no data.
+    /// The data throughput. Absent if the requests carry no data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) bytes_per_second: Option<f64>,
-    /// Absent if no request succeeded.
+    /// The latency percentiles. Absent if no request succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) latency_ms: Option<Latency>,
 }
@@ -46,7 +46,8 @@ pub(crate) struct Latency {
 }
 
 impl Statistics {
-    /// Counts a request that ended `elapsed` into the phase. Only a successful one has a latency.
+    /// Counts a request that ended `elapsed` after the phase began. A `latency` of `None` means
+    /// that the request failed.
     pub(crate) fn record(&mut self, latency: Option<Duration>, elapsed: Duration) {
         self.requests += 1;
         self.elapsed = self.elapsed.max(elapsed);

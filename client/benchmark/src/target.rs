@@ -17,16 +17,17 @@ pub(crate) enum Deletion {
 
 /// An API that stores objects. Errors are messages for the user.
 pub(crate) trait Target: Send + Sync + 'static {
-    /// The name of an object that this run wrote. No key names anyone else's data.
+    /// The identifier of an object that this run wrote. A key never refers to anyone else's data.
     type Key: Copy + Eq + Hash + Display + Send + Sync + 'static;
 
-    /// `fid` or `s3`.
+    /// The API's name in the report: `fid` or `s3`.
     const API: &'static str;
 
     /// Checks that the cluster is usable, and creates what the writes need.
     fn prepare(&self) -> impl Future<Output = Result<(), String>>;
 
-    /// Stores object number `index`. `on_attempt` gets each key before anything is written under it.
+    /// Stores object number `index`. Calls `on_attempt` with each key before anything is written
+    /// under it.
     fn write(
         &self,
         index: u32,
@@ -45,17 +46,18 @@ pub(crate) trait Target: Send + Sync + 'static {
     /// Removes what [`Target::prepare`] created.
     fn tear_down(&self) -> impl Future<Output = Result<(), String>>;
 
-    /// Records where the objects that remain can be found; `None` if nothing remains.
+    /// Returns where the remaining objects can be found, which may involve writing `keys` to a
+    /// file. Returns `None` if nothing remains.
     fn location(&self, keys: &[Self::Key]) -> Option<ObjectLocation>;
 }
 
-/// Where to find what a run did not delete.
+/// Where to find the objects that a run did not delete.
 #[derive(PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ObjectLocation {
     Bucket(String),
     /// A file with one fid per line.
     FidFile(String),
-    /// The fids themselves, because the file could not be written.
+    /// The list of fids itself, used if the fid file could not be written.
     Fids(Vec<Fid>),
 }

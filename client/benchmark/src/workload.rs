@@ -27,12 +27,14 @@ use super::{
     target::{Deletion, Target},
 };
 
-/// The ledger takes up to 24 bytes per object.
+/// The maximum number of objects in a run. This bounds memory, because tracking an object takes up
+/// to 24 bytes.
 pub const MAX_OBJECTS: u32 = 10_000_000;
-/// After so many errors, more load would only burden a failing cluster.
+/// The number of errors at which a phase stops, because more load would only burden a failing
+/// cluster.
 const MAX_ERRORS: u64 = 10;
 
-/// What a run does.
+/// The parameters of a benchmark run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub size_bytes: usize,
@@ -112,7 +114,8 @@ impl<T: Target> Workload<T> {
         }
     }
 
-    /// Skips to the clean-up. Writes in flight finish first, so that none arrives after its delete.
+    /// Makes the run skip to its clean-up. Writes in flight finish first, so that no write arrives
+    /// after its object's delete.
     pub(crate) fn interrupt(&self) {
         self.is_interrupted.store(true, Ordering::Relaxed);
     }
@@ -130,7 +133,7 @@ impl<T: Target> Workload<T> {
         self.first_error.get().cloned()
     }
 
-    /// The keys that may still exist.
+    /// Returns the keys of the objects that may still exist.
     pub(crate) fn remaining_keys(&self) -> Vec<T::Key> {
         let ledger = self.ledger.lock();
         ledger.stored.iter().map(|(_, key)| key).chain(&ledger.unconfirmed).copied().collect()
@@ -255,7 +258,9 @@ impl<T: Target> Workload<T> {
         !self.is_interrupted.load(Ordering::Relaxed) && phase.statistics.lock().errors < MAX_ERRORS
     }
 
-    /// Deleting goes on while any of it succeeds. One broken server can fail all requests in flight at once.
+    /// Whether to continue deleting, which is so while some deletes succeed. The limit on
+    /// consecutive errors includes the concurrency, because one broken server can fail all requests
+    /// in flight at once.
     fn may_delete(&self, phase: &Phase) -> bool {
         phase.statistics.lock().consecutive_errors < MAX_ERRORS + u64::from(self.plan.concurrency)
     }
@@ -274,7 +279,7 @@ impl<T: Target> Workload<T> {
         self.note(result)
     }
 
-    /// Keeps the first error of the run.
+    /// Converts `result` to an `Option`, and records its error if that is the first of the run.
     fn note<R>(&self, result: Result<R, String>) -> Option<R> {
         result.map_err(|error| self.first_error.get_or_init(|| error)).ok()
     }

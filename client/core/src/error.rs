@@ -12,7 +12,8 @@ use dulse_shared::{
     wire::Code,
 };
 
-/// A volume server can be configured to redirect requests for volumes that it does not hold.
+/// The HTTP status with which a volume server, if so configured, redirects requests for volumes
+/// that it does not hold.
 const MOVED: u16 = 307;
 
 /// The error of a client operation.
@@ -46,13 +47,13 @@ pub enum ClientError {
         /// A description of the operation.
         what: String,
     },
-    /// No such needle.
+    /// The needle does not exist.
     #[error("needle {0} not found: it was deleted, has expired, or the fid is incorrect")]
     NotFound(Fid),
     /// The download exceeds the caller's size limit.
     #[error("{fid} exceeds the in-memory download limit of {}: download it to a file instead", ByteSize(*limit))]
     OverLimit {
-        /// The needle.
+        /// The fid of the download.
         fid: Fid,
         /// The caller's limit in bytes.
         limit: u64,
@@ -63,7 +64,7 @@ pub enum ClientError {
          {arrived:08x}): try again"
     )]
     Damaged {
-        /// The needle.
+        /// The fid of the needle that was transferred.
         fid: Fid,
         /// The CRC-32C at the sender.
         stored: u32,
@@ -89,7 +90,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// An invalid response from `url`.
+    /// Creates the error for an invalid response from `url`.
     pub(crate) fn unreadable(url: &str, reason: String) -> Self {
         Self::Peer(PeerError::Unreadable { url: url.to_owned(), reason })
     }
@@ -101,7 +102,8 @@ impl ClientError {
             _ if self.code() == Some(Code::VolumeNotFound) => true,
             Self::Peer(PeerError::Refused { status, .. }) => *status >= 500 || *status == MOVED,
             Self::Peer(PeerError::Unreadable { .. }) => false,
-            // This includes a secret mismatch, because another server may have the right secret.
+            // A mismatch of the cluster secret counts as transient, because another server may have
+            // the right secret.
             Self::Peer(_) | Self::NoMasterAnswers { .. } | Self::Damaged { .. } => true,
             _ => false,
         }

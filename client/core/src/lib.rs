@@ -1,4 +1,4 @@
-//! The client's calls to masters and volume servers. Internal: it has no stable API.
+//! The client's calls to masters and volume servers. This crate is internal and has no stable API.
 
 #![cfg_attr(not(feature = "commands"), allow(dead_code, reason = "the commands use the rest"))]
 

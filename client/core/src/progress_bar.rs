@@ -6,7 +6,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::files::upload::Progress;
 
-/// Smaller transfers finish too quickly to need a bar.
+/// The smallest transfer, in bytes, that gets a progress bar. Smaller ones finish too quickly to
+/// need one.
 const WORTH_A_BAR: u64 = 8 << 20;
 
 /// A progress bar that draws nothing for a small transfer, or if stderr is not a terminal.
@@ -14,7 +15,7 @@ const WORTH_A_BAR: u64 = 8 << 20;
 pub struct Bar(Option<ProgressBar>);
 
 impl Bar {
-    /// A bar with the label `name`, for `total` bytes if that is known.
+    /// Creates a bar with the label `name`, for `total` bytes if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
         let is_long = total.is_none_or(|total| total >= WORTH_A_BAR);
         if !is_long || !std::io::stderr().is_terminal() {
@@ -39,7 +40,7 @@ impl Bar {
         }
     }
 
-    /// The bar as an upload's progress callback.
+    /// Returns an upload progress callback that updates this bar, or `None` if the bar is hidden.
     #[doc(hidden)]
     pub fn as_progress(&self) -> Option<Progress> {
         let bar = self.0.clone().filter(|bar| !bar.is_hidden())?;

@@ -6,16 +6,17 @@ use dulse_shared::{backoff::Backoff, net::peer::PeerError, wire::Code};
 
 use crate::error::ClientError;
 
-/// The pauses outlast a failover of the masters, which takes under a second.
+/// The client's default retry schedule. Its pauses outlast a failover of the masters, which takes
+/// under a second.
 pub const BACKOFF: Backoff =
     Backoff::exponential(4, Duration::from_millis(100), Duration::from_secs(1)).with_jitter();
-/// Consecutive requests for progress that may fail. A master restarts in less time.
+/// How many consecutive progress requests may fail. A master restarts in less time than they take.
 const MAX_FAILED_POLLS: u32 = 30;
 
-/// Requests the progress of work that the masters have begun, after `interval`.
+/// Sleeps for `interval`, then requests the progress of an operation that the masters have started.
 ///
-/// The work outlasts its leader, and may itself restart a master, so the request is repeated while no
-/// leader responds.
+/// The operation survives a change of leader, and may itself restart a master, so the request is
+/// repeated while no leader responds.
 pub async fn poll_progress<A, F: Future<Output = Result<A, ClientError>>>(
     interval: Duration,
     request: impl Fn() -> F,

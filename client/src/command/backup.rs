@@ -19,7 +19,7 @@ pub async fn backup(client: &Client, dir: &Path, verify: Verify) -> Result<Outco
     report_backup(dir, &writer.publish(None)?, summary)
 }
 
-/// Prints what a published backup holds and lacks.
+/// Prints a summary of a published backup, and warns of anything that is missing from it.
 pub fn report_backup(
     dir: &Path,
     manifest: &Manifest,

@@ -19,11 +19,11 @@ struct EventList {
 #[derive(Serialize, Deserialize)]
 struct NumberedEvent {
     at_ms: u64,
-    /// Text, because a newer master may have more kinds.
+    /// The event's kind, kept as a string because a newer master may have more kinds.
     kind: String,
     server: String,
     text: String,
-    /// Masters of release dfcfa25 do not send it.
+    /// The event's sequence number. Masters of release dfcfa25 do not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     number: Option<u64>,
 }

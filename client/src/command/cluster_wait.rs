@@ -66,14 +66,14 @@ fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
     }
     if wanted.healthy && !health.is_healthy() {
         let mut sentences: Vec<&str> = health.findings.iter().map(|f| &*f.sentence).collect();
-        // The findings of one machine share a sentence.
+        // The findings about one machine have the same message.
         sentences.dedup();
         missing.push(format!("{}: {}", health.verdict.replace('_', " "), sentences.join("; ")));
     }
     missing.join("; ")
 }
 
-/// The servers that send heartbeats, but to which the masters cannot connect.
+/// Counts the servers that send heartbeats, but to which the masters cannot connect.
 fn unreachable(health: &ClusterHealth) -> usize {
     let findings =
         health.findings.iter().filter(|it| it.code == FindingCode::ServerUnreachable.as_str());

@@ -38,7 +38,8 @@ pub async fn change_coding(
     Ok(Outcome::of(are_all_done))
 }
 
-/// The message for the operator: of success, or of a failure that left the volume as it was.
+/// Encodes or decodes one volume, and waits for the end. The inner result is the message for the
+/// operator: `Ok` for success, and `Err` for a failure that left the volume's data unchanged.
 async fn convert(
     client: &Client,
     change: ChangeCoding,
@@ -72,7 +73,8 @@ fn failure_of(status: &CodingStatus, id: VolumeId) -> Option<&str> {
     status.failures.iter().find(|failure| failure.volume == id).map(|failure| &*failure.error)
 }
 
-/// `None` while the work goes on. An encoding has begun with `code`.
+/// Returns the success or failure message of `change`, or `None` while it is still running. `code`
+/// is the erasure code with which an encoding began.
 fn end_of(
     change: ChangeCoding,
     code: Option<ErasureCode>,
@@ -109,7 +111,8 @@ fn abandoned(status: &CodingStatus, id: VolumeId) -> String {
     format!("cannot encode volume {id}: {reason}; its data is unchanged")
 }
 
-/// A line for each step, and a bar while a long one runs.
+/// Shows the progress of an encoding or decoding: a line for each step, and a bar while a long step
+/// runs.
 #[derive(Default)]
 struct ProgressDisplay {
     line: String,
@@ -145,7 +148,7 @@ impl ProgressDisplay {
     }
 }
 
-/// Prints the coded volumes, or the shards of one.
+/// Prints the erasure-coded volumes, or the shards of `volume` if it is given.
 pub async fn shards(
     client: &Client,
     volume: Option<VolumeId>,
@@ -169,7 +172,8 @@ pub(super) fn savings_line(status: &CodingStatus) -> String {
     format!("coding    {policy}, {} coded, {size} {effect}\n", counted(coded_volumes, "volume"))
 }
 
-/// What coding saves, and the tolerance in failure domains.
+/// Describes the space that erasure coding saves, and how many failure domains the cluster can
+/// lose.
 pub(super) fn summary(status: &CodingStatus) -> String {
     let CodingStatus { failure_domains, tolerated_master_failures, .. } = status;
     let mut text = savings_line(status);

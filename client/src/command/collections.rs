@@ -25,7 +25,7 @@ struct Collection {
     garbage_bytes: u64,
 }
 
-/// Prints the collections. Their sizes are those of one replica.
+/// Prints the collections. Their sizes count one replica of each volume.
 pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let list: CollectionList = client.fetch_from_master("/cluster/collections").await?;
     let count = counted(list.collections.len(), "collection");
@@ -36,7 +36,7 @@ pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, Cl
     Ok(Outcome::Done)
 }
 
-/// Shows the default collection as it is written on the command line.
+/// Returns a collection's name for display. The default collection is `''`, as on the command line.
 pub(super) fn label(name: &str) -> &str {
     if name.is_empty() { "''" } else { name }
 }

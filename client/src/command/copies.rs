@@ -53,7 +53,8 @@ async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
     }
 }
 
-/// Prints the differences between a volume's replicas. With `from`, keeps that replica and rebuilds the others.
+/// Prints the differences between a volume's replicas. With `from`, instead keeps that server's
+/// replica and rebuilds the others.
 pub async fn repair(
     client: &Client,
     volume: VolumeId,

@@ -26,7 +26,7 @@ const FILE_MODE: u32 = 0o666;
 pub struct GetRequest {
     /// The fids to download.
     pub fids: Vec<Fid>,
-    /// The file to write, or a directory for one file each; `-` is stdout.
+    /// The file to write, or a directory that gets one file per fid. `-` means stdout.
     pub output: PathBuf,
 }
 
@@ -47,7 +47,7 @@ async fn fetch_one(client: &Client, fid: Fid, output: &Path) -> Result<(), Clien
     let name = output.display().to_string();
     let failed = |source| ClientError::Sink { name: name.clone(), source };
     match std::fs::metadata(output) {
-        // A device or pipe is written to; a rename would replace it.
+        // Write directly to a device or pipe, because a rename would replace it.
         Ok(metadata) if !metadata.is_file() => {
             let file = std::fs::OpenOptions::new().write(true).open(output);
             let mut file = tokio::fs::File::from_std(file.map_err(failed)?);
@@ -57,7 +57,7 @@ async fn fetch_one(client: &Client, fid: Fid, output: &Path) -> Result<(), Clien
     }
 }
 
-/// Bypasses the buffering of stdout, because chunks are already large.
+/// Opens stdout as a file, to bypass its buffering: the downloaded chunks are already large.
 fn stdout_as_file() -> Result<tokio::fs::File, ClientError> {
     let descriptor = io::stdout().as_fd().try_clone_to_owned();
     let file = descriptor.map(std::fs::File::from);

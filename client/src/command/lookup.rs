@@ -8,16 +8,16 @@ use dulse_shared::{
 
 use super::{Outcome, say};
 
-/// A volume, or a needle in it.
+/// The argument of `dulse lookup`: a volume, or a needle in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LookupSubject {
-    /// The volume itself.
+    /// Look up the servers of this volume.
     Volume(VolumeId),
-    /// The volume of a needle.
+    /// Look up the servers of this needle's volume.
     Needle(Fid),
 }
 
-/// Reads `3` or `3,01637037d6`.
+/// Parses a volume id such as `3`, or a fid such as `3,01637037d6`.
 pub fn parse_subject(text: &str) -> Result<LookupSubject, String> {
     if text.contains(',') {
         let fid = text.parse().map(LookupSubject::Needle);

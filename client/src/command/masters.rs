@@ -9,7 +9,7 @@ use dulse_shared::{
 
 use super::{Outcome, say, table::add_table};
 
-/// Prints the masters, after `change` if there is one.
+/// Applies `change` if there is one, and prints the masters.
 pub async fn masters(
     client: &Client,
     change: Option<&ChangeMasters>,
@@ -25,7 +25,7 @@ pub async fn masters(
         let mut text = String::new();
         let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
         let unreachable = match change {
-            // After a change, the leader may not have heard from all yet.
+            // Right after a change, the leader may not have been in contact with every master yet.
             Some(_) => Vec::new(),
             None => find_unreachable(client, &masters).await,
         };
@@ -45,7 +45,8 @@ pub async fn masters(
     Ok(Outcome::Done)
 }
 
-/// The addresses of the unreachable masters. A follower's list does not show them, but the cluster's health does.
+/// Returns the addresses of the unreachable masters. If `masters` came from a follower, which
+/// cannot tell, asks for the cluster's health.
 async fn find_unreachable(client: &Client, masters: &[MasterReport]) -> Vec<String> {
     if masters.iter().any(|master| master.is_this_one && master.role == MasterRole::Leader) {
         let silent = masters.iter().filter(|master| is_silent(master));

@@ -9,11 +9,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Outcome;
 
 const PAUSE: Duration = Duration::from_millis(250);
-/// Longer than any election. After that the whole cluster is probably stopping, and waiting protects nothing.
+/// How long to wait without a response from a leader. No election takes this long, so the whole
+/// cluster is probably stopping, and further waiting protects nothing.
 const LEADERLESS_LIMIT: Duration = Duration::from_secs(30);
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 
-/// Returns once `server` may stop, and prints on stderr what it waits for.
+/// Waits up to `limit` until `server` can stop safely, and prints the reason for waiting on stderr.
 pub async fn prepare_stop(
     client: &Client,
     server: &str,

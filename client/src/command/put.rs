@@ -22,17 +22,18 @@ use serde::Serialize;
 
 use super::{Outcome, say};
 
-/// Concurrent uploads. A small one spends most of its time waiting for a disk.
+/// The maximum number of concurrent uploads. A small upload spends most of its time waiting for a
+/// disk.
 const CONCURRENCY: usize = 32;
 
 /// The arguments of `dulse put`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PutRequest {
-    /// Files; `-` is standard input.
+    /// The files to upload; `-` means standard input.
     pub files: Vec<PathBuf>,
     /// Whether to upload the contents of directories recursively.
     pub recursive: bool,
-    /// Overrides the stored file name.
+    /// The file name to store, instead of each file's own name.
     pub name: Option<String>,
     /// The collection, replication and TTL.
     pub assign: AssignOptions,
@@ -62,8 +63,9 @@ pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, Clien
     Ok(Outcome::of(failed.is_empty()))
 }
 
-/// The file itself, or all files under a directory, sorted by name. An unlistable directory is returned as
-/// is, and fails when it is opened. Symlinks to directories are skipped, because they may form a cycle.
+/// Expands `path` to the files to upload: itself, or with `recursive` all files under it, sorted by
+/// name. An unlistable directory is returned as is, and fails when it is opened. Symlinks to
+/// directories are skipped, because they may form a cycle.
 fn found(path: &Path, recursive: bool) -> Vec<PathBuf> {
     let entries =
         if recursive { std::fs::read_dir(path).and_then(Iterator::collect).ok() } else { None };
@@ -110,7 +112,8 @@ fn print(stored: &Stored, file: &Path, json: bool) -> Result<(), ClientError> {
     say::result(json, &Line { stored, path: file.to_string_lossy() }, &text)
 }
 
-/// Spools to a temporary file, because an upload needs the length in advance and rereads the data on a retry.
+/// Copies stdin to a temporary file, because an upload needs the length in advance and rereads the
+/// data on a retry.
 async fn spool_stdin() -> Result<Source, ClientError> {
     let spooled = tokio::task::spawn_blocking(|| spool(io::stdin().lock()));
     let spooled = spooled.await.map_err(io::Error::from).flatten();

@@ -3,12 +3,12 @@
 use dulse_client_core::progress_bar::styled;
 use indicatif::ProgressBar;
 
-/// Counts completed requests on stderr. It draws nothing unless stderr is a terminal.
+/// A progress bar that counts completed requests. It draws nothing unless stderr is a terminal.
 #[derive(Debug)]
 pub struct RequestBar(ProgressBar);
 
 impl RequestBar {
-    /// A bar with the label `name`, for `total` requests if that is known.
+    /// Creates a bar with the label `name`, for `total` requests if that is known.
     pub fn new(name: &str, total: Option<u64>) -> Self {
         let template = match total {
             Some(_) => "{msg} {wide_bar} {pos}/{len} {per_sec:0} {eta}",
@@ -22,7 +22,8 @@ impl RequestBar {
         self.0.inc(1);
     }
 
-    /// Sets the count and the total. The first count was reached before the bar began, so it gives no rate.
+    /// Sets the count and the total. The first count is left out of the rate, because it was
+    /// reached before the bar was created.
     #[doc(hidden)]
     pub fn set(&self, count: u64, total: u64) {
         let is_first = self.0.position() == 0;

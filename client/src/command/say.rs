@@ -5,7 +5,7 @@ use std::io::Write;
 use dulse_client_core::error::ClientError;
 use serde::Serialize;
 
-/// Prints a line to stdout. Unlike `println!`, it returns an error if the pipe is closed.
+/// Prints a line to stdout. Unlike `println!`, this returns an error if the pipe is closed.
 pub(super) fn data(line: &str) -> Result<(), ClientError> {
     let mut stdout = std::io::stdout().lock();
     let written = writeln!(stdout, "{line}").and_then(|()| stdout.flush());

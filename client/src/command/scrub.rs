@@ -59,7 +59,7 @@ fn line(
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
         (None, Some(key)) => format!("the needle with key {key} cannot be read"),
-        // A finding in a shard or stub. No record starts at offset 0.
+        // No record starts at offset 0, so this finding is about a shard or a stub.
         (None, None) if *offset == 0 => return format!("volume {}: {reason}", scrub.job.volume),
         (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
     };

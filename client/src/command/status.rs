@@ -89,8 +89,8 @@ fn render(status: &HealthReport) -> String {
     text
 }
 
-/// The findings and notices, and after them the work in progress. The findings of one machine share a sentence,
-/// which is printed once.
+/// Formats the findings and notices, those that need an operator first, and then those in progress.
+/// Findings with the same message, such as those about one machine, are printed once.
 fn finding_lines(status: &HealthReport) -> String {
     let findings = status.health.findings.iter().map(|it| (&*it.code, &*it.sentence));
     let all = findings.chain(status.notices.iter().map(|it| (&*it.code, &*it.sentence)));
@@ -120,7 +120,8 @@ fn destination_row(destination: &DestinationStatus) -> [String; 3] {
     [status.name.clone(), destination.state_text(), format!("{} s", status.age_secs)]
 }
 
-/// The headline comes first if it says more than the verdict.
+/// Formats the safety summary and the health verdict. The headline comes first, unless it only
+/// repeats the verdict.
 fn safety_lines(health: &ClusterHealth, safety: &Safety) -> String {
     let Safety { headline, next_step, data, service, backup, .. } = safety;
     let mut text = String::new();

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use super::{Outcome, say};
 
-/// The polling interval. It starts short, because small volumes finish quickly.
+/// The polling intervals, each used for ten polls and the last one from then on. They start short,
+/// because small volumes finish quickly.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_secs(1)];
 
@@ -31,7 +32,8 @@ async fn watch<W: VolumeWork>(work: &Work<W>) -> Result<WorkProgress<W>, ClientE
     Ok(progress)
 }
 
-/// Waits for the jobs and prints the result. It is `Partial` if a volume fails `is_well` or a replica was skipped.
+/// Waits for the jobs and prints the result. Returns `Partial` if a volume fails `is_well` or a
+/// replica was skipped.
 pub(super) async fn report<W: VolumeWork>(
     work: &Work<W>,
     json: bool,

@@ -22,14 +22,15 @@ use super::{
 };
 use crate::{error::ClientError, files::client::Client};
 
-/// A master reads a page of rows from disk.
+/// The timeout of a catalog read, for which a master reads one page of rows from disk.
 const READ_LIMIT: Duration = Duration::from_secs(5);
-/// A commit waits for earlier commits and for disk syncs.
+/// The timeout of a catalog commit, which waits for earlier commits and for disk syncs.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
-/// A salvage rewrites the whole catalog.
+/// The timeout of a salvage, which rewrites the whole catalog.
 const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
 
-/// A volume server reads a file for each volume, or a record for each needle.
+/// The timeout for listing a server's volumes or a volume's needles. The server reads a file for
+/// each volume, or a record for each needle.
 const LIST_LIMIT: Duration = Duration::from_secs(60);
 
 /// A volume, and the cluster addresses of the servers that hold it.
@@ -56,8 +57,9 @@ impl S3Catalog {
         self.0.post_to_the_leader(protocol::SCAN, scan, READ_LIMIT).await
     }
 
-    /// Applies a commit if its conditions hold, and returns whether they did. It is never resent once it
-    /// may have arrived. [`Catalog::commit`] also tells whether it may be applied despite an error.
+    /// Applies a commit if its conditions hold, and returns whether they did. The request is never
+    /// resent once it may have arrived. Use [`Catalog::commit`] to learn whether a commit that
+    /// returned an error may still be applied.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
         let peers = self.0.peers();
         let path = protocol::COMMIT;
@@ -66,13 +68,15 @@ impl S3Catalog {
         self.0.call_leader(post, |error| missed_leader(error) && !may_be_applied(error)).await
     }
 
-    /// Puts a damaged catalog back into service with the rows that verify, if no master has a healthy
-    /// one. Returns `None` if the catalog is healthy, or the leader is too old to detect damage.
+    /// Puts a corrupt catalog back into service with the rows that pass verification, if no master
+    /// has a healthy copy. Returns `None` if the catalog is healthy, or the leader is too old to
+    /// detect corruption.
     pub async fn salvage(&self) -> Result<Option<Salvage>, ClientError> {
         default_if_no_route(self.0.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await)
     }
 
-    /// The volumes of a collection, each with the running servers that have a complete replica.
+    /// Lists the volumes of a collection, each with the running servers that have a complete
+    /// replica.
     pub async fn held_volumes(&self, collection: &Collection) -> Result<Vec<Held>, ClientError> {
         let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
         for server in self.0.health().await?.servers {
@@ -91,7 +95,8 @@ impl S3Catalog {
         Ok(complete.filter(|(_, addresses)| !addresses.is_empty()).collect())
     }
 
-    /// One page of a volume's needles with their metadata, starting at `first`, from the first server that responds.
+    /// Fetches one page of a volume's needles with their metadata, starting at the key `first`.
+    /// Tries the volume's servers in turn.
     pub async fn described_needles(
         &self,
         (volume, servers): &Held,
@@ -132,7 +137,8 @@ impl Catalog for S3Catalog {
         })
     }
 
-    /// Fails with [`Code::NoRoute`] if the leader is too old to export.
+    /// Exports the whole catalog. Fails with [`Code::NoRoute`] if the leader's version is too old
+    /// for that.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
         self.export_changes(None)
     }

@@ -19,26 +19,26 @@ use serde_json::{Map, Value};
 use super::inventory::Inventory;
 use crate::{error::ClientError, files::client::Client};
 
-/// Short, because the response is served from memory.
+/// The timeout of a health request. It is short, because the response is served from memory.
 const LIMIT: Duration = Duration::from_secs(3);
 
 /// The cluster as one master sees it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ClusterHealth {
-    /// `healthy`, `at_risk` or `unavailable`.
+    /// The overall health: `healthy`, `at_risk` or `unavailable`.
     pub verdict: String,
     /// The findings, most severe first; empty if the cluster is healthy.
     pub findings: Vec<Finding>,
     /// The cluster id; `None` until the cluster is initialized.
     #[serde(default)]
     pub cluster: Option<String>,
-    /// `host:port` of the leader; empty if there is none.
+    /// The leader's `host:port`; empty if there is no leader.
     pub leader: String,
     /// Whether the responding master is the leader.
     pub is_leader: bool,
     /// The Raft term.
     pub term: u64,
-    /// All masters known to the responding one.
+    /// All masters that the responding master knows.
     pub masters: Vec<MasterReport>,
     /// The known volume servers, including unreachable ones.
     pub servers: Vec<HealthyServer>,
@@ -46,14 +46,14 @@ pub struct ClusterHealth {
     pub volumes: BTreeMap<String, usize>,
 }
 
-/// All that `/cluster/health` returns.
+/// The full response of `/cluster/health`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct HealthReport {
     #[serde(flatten)]
     pub health: ClusterHealth,
     #[serde(default)]
     pub feature_level: FeatureLevel,
-    /// Requests to the operator that do not affect the verdict.
+    /// Messages that ask for the operator's attention but do not affect the health verdict.
     #[serde(default)]
     pub notices: Vec<Warning>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,7 +64,7 @@ pub struct HealthReport {
     pub mirrors: Vec<DestinationStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure_coding: Option<CodingStatus>,
-    /// What the verdict means. Older masters send neither this nor the tolerance.
+    /// An explanation of the health verdict. Older masters send neither this field nor `tolerance`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,14 +86,16 @@ pub struct HealthReport {
 }
 
 impl HealthReport {
-    /// Whether the finding or notice with this sentence ends without an operator.
+    /// Whether the finding or notice with the message `sentence` is expected to resolve without an
+    /// operator.
     pub fn is_in_progress(&self, sentence: &str) -> bool {
         let mut all = self.verbatim.values().filter_map(Value::as_array).flatten();
         all.any(|finding| finding["sentence"] == sentence && finding["in_progress"] == true)
     }
 }
 
-/// The further losses that the cluster survives, and how many there are of each.
+/// How many more servers, disks, machines and masters the cluster can lose, and how many of each it
+/// has.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tolerance {
     #[serde(flatten)]
@@ -112,7 +114,7 @@ pub struct Counts<T> {
 /// A problem that affects the cluster's health.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// Its severity, on the scale of [`ClusterHealth::verdict`].
+    /// The finding's severity, on the scale of [`ClusterHealth::verdict`].
     pub verdict: String,
     /// A stable, machine-readable code.
     pub code: String,
@@ -120,34 +122,35 @@ pub struct Finding {
     pub sentence: String,
 }
 
-/// A volume server, in any state.
+/// A volume server in the health report. Despite the type's name, the server may be in any state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HealthyServer {
-    /// `host:port`, for the cluster.
+    /// The `host:port` by which the cluster knows the server.
     pub url: String,
-    /// Its address for external clients.
+    /// The server's address for external clients.
     pub public_url: String,
-    /// `host:port` of its cluster port.
+    /// The `host:port` of the server's cluster port.
     pub cluster_url: String,
-    /// Its data center.
+    /// The server's data center.
     pub data_center: String,
-    /// Its rack.
+    /// The server's rack.
     pub rack: String,
-    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
+    /// The server's state: `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
     pub state: String,
-    /// A description of the admin operation in progress on it, such as a drain.
+    /// A description of the admin operation in progress on the server, such as a drain.
     #[serde(default)]
     pub plan: String,
-    /// The number of volumes that it holds.
+    /// The number of volumes that the server holds.
     pub volumes: usize,
-    /// How many more volumes it can hold.
+    /// How many more volumes the server can hold.
     pub free_slots: u64,
-    /// The number of volumes that it serves at an outdated epoch.
+    /// The number of volumes that the server serves at an outdated epoch.
     pub volumes_behind: usize,
 }
 
 impl HealthyServer {
-    /// Whether a lookup result refers to this server. A lookup may replace a loopback host with the request's host.
+    /// Whether a lookup result refers to this server. Allows for a lookup having replaced a
+    /// loopback host with the host of the request.
     #[doc(hidden)]
     pub fn is_at(&self, location: &Location) -> bool {
         let own = host_of(&self.url);
@@ -177,7 +180,8 @@ pub async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
     let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
     let mut seen = Err(ClientError::NoMasters);
     while let Some(said) = asked.next().await {
-        // A master that waits to join knows nothing of the cluster.
+        // Prefer a master that knows the cluster id: one that is still waiting to join knows
+        // nothing of the cluster.
         let rank = |report: &Result<HealthReport, ClientError>| {
             report.as_ref().ok().map(|report| report.health.cluster.is_some())
         };

@@ -6,11 +6,13 @@ use dulse_shared::wire::{ChangeCoding, CodingStatus};
 
 use crate::{error::ClientError, files::client::Client};
 
-/// The leader retries a busy volume for some seconds.
+/// The timeout of an erasure coding request. The leader retries a busy volume for some seconds
+/// before it responds.
 const LIMIT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// Begins to encode or decode a volume if `change` says so, and returns the leader's status.
+    /// Returns the leader's erasure coding status. With a `change`, first starts encoding or
+    /// decoding a volume.
     pub async fn erasure_coding(
         &self,
         change: Option<ChangeCoding>,

@@ -18,8 +18,9 @@ impl Replica {
     }
 }
 
-/// The addresses of the members of the newest configuration. If none of them runs, those of the other
-/// replicas, except one that a repair has not finished: it lacks needles without saying so.
+/// Returns the addresses of the replicas that are members of the volume's newest configuration. If
+/// no member is running, returns the other replicas, except the target of an unfinished repair,
+/// which silently lacks needles.
 pub(crate) fn complete_replicas(replicas: &[Replica]) -> Vec<String> {
     let newest = replicas.iter().map(|replica| &replica.config).max_by_key(|config| config.epoch);
     let is_member = |replica: &Replica| newest.is_some_and(|c| c.has_member(replica.server));

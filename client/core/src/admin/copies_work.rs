@@ -10,11 +10,12 @@ use dulse_shared::{
 
 use crate::{error::ClientError, files::client::Client};
 
-/// A change may wait for leases to expire, and for servers to move files to the trash.
+/// The timeout of an admin operation, which may wait for leases to expire and for servers to move
+/// files to the trash.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
-/// Needle listings are served from memory.
+/// The timeout for one page of a needle listing, which is served from memory.
 const LIST_LIMIT: Duration = Duration::from_secs(5);
-/// Further differences are only counted.
+/// The maximum number of differing needles that a comparison lists. Further ones are only counted.
 const MAX_KEPT: usize = 100;
 
 /// The result of comparing the replicas of a volume.
@@ -31,9 +32,9 @@ pub struct Comparison {
 /// A cursor over one replica's needles.
 struct Reading {
     cluster_url: String,
-    /// Needles that were fetched but not compared yet.
+    /// The keys and sizes of the needles that were fetched but not yet compared.
     read: BTreeMap<NeedleKey, u32>,
-    /// The first key of the next page.
+    /// The first key of the next page; `None` after the last page.
     next: Option<NeedleKey>,
     condition: Condition,
 }

@@ -16,11 +16,12 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{error::ClientError, files::client::Client, retry::BACKOFF};
 
-/// The list is served from memory.
+/// The timeout for listing the masters, which is served from memory.
 const LIST_LIMIT: Duration = Duration::from_secs(5);
-/// A new master must first receive the whole state.
+/// The timeout of a change to the masters. A new master must first receive the whole state.
 const CHANGE_LIMIT: Duration = Duration::from_secs(90);
-/// Volume servers read a file for each volume, and the masters commit all of them through Raft.
+/// The timeout of a recovery. Volume servers read a file for each volume, and the masters commit
+/// all volumes through Raft.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(240);
 
 impl Client {
@@ -51,8 +52,8 @@ impl Client {
         answer.map(|Masters { masters }| masters)
     }
 
-    /// Rebuilds the masters' lost state from the volume servers, or reports what a dry run would
-    /// do. It is safe to repeat, because state that the masters already have is left unchanged.
+    /// Rebuilds the masters' lost state from the volume servers, or in a dry run only reports the
+    /// result. Safe to repeat, because state that the masters already have is left unchanged.
     pub async fn recover(&self, asked: &StartRecovery) -> Result<RecoveryReport, ClientError> {
         Ok(self.recover_with_notices(asked).await?.report)
     }
@@ -115,7 +116,7 @@ impl Client {
     }
 }
 
-/// Whether the call did not reach a leader.
+/// Whether `error` shows that the call did not reach a leader.
 pub(crate) fn missed_leader(error: &PeerError) -> bool {
     match error {
         PeerError::Unreachable { source, .. } => source.is_connect(),

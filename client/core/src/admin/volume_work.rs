@@ -19,12 +19,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::cluster_health::HealthyServer;
 use crate::{error::ClientError, files::client::Client};
 
-/// Reports are served from memory.
+/// The timeout for starting or polling a server's jobs, whose report is served from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
-/// The attempts to poll a server before it counts as unreachable.
+/// The retry schedule for polling a server, after which the server counts as unreachable.
 const BACKOFF: Backoff = Backoff::constant(2, Duration::from_secs(1));
 
-/// The findings about replicas that a running server should have, and therefore leaves out of its jobs.
+/// The health findings that mean that a running server does not serve a replica that it should
+/// have. Scrubs and vacuums skip such replicas.
 const UNSERVED: [FindingCode; 4] = [
     FindingCode::VolumeMissing,
     FindingCode::VolumeNotServed,
@@ -38,13 +39,13 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
     const ROUTE: &'static str;
     /// The job's name for display.
     const WORD: &'static str;
-    /// The field of the JSON output that indicates success.
+    /// The name of the field that indicates success in the JSON output.
     const OUTCOME: &'static str;
 
     /// The job's progress.
     fn job(&self) -> &VolumeJob;
 
-    /// The progress, without the collection.
+    /// The job's progress, without the volume's collection.
     #[deprecated(note = "use `VolumeWork::job`")]
     #[expect(deprecated, reason = "it returns the deprecated type")]
     fn at(&self) -> WorkAt {
@@ -79,7 +80,8 @@ pub struct Work<W> {
     volume: Option<VolumeId>,
     servers: Vec<AskedServer>,
     missing: Vec<String>,
-    /// The messages of the [`UNSERVED`] findings, if the jobs are for all volumes.
+    /// The messages of the [`UNSERVED`] findings, which name skipped replicas. Empty unless the
+    /// jobs cover all volumes.
     unserved: Vec<String>,
     kind: PhantomData<W>,
 }
@@ -108,9 +110,9 @@ pub struct WorkProgress<W> {
 /// A server and the status of its jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct WorkingServer<W> {
-    /// `host:port`, for clients.
+    /// The server's `host:port` for clients.
     pub server: String,
-    /// Sorted by volume id.
+    /// The status of the job on each volume, sorted by volume id.
     pub volumes: Vec<W>,
 }
 
@@ -175,7 +177,7 @@ impl<W: VolumeWork> Work<W> {
         &self.missing
     }
 
-    /// A message for everything that the jobs leave out.
+    /// Returns a message for each server or group of replicas that the jobs skipped.
     #[doc(hidden)]
     pub fn omissions(&self) -> Vec<String> {
         let of_server = |server| match self.volume {
@@ -216,7 +218,8 @@ impl<W: VolumeWork> Work<W> {
         Ok(progress)
     }
 
-    /// Returns only the requested volumes, not those created since.
+    /// Fetches a server's job reports. Returns only the volumes on which jobs were started, not
+    /// volumes created since.
     async fn report_of(&self, server: &AskedServer) -> Result<Vec<W>, ClientError> {
         let path = match self.volume {
             Some(volume) => format!("{}?volume={volume}", W::ROUTE),
@@ -237,7 +240,8 @@ impl<W: VolumeWork> Work<W> {
     }
 }
 
-/// The servers that a lookup leaves out, because their replica or shard cannot be read.
+/// Returns the servers that a lookup of the volume omits, because their replica or shard cannot be
+/// read.
 async fn absent_servers(client: &Client, id: VolumeId) -> Result<Vec<String>, ClientError> {
     #[derive(Deserialize)]
     struct Volume {
@@ -252,7 +256,8 @@ async fn absent_servers(client: &Client, id: VolumeId) -> Result<Vec<String>, Cl
 }
 
 impl AskedServer {
-    /// An idle volume below the awaited count has lost its job, which is an error.
+    /// Whether the awaited job on a volume has completed. Fails if the volume is idle without
+    /// having completed it, which means that the job was lost.
     fn has_completed<W: VolumeWork>(&self, job: &VolumeJob) -> Result<bool, ClientError> {
         let awaited = self.awaited.get(&job.volume).copied().unwrap_or(0);
         match job.phase {
@@ -292,11 +297,11 @@ impl Client {
 #[deprecated(note = "use `dulse_shared::wire::VolumeJob`")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WorkAt {
-    /// The volume.
+    /// The id of the volume.
     pub volume: VolumeId,
     /// Whether a job is queued or running.
     pub phase: JobPhase,
-    /// Jobs that have ended since the server started.
+    /// The number of jobs that have ended since the server started.
     pub completed: u64,
     /// Bytes that the running job has processed.
     pub done_bytes: u64,

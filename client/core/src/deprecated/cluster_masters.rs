@@ -14,9 +14,9 @@ use crate::{
 #[deprecated(note = "use `ClusterHealth`, which lists the masters")]
 #[derive(Clone, PartialEq, Debug)]
 pub struct ClusterMasters {
-    /// Sorted by address.
+    /// Each master's view of its role, sorted by address.
     pub masters: Vec<MasterRole>,
-    /// As returned by [`Client::health`].
+    /// The cluster's health, as returned by [`Client::health`].
     pub health: ClusterHealth,
 }
 
@@ -24,13 +24,13 @@ pub struct ClusterMasters {
 #[deprecated(note = "use `ClusterHealth::masters`")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct MasterRole {
-    /// `host:port`.
+    /// The master's `host:port`.
     pub address: String,
-    /// Whether it considers itself the leader.
+    /// Whether the master considers itself the leader.
     pub is_leader: bool,
-    /// Its Raft term, or 0 if it is unreachable.
+    /// The master's Raft term, or 0 if it is unreachable.
     pub term: u64,
-    /// The error, if the request to it failed.
+    /// The error message, if the request to the master failed.
     pub unreachable: Option<String>,
 }
 

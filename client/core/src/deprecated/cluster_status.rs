@@ -15,58 +15,60 @@ use crate::{
     files::client::Client,
 };
 
-/// `/status` is served from memory.
+/// The timeout of a `/status` request, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Well below the usual limit of 1,024 open files.
+/// The maximum number of concurrent `/status` requests, well below the usual limit of 1,024 open
+/// files.
 const CONCURRENT_REQUESTS: usize = 64;
 
 /// The masters and volume servers of a cluster.
 #[deprecated(note = "use `ClusterHealth`")]
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct ClusterStatus {
-    /// `host:port` of the leader; empty if there is none.
+    /// The leader's `host:port`; empty if there is no leader.
     pub leader: String,
-    /// `host:port` of the other masters.
+    /// The `host:port` of each master other than the responding one.
     pub peers: Vec<String>,
     /// How many more replicas the connected servers can hold.
     pub free_slots: i64,
-    /// Sorted by address.
+    /// The volume servers, sorted by address.
     pub servers: Vec<ServerStatus>,
 }
 
-/// A volume server.
+/// The status of one volume server.
 #[deprecated(note = "use `HealthyServer`")]
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct ServerStatus {
-    /// `host:port`, for clients.
+    /// The server's `host:port` for clients.
     pub url: String,
-    /// Its data center.
+    /// The server's data center.
     pub data_center: String,
-    /// Its rack.
+    /// The server's rack.
     pub rack: String,
-    /// Why its status is unknown. The lists below are then empty.
+    /// Why the server's status could not be fetched. If set, `disks`, `volumes` and `unserved` are
+    /// empty.
     pub unreachable: Option<String>,
-    /// Its data directories.
+    /// The server's data directories.
     pub disks: Vec<DiskStatus>,
-    /// Its replicas, sorted by id.
+    /// The server's replicas, sorted by volume id.
     pub volumes: Vec<VolumeStatus>,
-    /// Volumes whose files it has but cannot serve.
+    /// The volumes whose files the server has but cannot serve.
     pub unserved: Vec<UnservedStatus>,
 }
 
-/// A data directory.
+/// The status of one data directory of a volume server.
 #[deprecated(note = "read the volume server's `/status`")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskStatus {
-    /// Its path on the server.
+    /// The directory's path on the server.
     pub dir: String,
-    /// The size of its file system.
+    /// The size of the directory's file system.
     #[serde(alias = "all")]
     pub total_bytes: u64,
-    /// Free space on its file system.
+    /// The free space on the directory's file system.
     #[serde(alias = "free")]
     pub free_bytes: u64,
-    /// Why it is unusable, if it is.
+    /// Why the directory is unusable; `None` if it is usable.
     #[serde(alias = "reason")]
     pub trouble: Option<String>,
 }
@@ -78,10 +80,10 @@ pub struct UnservedStatus {
     /// The volume id.
     #[serde(alias = "Id")]
     pub id: u32,
-    /// Its collection.
+    /// The volume's collection.
     #[serde(alias = "Collection", default)]
     pub collection: String,
-    /// The cause, and what to do.
+    /// Why the volume cannot be served, and what to do about it.
     #[serde(alias = "Reason")]
     pub reason: String,
 }
@@ -92,17 +94,17 @@ pub struct UnservedStatus {
 pub struct VolumeStatus {
     /// The volume id.
     pub id: u32,
-    /// Its collection.
+    /// The volume's collection.
     pub collection: String,
-    /// The size of its data file.
+    /// The size of the replica's data file.
     pub size_bytes: u64,
     /// Space taken by deleted and overwritten needles.
     pub garbage_bytes: u64,
     /// The number of live needles.
     pub needles: u64,
-    /// Whether it accepts new needles.
+    /// Whether the replica accepts new needles.
     pub state: VolumeState,
-    /// Why it is not writable; empty if it is.
+    /// Why the replica is not writable; empty if it is writable.
     pub reason: String,
 }
 
@@ -111,13 +113,13 @@ pub struct VolumeStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeState {
-    /// It accepts all writes.
+    /// The replica accepts all writes.
     Writable,
-    /// It has reached the size limit.
+    /// The replica has reached the size limit.
     Full,
-    /// It is read-only for another reason.
+    /// The replica is read-only for a reason other than its size.
     ReadOnly,
-    /// It accepts only overwrites and deletes.
+    /// The replica accepts only overwrites and deletes.
     Closed,
 }
 
@@ -138,7 +140,7 @@ struct VolumeResponse {
     size: u64,
     deleted_byte_count: u64,
     delete_count: u64,
-    /// Includes the deleted needles.
+    /// The number of needles, including deleted ones.
     file_count: u64,
     read_only: bool,
     state: String,
@@ -157,7 +159,7 @@ impl Client {
 }
 
 impl ClusterStatus {
-    /// Has one entry for each server in `health`, in the same order.
+    /// Queries the servers in `health`. The result has one entry for each, in the same order.
     pub(super) async fn gather(client: &Client, health: &ClusterHealth) -> Self {
         let peers = health.masters.iter().filter(|master| !master.is_this_one);
         let peers = peers.map(public_address).collect();
@@ -189,7 +191,7 @@ impl ClusterStatus {
 }
 
 impl VolumeState {
-    /// The name for display.
+    /// The state's name for display.
     pub const fn as_word(self) -> &'static str {
         match self {
             Self::Writable => "writable",

@@ -13,7 +13,7 @@ pub const MAX_NEEDLE_BYTES: u64 = 256 << 20;
 pub type Assigned = AssignResponse;
 
 impl Client {
-    /// A client that may administer a cluster that has a secret.
+    /// Creates a client that can use `identity` to administer a cluster that has a secret.
     #[deprecated(note = "use `Client::with_trust`")]
     pub fn with_identity<T: AsRef<str>>(
         masters: &[T],

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use super::ClusterStatus;
 use crate::{admin::cluster_health::HealthReport, files::client::Client};
 
-/// `report` with `peers`, `free_slots`, and each server's `unreachable`, `disks` and `unserved`.
+/// Returns `report` as JSON, with the deprecated fields added: `peers`, `free_slots`, and each
+/// server's `unreachable`, `disks` and `unserved`.
 pub async fn status_json(client: &Client, report: &HealthReport) -> Value {
     let status = ClusterStatus::gather(client, &report.health).await;
     let mut output = json!(report);

@@ -29,9 +29,10 @@ const CHUNK_BYTES: u64 = 4 << 20;
 const MAX_CHUNKS: u64 = 10_000;
 /// The servers' size limit for a chunk manifest.
 const MAX_LIST_BYTES: u64 = 1 << 20;
-/// Concurrent chunk requests.
+/// The maximum number of concurrent chunk requests.
 const CONCURRENCY: usize = 4;
-/// The timeout for cleanup. An orphaned chunk only wastes space.
+/// The timeout for deleting orphaned chunks. Giving up is safe, because an orphaned chunk only
+/// wastes space.
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The chunks of an incomplete upload. On drop, which includes cancellation, they are queued for
@@ -48,7 +49,8 @@ impl Drop for Parts<'_> {
 }
 
 impl Client {
-    /// Uploads a file of any size. On failure, it tries to delete the chunks that were stored.
+    /// Uploads a file of any size in chunks. On failure, tries to delete the chunks that were
+    /// stored.
     pub(crate) async fn upload_in_chunks(
         &self,
         source: &Source,
@@ -112,8 +114,9 @@ impl Client {
         Ok(Stored { size: source.len(), ..uploaded })
     }
 
-    /// Downloads a chunked file with concurrent, verified and retried chunk requests. Returns `None` if the server must
-    /// assemble it instead: other programs may write oversized chunks, or manifests that only the server parses.
+    /// Downloads a chunked file with concurrent, verified and retried chunk requests. Returns
+    /// `None` if the server must assemble the file instead, because other programs may write
+    /// oversized chunks, or manifests that only the server can parse.
     pub(crate) async fn open_chunks(&self, fid: Fid) -> Result<Option<Download>, ClientError> {
         let list = match self.open(fid, "?cm=false").await?.into_bytes(MAX_LIST_BYTES).await {
             Err(ClientError::OverLimit { .. }) => return Ok(None),

@@ -32,15 +32,17 @@ use super::{
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// A master may take up to 10 s if it must create volumes first.
+/// The timeout for assigning a fid. A master may take up to 10 s if it must create volumes first.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
-/// Short, because the response is served from memory.
+/// The timeout of a lookup. It is short, because the response is served from memory.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
-/// A volume server may have to wait for its disk before it responds.
+/// The timeout of a needle read or delete. A volume server may have to wait for its disk before it
+/// responds.
 const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
-/// The leader asks every server before and after it raises the level.
+/// The timeout for finalizing an upgrade. The leader queries every server before and after it
+/// raises the feature level.
 const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
-/// The response to a delete contains only a size.
+/// The maximum size of the response to a delete, which contains only the needle's size.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// How long to wait for the repair of a read-only volume, retrying every [`REPAIR_PAUSE`].
@@ -55,14 +57,14 @@ pub struct Client {
 
 #[derive(Debug)]
 struct Inner {
-    /// For public ports.
+    /// The HTTP client for public ports.
     http: PeerClient,
-    /// For cluster ports.
+    /// The HTTP client for cluster ports.
     peers: PeerClient,
     masters: Masters,
     /// The cluster address of the last known leader.
     leader: Mutex<Option<String>>,
-    /// Held for single operations on the map, never across an await.
+    /// The cache of volume lookups. The lock is held for single operations, never across an await.
     locations: Mutex<LocationCache>,
     /// Orphaned chunks that await deletion.
     orphaned_chunks: Mutex<Vec<Fid>>,
@@ -96,7 +98,8 @@ impl Client {
     }
 
     /// Like [`Self::new`], with credentials. `identity` is needed to administer a cluster that has
-    /// a secret, and `authorities` enables TLS to public ports and verifies their certificates.
+    /// a secret. `authorities` enables TLS to public ports, and holds the CAs that verify their
+    /// certificates.
     pub fn with_trust<T: AsRef<str>>(
         masters: &[T],
         identity: Option<&ClusterIdentity>,
@@ -175,7 +178,7 @@ impl Client {
         self.inner.locations.lock().find(volume, now)
     }
 
-    /// A lookup that bypasses the cache.
+    /// Looks up a volume's locations at a master, bypassing the cache, and caches the result.
     #[doc(hidden)]
     pub async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
         let now = self.inner.clock.boot();
@@ -241,7 +244,7 @@ impl Client {
         }
     }
 
-    /// Sends a request for a needle. On a 401, it gets a token from a master and retries once.
+    /// Sends a request for a needle. On a 401, gets a token from a master and retries once.
     async fn ask_for(
         &self,
         method: Method,
@@ -267,9 +270,11 @@ impl Client {
         ask(&auth).await
     }
 
-    /// Raises the cluster to the highest feature level that its leader supports. This cannot be undone.
+    /// Raises the cluster to the highest feature level that its leader supports. This cannot be
+    /// undone.
     ///
-    /// It is refused while a master or volume server is older or unreachable, and is safe to repeat.
+    /// The request is refused while a master or volume server runs an older version or is
+    /// unreachable. It is safe to repeat.
     pub async fn finalize_upgrade(&self) -> Result<FinalizedUpgrade, ClientError> {
         let mut result =
             self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await;
@@ -284,7 +289,7 @@ impl Client {
         result
     }
 
-    /// The events that a master recorded after `since_ms`. Pass 0 for all that it retains.
+    /// Returns the events that a master recorded after `since_ms`. Pass 0 for all retained events.
     pub async fn events(&self, since_ms: u64) -> Result<EventList, ClientError> {
         self.fetch_from_master(&format!("/cluster/events?since={since_ms}")).await
     }
@@ -297,9 +302,10 @@ impl Client {
         self.inner.masters.fetch(path, LOOKUP_LIMIT).await
     }
 
-    /// Tries each location of a volume, then repeats the lookup and retries with backoff. A stale
-    /// cache entry causes no delay, and cached locations are reused if no master responds. If the
-    /// volume is read-only, for example because it is under-replicated, it waits for the repair.
+    /// Calls `attempt` at each location of a volume, then repeats the lookup and retries with
+    /// backoff. A stale cache entry causes no delay, and cached locations are reused if no master
+    /// responds. If the volume is read-only, for example because it is under-replicated, waits for
+    /// its repair.
     async fn at_each_location<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         volume: VolumeId,
@@ -314,7 +320,8 @@ impl Client {
         }
         let mut backoff = BACKOFF;
         let begun = self.inner.clock.boot();
-        // Waiting for a repair uses up no attempts, because its end can cause another transient error.
+        // Waiting for a repair has its own backoff, so that attempts remain for the transient error
+        // that the end of the repair can cause.
         let mut repair_backoff = BACKOFF;
         loop {
             let known = match (self.ask(volume).await, &remembered) {

@@ -25,12 +25,13 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use super::needle_info::NeedleInfo;
 use crate::error::ClientError;
 
-/// The download fails if the server sends nothing for this long.
+/// How long the server may send nothing before the download fails.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
-/// The input per decompression step. It bounds memory, because gzip expands by up to about 1,000 times.
+/// The compressed bytes to process in one step. This bounds memory, because gzip expands data by up
+/// to about 1,000 times.
 const UNPACK_BYTES: usize = 8 << 10;
 
-/// An open needle.
+/// A streaming download of one needle or chunked file.
 #[derive(Debug)]
 pub struct Download {
     fid: Fid,
@@ -46,7 +47,7 @@ pub struct Download {
 #[derive(Debug)]
 struct Decompressor {
     decoder: MultiGzDecoder<Vec<u8>>,
-    /// Received, but not yet decompressed.
+    /// The bytes that were received but not yet decompressed.
     packed: Bytes,
 }
 
@@ -68,7 +69,8 @@ impl Download {
         Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }
 
-    /// A download assembled from chunks. Each has its own timeout, so the whole has none.
+    /// Creates a download that is assembled from chunks. It has no idle timeout, because each chunk
+    /// request has its own.
     pub(crate) fn of_chunks(fid: Fid, size: u64, chunks: Body) -> Self {
         let whole = Self::new(fid, fid.to_string(), Response::new(chunks));
         let info = NeedleInfo { size: Some(size), ..whole.info };
@@ -90,12 +92,12 @@ impl Download {
         self.is_in_chunks
     }
 
-    /// The length in bytes; unknown for a compressed needle.
+    /// The download's length in bytes; `None` for a compressed needle.
     pub fn size(&self) -> Option<u64> {
         self.info.size
     }
 
-    /// The next bytes. `None` means that the download is complete and its checksum matches.
+    /// Returns the next bytes, or `None` once the download is complete and its checksum matches.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         loop {
             if let Some(unpacked) = self.unpack_some()? {
@@ -197,7 +199,7 @@ fn not_gzip(url: &str, error: &std::io::Error) -> ClientError {
     ClientError::unreadable(url, format!("cannot decompress the gzip-encoded body: {error}"))
 }
 
-/// The CRC-32C in the ETag, as hex digits and as a number.
+/// Parses the CRC-32C in the `ETag` header, and returns it both as hex digits and as a number.
 pub(crate) fn checksum(headers: &HeaderMap) -> Option<(String, u32)> {
     let digits = headers.get(ETAG)?.to_str().ok()?.trim_matches('"');
     let crc = u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)?;

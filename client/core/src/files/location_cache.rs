@@ -7,9 +7,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_shared::{clock::BootTime, id::VolumeId, wire::Location};
 
-/// The TTL of an entry.
+/// How long a cached lookup stays valid.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
-/// About a megabyte, and more volumes than most clusters have.
+/// The maximum number of cached volumes. That takes about a megabyte, and is more than most
+/// clusters have.
 const MAX_VOLUMES: usize = 10_000;
 
 /// The servers that hold a volume, in the order to try them; never empty.
@@ -27,7 +28,7 @@ struct Entry {
 }
 
 impl LocationCache {
-    /// `None` if the entry is absent or expired.
+    /// Returns a volume's cached locations, or `None` if the entry is absent or expired.
     pub(crate) fn find(&self, volume: VolumeId, now: BootTime) -> Option<Locations> {
         let entry = self.volumes.get(&volume)?;
         (now.since(entry.learned) < LIFETIME).then(|| entry.known.clone())

@@ -21,7 +21,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// Short, because the response is served from memory.
+/// The timeout for discovering the other masters. It is short, because the response is served from
+/// memory.
 const STATUS_LIMIT: Duration = Duration::from_secs(3);
 
 /// The masters a client knows.
@@ -32,7 +33,8 @@ pub(crate) struct Masters {
     named: Vec<ServerAddress>,
     /// The `host:port` of all known masters, in the order to try them.
     places: Mutex<Vec<String>>,
-    /// Whether `places` is current: no request has failed since the last discovery.
+    /// Whether the list of known masters is current: no request has failed since the last
+    /// discovery.
     is_complete: AtomicBool,
 }
 
@@ -44,7 +46,7 @@ struct Status {
 }
 
 impl Masters {
-    /// `texts` are `host`, `host:port` or `host:port.clusterport`.
+    /// Parses the seed addresses in `texts`, each `host`, `host:port` or `host:port.clusterport`.
     pub(crate) fn new<T: AsRef<str>>(http: PeerClient, texts: &[T]) -> Result<Self, ClientError> {
         let named = texts.iter().map(|text| master_address(text.as_ref().trim()));
         let named = named.collect::<Result<Vec<_>, _>>()?;
@@ -55,8 +57,8 @@ impl Masters {
         Ok(Self { http, named, places, is_complete: AtomicBool::new(false) })
     }
 
-    /// `GET path` with failover across all masters and retries with backoff. An error that every
-    /// master would return is not retried.
+    /// Sends `GET path` with failover across all masters, and retries with backoff. An error that
+    /// every master would return is not retried.
     pub(crate) async fn fetch<A: DeserializeOwned>(
         &self,
         path: &str,
@@ -85,7 +87,8 @@ impl Masters {
         }
     }
 
-    /// Refreshes the list after a failure or on first use, with the responding master first.
+    /// Refreshes the list of masters from the one at `place`, and puts that one first. Does so only
+    /// on first use and after a failure.
     async fn discover(&self, place: &str) {
         if self.is_complete.swap(true, Ordering::Relaxed) {
             return;
@@ -119,7 +122,9 @@ impl Masters {
     }
 }
 
-/// Masters share their view of the volumes, and one that found no free space has already waited for some.
+/// Whether to retry a request after `error`. An unknown volume is final, because all masters share
+/// one view of the volumes. So is a lack of writable volumes, because the master has already waited
+/// for free space.
 fn is_worth_repeating(error: &ClientError) -> bool {
     let is_final = matches!(error.code(), Some(Code::NoWritableVolume | Code::VolumeNotFound));
     error.is_passing() && !is_final

@@ -13,9 +13,9 @@ pub struct NeedleInfo {
     pub name: Option<String>,
     /// The content type.
     pub mime: Option<String>,
-    /// The length in bytes; unknown for a compressed needle.
+    /// The length in bytes; `None` for a compressed needle.
     pub size: Option<u64>,
-    /// CRC-32C of the stored bytes; none for a chunked file.
+    /// The CRC-32C of the stored bytes; `None` for a chunked file.
     pub crc: Option<u32>,
 }
 

@@ -1,7 +1,7 @@
-//! The source of an upload: a buffer or a file of known length that can be read repeatedly.
+//! The source of an upload: a buffer or a file of known length.
 //!
-//! Retries depend on that. Files are read with positional reads on blocking threads, so that
-//! concurrent readers share no file offset.
+//! A source can be read repeatedly, which retries depend on. Files are read with positional reads
+//! on blocking threads, so that concurrent readers share no file offset.
 
 use std::{
     fs::File,
@@ -20,7 +20,7 @@ use futures_util::{Stream, stream};
 
 use crate::error::ClientError;
 
-/// The size of each read.
+/// The size of each read from the source.
 const CHUNK_BYTES: u64 = 256 << 10;
 
 /// Bytes to upload. Cheap to clone.
@@ -59,13 +59,14 @@ impl Source {
         Ok(Self::from_file(file, metadata.len(), &name))
     }
 
-    /// The first `len` bytes of an open file; `name` is for messages.
+    /// Creates a source from the first `len` bytes of an open file. `name` appears in error
+    /// messages.
     #[doc(hidden)]
     pub fn from_file(file: File, len: u64, name: &str) -> Self {
         Self { kind: Kind::File(Arc::new(file)), start: 0, len, name: name.into() }
     }
 
-    /// Up to `len` bytes from `offset` on.
+    /// Returns a source for up to `len` bytes of this one, starting at `offset`.
     #[doc(hidden)]
     pub fn part(&self, offset: u64, len: u64) -> Self {
         let len = len.min(self.len.saturating_sub(offset));
@@ -126,7 +127,7 @@ impl Source {
         }
     }
 
-    /// A read error that names this source.
+    /// Creates a read error that names this source.
     pub(crate) fn failed(&self, reason: String) -> ClientError {
         ClientError::Source { name: self.name.to_string(), source: io::Error::other(reason) }
     }
@@ -169,7 +170,8 @@ impl AttemptState {
         Self { progress, ..Self::default() }
     }
 
-    /// The load and store of the checksum cannot race, because each attempt has only one stream.
+    /// Adds a chunk to the checksum and the progress. Loading and storing the checksum cannot race,
+    /// because each attempt has only one stream.
     fn add(&self, chunk: &[u8]) {
         let crc = crc32c::crc32c_append(self.crc.load(Ordering::Relaxed), chunk);
         self.crc.store(crc, Ordering::Relaxed);
@@ -188,7 +190,8 @@ impl AttemptState {
         });
     }
 
-    /// Returns once nothing has been sent for `limit`. An upload as a whole may take as long as its link needs.
+    /// Returns once nothing has been sent for `limit`. An upload that makes progress has no time
+    /// limit.
     pub(crate) async fn stalled(&self, limit: Duration) {
         const SAMPLES: u32 = 20;
         let mut idle_samples = 0;
@@ -200,12 +203,12 @@ impl AttemptState {
         }
     }
 
-    /// CRC-32C of what was read.
+    /// The CRC-32C of the bytes read so far.
     pub(crate) fn crc(&self) -> u32 {
         self.crc.load(Ordering::Relaxed)
     }
 
-    /// Why reading failed, if it did.
+    /// Why reading the source failed, if it did.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
     }

@@ -27,15 +27,18 @@ use super::{
 };
 use crate::{error::ClientError, retry::BACKOFF};
 
-/// A server may queue an upload for a minute before it reports that it is overloaded.
+/// The base of the time for which an upload may stall. A server may queue an upload for a minute
+/// before it reports that it is overloaded.
 const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);
 /// The lowest assumed rate, in bytes per second, at which a buffering proxy forwards an upload.
 const SLOWEST_LINK: u64 = 128 << 10;
 
-/// Larger files are chunked, which allows concurrent transfers and cheaper range reads.
+/// The largest file that is uploaded as a single needle. Larger files are chunked, which allows
+/// concurrent transfers and cheaper range reads.
 pub(crate) const WHOLE_BYTES: u64 = 32 << 20;
 
-/// Called with the number of bytes sent so far. It restarts from 0 when the upload is retried.
+/// A callback that receives the number of bytes sent so far. The count restarts from 0 when the
+/// upload is retried.
 pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// The placement, metadata and progress callback of an upload.
@@ -45,14 +48,14 @@ pub struct UploadOptions {
     pub assign: AssignOptions,
     /// The file name. It determines the content type of reads, unless `mime` is set.
     pub name: Option<String>,
-    /// A content type.
+    /// The content type to store with the file.
     pub mime: Option<String>,
     /// The progress callback.
     pub progress: Option<Progress>,
 }
 
 impl UploadOptions {
-    /// Options without metadata or progress callback, as for a chunk.
+    /// Creates options without metadata or a progress callback, as used for a chunk.
     pub(crate) fn new(assign: &AssignOptions) -> Self {
         Self { assign: assign.clone(), ..Self::default() }
     }
@@ -73,13 +76,13 @@ impl fmt::Debug for UploadOptions {
 pub struct Stored {
     /// The fid for later reads and deletes.
     pub fid: Fid,
-    /// Its current URL, which changes if the volume moves.
+    /// The file's current URL, which changes if the volume moves.
     pub url: String,
-    /// The name stored with it; empty if it has none.
+    /// The stored file name; empty if there is none.
     pub name: String,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub size: u64,
-    /// CRC-32C of its bytes, 8 hex digits.
+    /// The CRC-32C of the stored bytes, as 8 hex digits.
     #[serde(rename = "eTag")]
     pub etag: String,
 }
@@ -133,7 +136,7 @@ impl Client {
         }
     }
 
-    /// One upload attempt.
+    /// Makes one attempt to upload `source` under the assigned fid.
     async fn put(
         &self,
         assigned: &AssignResponse,

@@ -1,4 +1,5 @@
-//! The file in which a follower keeps its cursors. It is replaced atomically, by one process at a time.
+//! The file in which `dulse changes` keeps its cursors. The file is replaced atomically, by one
+//! process at a time.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
 
-/// A volume's cursor is empty until its listing has begun.
+/// The position in each volume's change feed. A cursor is empty until the volume's initial listing
+/// has begun.
 pub(super) type Cursors = BTreeMap<VolumeId, String>;
 
 #[derive(Serialize, Deserialize)]

@@ -1,4 +1,5 @@
-//! The requests to `/changes`. Any volume server serves all volumes, so one is used until it fails.
+//! The requests to the `/changes` route. Any volume server can serve the changes of all volumes, so
+//! one server is used until it fails.
 
 use std::time::Duration;
 
@@ -13,13 +14,14 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longer than a server waits for a volume's primary.
+/// The timeout of a `/changes` request. It is longer than a server waits for a volume's primary.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// Bounds the requests for a volume that is unavailable.
+/// The maximum number of servers to try for one request, which bounds the load that an unavailable
+/// volume causes.
 const SERVERS_PER_REQUEST: usize = 3;
-/// While a request is pending, the masters are asked at this interval whether its server is still alive.
+/// How often to ask the masters whether the server of a pending request is still alive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// Enough for the list of a million volumes.
+/// The maximum size of a `/changes` response, enough for a list of a million volumes.
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
 #[derive(Deserialize)]
@@ -48,9 +50,9 @@ struct ErrorBody {
 }
 
 pub(super) enum FeedError {
-    /// The cursor is no longer valid, for this reason.
+    /// The cursor is no longer valid, so changes were missed. Holds the server's reason.
     Missed(String),
-    /// Repeating the request would not help.
+    /// The server rejected the request, and repeating it would not help.
     Refused(String),
     Unavailable(String),
 }
@@ -63,10 +65,12 @@ pub(super) struct Feed<'a> {
 
 #[derive(Default)]
 struct Servers {
-    /// The addresses of those that are alive. The first is in use, and one that fails goes to the end.
+    /// The addresses of the live volume servers. The first is in use, and a server that fails moves
+    /// to the end.
     alive: Vec<String>,
     asked_at: Option<Instant>,
-    /// Whether some server has accepted the token. Refusals are then the fault of the others.
+    /// Whether any server has accepted the token. After that, a rejection is treated as the fault
+    /// of the rejecting server.
     was_admitted: bool,
 }
 
@@ -88,7 +92,8 @@ impl<'a> Feed<'a> {
 
     async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, FeedError> {
         let mut candidates = self.servers.lock().alive.clone();
-        // One server may lack the token, its replica, or a connection to the masters.
+        // Try several servers, because one may lack the token, its replica, or a connection to the
+        // masters.
         if self.servers.lock().was_admitted {
             candidates.truncate(SERVERS_PER_REQUEST);
         }
@@ -133,7 +138,8 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// If no master responds, the known servers are kept.
+    /// Refreshes the list of live servers, unless that was done recently. Keeps the old list if no
+    /// master responds.
     async fn refresh_servers(&self) {
         if self.servers.lock().asked_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
             drop(self.find_servers().await);
@@ -173,7 +179,7 @@ fn interpret<T: DeserializeOwned>(status: u16, body: &[u8]) -> Result<T, FeedErr
     Err(match status {
         410 => FeedError::Missed(reason),
         400 | 401 | 403 => FeedError::Refused(message),
-        // After a 404, the next list of volumes decides.
+        // A 404 is not final: the next list of volumes shows whether the volume was deleted.
         _ => FeedError::Unavailable(message),
     })
 }

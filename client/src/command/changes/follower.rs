@@ -1,10 +1,11 @@
 //! Prints the changes of all volumes as JSON lines, each at least once.
 //!
-//! A cursor is saved only after its lines were written. A volume is saved before its first line, and each
-//! listing begins with a `reset`, so that whatever an interrupted run printed is superseded.
+//! A cursor is saved only after its lines were written. A new volume enters the cursor file before
+//! its first line is printed, and each full listing begins with a `reset` line, which supersedes
+//! whatever an interrupted run printed.
 //!
-//! Volumes are read concurrently, each one page at a time. A round does not wait for a request that hangs: a later
-//! round takes its response.
+//! Volumes are read concurrently, each one page at a time. A polling round does not wait for a
+//! request that hangs: a later round handles its response.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -26,23 +27,26 @@ use super::{
     feed::{Feed, FeedError, ListedVolume, Page},
 };
 
-/// Bounds what a restart repeats, and how long a backlog delays the changes of idle volumes.
+/// The maximum number of pages to read from one volume in a polling round. This bounds what a
+/// restart repeats, and how long one volume's backlog delays the changes of the others.
 const PAGES_PER_ROUND: usize = 20;
-/// With `once`, a volume that makes no progress for this long is an error. A failover takes less.
+/// How long a volume may fail without progress before a run with `once` gives up. A failover takes
+/// less time.
 const PATIENCE: Duration = Duration::from_secs(30);
 const CONCURRENT_REQUESTS: usize = 16;
-/// Includes the requests that hang.
+/// The maximum number of open requests, including those that hang.
 const MAX_REQUESTS: usize = 256;
-/// After this long without any response, the open requests count as hanging.
+/// How long to wait for any response before treating all open requests as hanging.
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
-/// What [`changes`] follows, and for how long.
+/// The arguments of [`changes`].
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct ChangesRequest {
-    /// The token of the volume servers' `--changes-token-file`.
+    /// The token that the volume servers read from their `--changes-token-file`.
     pub token: String,
-    /// Without one, every run begins with a listing.
+    /// The file that keeps the cursors between runs. Without one, every run begins by listing all
+    /// files.
     pub cursor_file: Option<PathBuf>,
     /// The pause between two polls of all volumes.
     pub interval: Duration,
@@ -50,7 +54,8 @@ pub struct ChangesRequest {
     pub once: bool,
 }
 
-/// Prints the uploads and deletes of files that are stored by fid.
+/// Follows the change feeds of all volumes, and prints the uploads and deletes of files that are
+/// stored by fid.
 pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()> {
     let about_file = |error| io::Error::other(format!("cannot use the cursor file: {error}"));
     let file =
@@ -92,13 +97,14 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
     }
 }
 
-/// A crash or a full disk can leave half a line in a file, which must not corrupt the next.
+/// Opens stdout, and ends its last line if it is a file that lacks the final newline. A crash or a
+/// full disk can leave half a line, which must not corrupt the next one.
 fn open_output() -> io::Result<File> {
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let metadata = output.metadata()?;
     if metadata.is_file() && metadata.len() > 0 {
         let mut last = [0];
-        // The descriptor itself is write-only.
+        // Reopen the file by its path, because stdout's descriptor is write-only.
         let read = platform::path_of(&output)
             .and_then(File::open)
             .and_then(|file| file.read_exact_at(&mut last, metadata.len() - 1));
@@ -117,15 +123,15 @@ struct Follower<'a> {
     /// The volumes that were read to their end.
     finished: BTreeSet<VolumeId>,
     requests: FuturesUnordered<BoxFuture<'a, Response>>,
-    /// The volumes of those requests.
+    /// The volumes that have a request in flight.
     requested: BTreeSet<VolumeId>,
-    /// Why volumes have to be listed again.
+    /// For each volume whose files must be listed again, the reason to print in its `reset` line.
     reasons: BTreeMap<VolumeId, String>,
 }
 
 struct Reading {
     volume: ListedVolume,
-    /// In this round.
+    /// The number of pages read from the volume in the current round.
     pages: usize,
 }
 
@@ -139,7 +145,7 @@ struct Response {
 struct Round {
     waiting: VecDeque<Reading>,
     has_backlog: bool,
-    /// Why a volume could not be read. The others go on.
+    /// Why a volume could not be read in this round. Other volumes are still read.
     failure: Option<String>,
 }
 
@@ -148,7 +154,8 @@ impl Round {
         match error {
             FeedError::Refused(message) => return Err(io::Error::other(message)),
             FeedError::Missed(message) | FeedError::Unavailable(message) => {
-                // The order of responses must not make the same failures seem new.
+                // Keep the greatest message, so that the same failures in another order are not
+                // reported as new.
                 self.failure = self.failure.take().max(Some(message));
             }
         }
@@ -157,7 +164,7 @@ impl Round {
 }
 
 impl Follower<'_> {
-    /// Begins after `pause`.
+    /// Runs one polling round over all volumes, starting after `pause`.
     async fn round(&mut self, pause: Duration) -> io::Result<Round> {
         let mut round = Round::default();
         let start = Instant::now() + pause;
@@ -210,7 +217,8 @@ impl Follower<'_> {
         self.requests.push(response.boxed());
     }
 
-    /// Drops the deleted volumes, and saves the new ones.
+    /// Updates and saves the cursors to match the `listed` volumes: adds new volumes, and drops
+    /// deleted ones with a `reset` line.
     fn track(&mut self, listed: &BTreeSet<VolumeId>) -> io::Result<()> {
         let deleted: Vec<VolumeId> =
             self.cursors.keys().copied().filter(|id| !listed.contains(id)).collect();
@@ -225,7 +233,8 @@ impl Follower<'_> {
         self.save()
     }
 
-    /// Precedes a `reset`. Another replica might still accept the old cursor, which would skip the listing.
+    /// Clears and saves a volume's cursor. Call this before printing a `reset`: another replica
+    /// might still accept the old cursor, which would skip the full listing.
     fn restart(&mut self, id: VolumeId) -> io::Result<()> {
         self.cursors.insert(id, String::new());
         self.save()
