@@ -1,6 +1,6 @@
 //! The allocator of every process.
 
-/// With the system allocator an upload takes a tenth more CPU time. Huge pages are off (`no_thp`),
-/// because they double the memory of an idle server.
+/// The global allocator: mimalloc, because with the system allocator an upload takes a tenth more
+/// CPU time. Huge pages are off (`no_thp`), because they double the memory of an idle server.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -14,7 +14,8 @@ pub fn request_failed(problem: Problem) -> Exit {
     Exit::Failed(problem.message)
 }
 
-/// For a file of the backup that is missing or does not verify.
+/// Converts the error about a missing or corrupt backup file into a failure that explains the
+/// remedy.
 pub fn damaged(error: impl Error) -> Exit {
     Exit::Failed(format!(
         "the backup is damaged: {}. Replace that file from another copy and repeat the command, or \

@@ -5,20 +5,20 @@ use std::{error::Error, process::ExitCode};
 /// Why the program ends without success.
 #[derive(Debug)]
 pub enum Exit {
-    /// Help or a parse error, which clap formats.
+    /// A request for help or a command-line parse error, which clap formats.
     Clap(clap::Error),
     /// The flags, environment or configuration file are invalid: exit code 2.
     Usage(String),
     /// The command failed: exit code 1.
     Failed(String),
-    /// The same, but the errors have already been printed.
+    /// The command failed and has already printed its errors: exit code 1.
     Reported,
-    /// A signal with this number.
+    /// The signal with this number interrupted the command: exit code 128 plus the number.
     Interrupted(i32),
 }
 
 impl Exit {
-    /// Prints the reason and gives the exit code.
+    /// Prints the reason, and returns the exit code.
     pub fn report(self) -> ExitCode {
         match self {
             Self::Clap(error) if error.use_stderr() && has_url(&error.to_string()) => {
@@ -49,7 +49,8 @@ fn has_url(text: &str) -> bool {
     without_urls(text) != text
 }
 
-/// A catalog URL in the wrong place is quoted by the error, with its password. Examples name no real one.
+/// Redacts PostgreSQL URLs that may contain a password, because a usage error quotes a misplaced
+/// catalog URL in full. The placeholder URLs of examples are kept.
 fn without_urls(text: &str) -> String {
     let hide = |word: &str| match word.split_once("://") {
         Some((before, url))
@@ -65,7 +66,8 @@ fn without_urls(text: &str) -> String {
     text.split_inclusive([' ', '\n']).map(hide).collect()
 }
 
-/// An error and what caused it, in one line. A cause that the line already has is left out.
+/// Formats an error and its chain of causes as one line. Omits a cause whose text the line already
+/// contains.
 pub fn one_line(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

@@ -1,6 +1,7 @@
-//! What every command and role needs from the operating system: exit codes, signals, threads and limits.
+//! What every command and role needs from the operating system: exit codes, signals, threads and
+//! limits.
 //!
-//! Internal: it has no stable API.
+//! This crate is internal and has no stable API.
 
 mod allocator;
 mod error;

@@ -9,10 +9,11 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::Exit;
 
-/// There is little background work, but one task must not delay the others.
+/// The number of threads of the background runtime. There is little background work, but one task
+/// must not delay the others.
 const BACKGROUND_THREADS: usize = 2;
 
-/// A runtime for everything but connections: heartbeats, Raft and background work.
+/// Builds the runtime for everything but connections: heartbeats, Raft and background work.
 pub fn background_runtime() -> Result<Runtime, Exit> {
     Builder::new_multi_thread().worker_threads(BACKGROUND_THREADS).enable_all().build().map_err(
         |error| {
@@ -21,21 +22,22 @@ pub fn background_runtime() -> Result<Runtime, Exit> {
     )
 }
 
-/// One thread per core, to serve connections.
+/// Starts the threads that serve connections, one per core.
 pub fn connection_threads() -> Result<ConnectionThreads, Exit> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ConnectionThreads::start(cores)
         .map_err(|error| Exit::Failed(format!("cannot start {cores} connection threads: {error}")))
 }
 
-/// New files are writable only by their owner, and readable only by the owner and the group.
+/// Tightens the umask, so that new files are writable only by their owner, and readable only by the
+/// owner and the group.
 pub fn restrict_file_permissions() {
     let mask = Mode::WGRP | Mode::RWXO;
     umask(umask(mask) | mask);
 }
 
-/// Raises the limit of open files as far as it goes without privileges: every connection and
-/// every volume takes some, and the usual 1,024, or 256 on macOS, is too few for either.
+/// Raises the open file limit as far as possible without privileges. Every connection and every
+/// volume needs descriptors, and the usual 1,024, or 256 on macOS, is too few for either.
 pub fn raise_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = platform::max_open_files();

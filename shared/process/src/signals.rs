@@ -8,7 +8,7 @@ pub fn listen_for(kind: SignalKind) -> Result<Signal, Exit> {
     signal(kind).map_err(|error| Exit::Failed(format!("cannot listen for signals: {error}")))
 }
 
-/// SIGTERM and SIGINT.
+/// A listener for SIGTERM and SIGINT.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -22,7 +22,7 @@ impl Signals {
         })
     }
 
-    /// The number of the next signal.
+    /// Waits for the next signal, and returns its number.
     pub async fn next(&mut self) -> i32 {
         tokio::select! {
             _ = self.interrupt.recv() => SignalKind::interrupt().as_raw_value(),

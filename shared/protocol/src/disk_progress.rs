@@ -1,8 +1,10 @@
-//! The one judge of a disk. All roles of a process count their writes and syncs on a file system in one place.
+//! Detects stalled and hung disks. All roles of a process count their writes and syncs on a file
+//! system in one place.
 //!
-//! A disk *waits* while a write runs and no other finishes, or likewise a sync. The two are judged apart: a frozen
-//! file system still syncs, and a dead device still takes cached writes. Test writes cover an idle disk, and tell
-//! one long operation from a disk that finishes nothing. [`DiskStatus`] has the two steps that follow from a wait.
+//! A disk *waits* while a write is running and no write finishes, or likewise for syncs. The two
+//! are tracked separately: a frozen file system still syncs, and a dead device still accepts cached
+//! writes. Test writes check an idle disk, and distinguish one long operation from a disk that
+//! finishes nothing. [`DiskStatus`] has the two stages of a long wait.
 //!
 //! Time is counted in ticks, so a process that was paused does not blame its disk.
 
@@ -28,35 +30,41 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-/// Above a sync of two seconds, and short enough to send an upload elsewhere before its client gives up.
+/// How long a disk may wait before it counts as stalled. This tolerates a sync of two seconds, and
+/// is short enough to send an upload elsewhere before its client gives up.
 const STALL_LIMIT: Duration = Duration::from_secs(3);
-/// A busy disk finishes something in this time.
+/// How long a disk may finish nothing before it counts as hung. A disk that is merely busy finishes
+/// something in this time.
 const HANG_LIMIT: Duration = Duration::from_secs(10);
-/// A disk that has waited this long gets a test write.
+/// How long a disk may have operations running, with none finishing, before it gets a test write.
 const TEST_AFTER: Duration = Duration::from_secs(1);
-/// An idle disk gets a test write after this time. Each costs a sync.
+/// How long a disk may be idle before it gets a test write. Each test costs a sync.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
-/// In between, the tests of an idle disk wear nothing: they write no bytes, and read the last ones from the device.
+/// How often the test of an idle disk writes actual data. The tests in between cause no wear: they
+/// write no bytes, and read the previous ones back from the device.
 const DATA_INTERVAL: Duration = Duration::from_secs(60);
-/// The interval of heartbeats, so that an idle process does not wake more often.
+/// The interval at which disks are evaluated. It equals the heartbeat interval, so that an idle
+/// process does not wake more often.
 const TICK: Duration = Duration::from_millis(500);
 
 /// The disks that are in use, by device number.
 static DISKS: Mutex<BTreeMap<u64, Weak<State>>> = Mutex::new(BTreeMap::new());
 
-/// How a disk responds. Later variants are worse.
+/// How responsive a disk is. Later variants are worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum DiskStatus {
     #[default]
     Working,
-    /// The disk has waited for three seconds, so other disks are preferred. Only a test write in time ends a stall:
-    /// a disk that crawls must not keep attracting uploads.
+    /// The disk has made no progress for three seconds, so other disks are preferred. Only a test
+    /// write that finishes in time ends a stall, because a very slow disk must not keep attracting
+    /// uploads.
     Stalled,
-    /// The disk has finished nothing for ten seconds, so a replicated volume goes on without it.
+    /// The disk has finished nothing for ten seconds, so replicated volumes continue without it.
     Hung,
 }
 
-/// The writes and syncs on one disk. Reading it never touches the disk. The default is a disk that nobody watches.
+/// Tracks the progress of the writes and syncs on one disk. Reading its status never touches the
+/// disk. The default value belongs to no watched disk.
 #[derive(Clone, Debug, Default)]
 pub struct DiskProgress(Arc<State>);
 
@@ -69,18 +77,20 @@ struct State {
     judge: Mutex<Judge>,
 }
 
-/// Each field of a [`Judge`] is valid by itself.
+/// A panic cannot leave the state inconsistent, because each field of a [`Judge`] is valid by
+/// itself.
 impl RefUnwindSafe for State {}
 
-/// What the ticks remember.
+/// The state that a disk's periodic evaluation keeps between ticks.
 #[derive(Debug, Default)]
 struct Judge {
-    /// The number of the last tick. Of the roles that watch the disk, the first to wake performs it.
+    /// The number of the last tick. Several roles may watch one disk, and only the first to wake
+    /// performs each tick.
     tick: u128,
     writes: Observed,
     syncs: Observed,
     logged: DiskStatus,
-    /// Asks for a test write in a directory.
+    /// The channel that asks the disk's test thread for a test write in a directory.
     tester: Option<SyncSender<PathBuf>>,
 }
 
@@ -90,22 +100,23 @@ struct Operations {
     finished: AtomicU64,
 }
 
-/// Ends an operation when it is dropped, so also after a panic.
+/// A guard that counts an operation as running until it is dropped, which also happens after a
+/// panic.
 struct Running<'a>(&'a Operations);
 
-/// What the ticks have seen of one kind of operation.
+/// What the periodic evaluation has observed of one kind of operation, either writes or syncs.
 #[derive(Debug, Default)]
 struct Observed {
     finished: u64,
     was_running: bool,
-    /// The ticks since an operation last finished.
+    /// The number of ticks since an operation last finished.
     idle_ticks: u32,
-    /// The idle ticks during which an operation was running.
+    /// The number of ticks since an operation last finished during which one was running.
     waited_ticks: u32,
 }
 
 impl DiskProgress {
-    /// The disk that holds the directory `dir`. Blocks.
+    /// Returns the tracker of the disk that holds the directory `dir`. Performs blocking I/O.
     pub fn of(dir: &Path) -> Self {
         fs::metadata(dir).map_or_else(|_| Self::default(), |found| Self::of_device(found.dev()))
     }
@@ -121,17 +132,19 @@ impl DiskProgress {
         progress
     }
 
-    /// Runs a blocking write. An error counts as progress: the disk has responded.
+    /// Runs and tracks a blocking write. An error counts as progress, because the disk has
+    /// responded.
     pub fn write<T>(&self, write: impl FnOnce() -> T) -> T {
         self.0.writes.run(write)
     }
 
-    /// Runs a blocking sync, like [`Self::write`].
+    /// Runs and tracks a blocking sync, like [`Self::write`].
     pub fn sync<T>(&self, sync: impl FnOnce() -> T) -> T {
         self.0.syncs.run(sync)
     }
 
-    /// Creates or truncates a file. That waits like a write, but its end shows no progress of the disk.
+    /// Runs a blocking metadata change, such as creating or truncating a file. It counts as a
+    /// waiting write while it runs, but finishing it does not count as progress of the disk.
     pub fn change_metadata<T>(&self, change: impl FnOnce() -> T) -> T {
         let _running = self.0.writes.begin();
         change()
@@ -152,7 +165,8 @@ impl DiskProgress {
         self.0.is_stalled.load(SeqCst)
     }
 
-    /// Whether the disk has been waiting for three seconds right now. Unlike a stall, any progress ends that.
+    /// Whether the disk has made no progress for the last three seconds despite running operations.
+    /// Unlike a stall, this ends with any progress.
     pub fn is_blocked(&self) -> bool {
         self.waited() >= STALL_LIMIT
     }
@@ -164,7 +178,8 @@ impl DiskProgress {
         }
     }
 
-    /// What the status and `/readyz` say about the disk of `dir`, unless it works.
+    /// Returns the message that the status and `/readyz` show for the disk of `dir`, or `None` if
+    /// the disk is working.
     pub fn describe(&self, dir: &Path) -> Option<String> {
         let dir = dir.display();
         match self.status() {
@@ -182,7 +197,8 @@ impl DiskProgress {
         }
     }
 
-    /// Judges the disk, on which `dir` is, until the future is dropped. Calls `on_change` after each new status.
+    /// Periodically evaluates this disk, which holds `dir`, until the future is dropped. Calls
+    /// `on_change` whenever the disk's status changes.
     pub async fn watch(self, dir: PathBuf, on_change: impl Fn()) {
         let mut seen = DiskStatus::Working;
         loop {
@@ -220,7 +236,8 @@ impl DiskProgress {
         }
     }
 
-    /// Returns whether a test write is due.
+    /// Updates the disk's wait time and stall flag for one tick. Returns whether a test write is
+    /// due.
     fn tick(&self, Judge { writes, syncs, .. }: &mut Judge) -> bool {
         writes.tick(&self.0.writes);
         syncs.tick(&self.0.syncs);
@@ -234,7 +251,9 @@ impl DiskProgress {
         TICK * self.0.waited_ticks.load(SeqCst)
     }
 
-    /// A thread of its own, because even closing the file can hang. The thread ends with the disk's last user.
+    /// Starts the thread that performs test writes, and returns its channel. Tests need their own
+    /// thread, because even closing the test file can hang. The thread ends with the disk's last
+    /// user.
     fn spawn_tester(&self, dir: &Path) -> Option<SyncSender<PathBuf>> {
         let disk = Arc::downgrade(&self.0);
         let (sender, requests) = sync_channel(0);
@@ -246,7 +265,8 @@ impl DiskProgress {
         Some(sender)
     }
 
-    /// Overwrites an unnamed file, which changes no directory and needs no further space.
+    /// Tests the disk by overwriting and syncing an unnamed file, which changes no directory and
+    /// needs no further space.
     fn test(&self, dir: &Path, file: &mut Option<File>, data: &[u8]) -> io::Result<()> {
         let file = match file {
             Some(file) => file,
@@ -255,7 +275,8 @@ impl DiskProgress {
         self.write(|| file.write_at(data, 0))?;
         self.sync(|| {
             file.sync_data()?;
-            // Without data, a sync reaches neither a device that has no cache nor a file server.
+            // A sync without new data reaches neither a cacheless device nor a file server, so read
+            // from the device instead.
             if data.is_empty() {
                 platform::evict(file, 0, None)?;
                 file.read_at(&mut [0], 0)?;
@@ -271,14 +292,15 @@ fn run_tests(disk: &Weak<State>, requests: Receiver<PathBuf>) {
     for dir in requests {
         let Some(progress) = disk.upgrade().map(DiskProgress) else { return };
         let began = Clock::System.boot();
-        // Only data shows the progress of a disk that other operations wait for.
+        // While other operations wait for the disk, only a test with data proves that it makes
+        // progress.
         let is_busy = progress.0.writes.is_running() || progress.0.syncs.is_running();
         let has_data = began >= data_due_at || progress.is_stalled() || is_busy;
         if has_data {
             data_due_at = began.plus(DATA_INTERVAL);
         }
         let data: &[u8] = if has_data { b"dulse\n" } else { b"" };
-        // The roles' own writes report a disk that is full or has failed.
+        // Only log the error: the roles' own writes report a disk that is full or has failed.
         if let Err(error) = progress.test(&dir, &mut file, data) {
             tracing::debug!("a test write to {} failed: {error}", dir.display());
         }

@@ -1,6 +1,7 @@
 //! The heartbeat that a volume server sends to every master, and its response.
 //!
-//! Each embeds the released message, which cannot gain fields. New ones go into [`ServerFacts`] and [`Orders`].
+//! The request and the response each embed a released message, which cannot gain fields. New fields
+//! go into [`ServerFacts`] and [`Orders`].
 
 use dulse_shared::{
     id::VolumeId,
@@ -17,10 +18,13 @@ use crate::{
     replicas::{SetAsideReplica, SurplusReplica},
 };
 
-/// `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and returns a [`HeartbeatReply`].
+/// The heartbeat route: `POST` on a master's cluster port. Takes a [`HeartbeatRequest`], and
+/// returns a [`HeartbeatReply`].
 pub const ROUTE: &str = "/v2/heartbeat";
 
-/// Why a volume server stops when a response acknowledges a report that it never sent. The program then begins a new run.
+/// The failure message of a volume server that was reverted to a memory snapshot, which shows when
+/// a master acknowledges a report that the server never sent. The program recognizes this message
+/// and restarts the server.
 pub const REVERTED: &str =
     "this server was reverted to a snapshot with its memory, and must start again";
 
@@ -33,47 +37,55 @@ pub struct HeartbeatRequest {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerFacts {
-    /// For the listed volumes of which it is the first member.
+    /// The committed log positions of the reported volumes of which this server is the first
+    /// member.
     pub commits: Vec<CommitReport>,
-    /// All its stale replicas, each with the epoch of the mark that it was tested against.
+    /// All of the server's stale replicas, each with the epoch of the mark that it was compared
+    /// with.
     pub stale: Vec<(VolumeId, Epoch)>,
     pub set_aside: Vec<SetAsideReplica>,
-    /// The highest timeline that it has stored.
+    /// The highest timeline (branch of the masters' history) that the server has stored.
     pub timeline: Timeline,
-    /// The generation of the last token that it knows the roster to have had.
+    /// The roster generation of the latest token that the server knows the masters to have recorded
+    /// for it.
     pub generation: u64,
-    /// That token, and those that it has drawn since.
+    /// The tokens by which the server proves its identity: the latest that it knows to be in the
+    /// masters' roster, and those that it has generated since.
     pub tokens: Vec<u64>,
-    /// At feature level 4, the volumes whose files are older than those that it had.
+    /// The volumes whose files are older than those that the server previously had. Used at feature
+    /// level 4.
     pub outdated_volumes: Vec<VolumeId>,
-    /// While it is refused: its volumes of which a member was found to have every record.
+    /// While the masters refuse this server: the volumes for which a member was found to have every
+    /// record of this server's replica.
     pub redundant_volumes: Vec<VolumeId>,
-    /// Whether a master of its process keeps its files in a data directory.
+    /// Whether a master in the same process keeps its files in one of the server's data
+    /// directories.
     pub is_beside_master: bool,
-    /// The device number of each directory.
+    /// The device number of each data directory.
     pub file_systems: Vec<u64>,
-    /// The running kernel, within which those numbers are unique.
+    /// The boot id of the running kernel, within which the device numbers in `file_systems` are
+    /// unique.
     pub boot_id: Option<String>,
-    /// For each directory. The trash does not count as free.
+    /// The free space of each data directory. The trash does not count as free.
     pub free_bytes: Vec<u64>,
-    /// For each directory that has not failed.
+    /// The disk state of each data directory that has not failed.
     pub disks: Vec<DiskState>,
     pub trash_bytes: u64,
     pub certificate_expires_at_secs: Option<u64>,
-    /// Whether each client gets the host of its own request in the public URL.
+    /// Whether the server's public URL takes its host from each client's own request.
     pub follows_request_host: bool,
-    /// The latest position that a leader has sent it.
+    /// The latest S3 catalog position that a leader has sent to the server.
     pub catalog_position: Option<CatalogPosition>,
 }
 
-/// The [progress](crate::disk_progress) of one directory's disk.
+/// The [progress](crate::disk_progress) of one data directory's disk, as reported in a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DiskState {
-    /// As in the reports of its volumes.
+    /// The disk's device number, as in the reports of its volumes.
     pub device: u64,
     pub is_stalled: bool,
-    /// The stall has reached its second step.
+    /// Whether the disk is hung, which is the second stage of a stall.
     pub hangs: bool,
 }
 
@@ -105,42 +117,48 @@ pub struct HeartbeatResponse {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
-    /// Of the volumes that get a configuration, and after a full report, of all.
+    /// The marks (acknowledged log positions) of the volumes that get a configuration in this
+    /// response. After a full report, the marks of all the server's volumes.
     pub marks: Vec<VolumeMark>,
-    /// From feature level 5 on, it replaces the list in the answer.
+    /// The replicas that their volumes no longer need. From feature level 5 on, this replaces
+    /// `HeartbeatAnswer::surplus`.
     pub surplus_replicas: Vec<SurplusReplica>,
-    /// Surplus replicas that go to the trash only if the member has every record. They have a list of their own,
-    /// because earlier releases would discard a tail that looks uncommitted.
+    /// Surplus replicas that go to the trash only if the named member has all their records. They
+    /// have a list of their own, because earlier releases would discard a log tail that looks
+    /// uncommitted.
     pub surplus_if_contained: Vec<SurplusReplica>,
     pub feature_level: FeatureLevel,
     pub timeline: Timeline,
-    /// Whether full volumes are coded without `--erasure-coding`, if the master knows.
+    /// Whether full volumes are erasure-coded when `--erasure-coding` is not given; `None` if the
+    /// master does not know.
     pub codes_by_default: Option<bool>,
-    /// The server's token in the roster.
+    /// The identity token that the masters' roster has for this server.
     pub run_token: Option<RunToken>,
-    /// Why the master cannot call this server, although it can call others.
+    /// Why the master cannot connect to this server, although it can connect to others.
     pub unreachable: Option<String>,
-    /// For the server to store, so that a rollback of the masters is noticed.
+    /// The S3 catalog's position, which the server stores so that a rollback of the masters can be
+    /// detected.
     pub catalog_position: Option<CatalogPosition>,
 }
 
-/// Why a master does not accept a server. Each has a message with the remedy.
+/// Why a master does not accept a volume server. Each variant holds a message with the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Refusal {
     OtherCluster(String),
-    /// The same, but the server has volumes and the master has none. The master may have lost its directory, so the
-    /// server must keep running for a recovery.
+    /// The server belongs to another cluster, but it has volumes and the master has none. The
+    /// master may have lost its directory, so the server must keep running for a recovery.
     EmptyMaster(String),
-    /// Its data must not be served: it runs on a copy of a directory, or beside a stray master.
+    /// The server's data must not be served: it runs on a copy of a data directory, or beside a
+    /// stray master.
     MustNotServe(String),
 }
 
-/// Why a master has no [`HeartbeatResponse`].
+/// Why a master responds to a heartbeat with an error instead of a [`HeartbeatResponse`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HeartbeatError {
     Refused(Refusal),
-    /// The server only tries again.
+    /// The heartbeat failed without the server being refused, so the server just tries again.
     Failed(Problem),
 }
 

@@ -1,6 +1,7 @@
-//! The JSON body of a request from another server.
+//! Extracts the JSON body of a request from another server.
 //!
-//! axum's extractor compiles a second parser for each type, only to name the field of an error.
+//! This replaces axum's extractor, which compiles a second parser for each type only to name the
+//! field in an error.
 
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use dulse_shared::wire::{Code, Problem};
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
-/// Its size is bounded by the route's `DefaultBodyLimit`.
+/// An extractor for a JSON request body. The body's size is bounded by the route's
+/// `DefaultBodyLimit`.
 pub struct JsonRequest<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonRequest<T> {

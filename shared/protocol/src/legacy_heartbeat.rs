@@ -1,6 +1,7 @@
-//! The heartbeat of releases up to 0.1.1, for rolling upgrades. It never gains a field.
+//! The heartbeat format of releases up to 0.1.1, kept for rolling upgrades. It never gains a field.
 //!
-//! Facts travel in the query, orders beside the response's fields, and refusals as error codes.
+//! `ServerFacts` are sent in the query string, `Orders` beside the response's own fields, and
+//! refusals as error codes.
 
 use std::str::FromStr;
 
@@ -11,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::heartbeat::{HeartbeatError, Orders, Refusal, ServerFacts};
 
-/// `POST` on a master's cluster port.
+/// The legacy heartbeat route: `POST` on a master's cluster port.
 pub const ROUTE: &str = "/heartbeat";
 
-/// Lists are separated by commas.
+/// The `ServerFacts` in the query string of a legacy heartbeat. Lists are comma-separated.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct LegacyQuery {
@@ -61,7 +62,7 @@ impl From<LegacyQuery> for ServerFacts {
     }
 }
 
-/// The route with its query.
+/// Returns the legacy heartbeat's path, with `facts` encoded in the query string.
 pub fn path(facts: &ServerFacts) -> String {
     let mut query = vec![
         format!("timeline={}", facts.timeline),
@@ -94,7 +95,7 @@ pub fn encode_error(error: HeartbeatError) -> Problem {
     }
 }
 
-/// The refusal that an error response stands for, if any.
+/// Returns the refusal that a legacy error response encodes, if any.
 pub fn decode_refusal(code: Code, message: &str) -> Option<Refusal> {
     match code {
         Code::OtherCluster => Some(Refusal::OtherCluster(message.to_owned())),

@@ -1,7 +1,9 @@
-//! The private messages between servers, the framing of their calls, and the measure of a disk that all report.
+//! The private messages between servers, the framing of their calls, and the disk stall detection
+//! that all roles share.
 //!
-//! This crate is internal: its Rust API may change in any release. Its JSON must stay readable during a rolling
-//! upgrade, so a new field needs a default, and a new variant needs a feature level.
+//! This crate is internal: its Rust API may change in any release. Its JSON must stay readable
+//! during a rolling upgrade, so a new field needs a default, and a new variant needs a feature
+//! level.
 
 pub mod call;
 pub mod disk_progress;

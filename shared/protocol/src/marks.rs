@@ -1,5 +1,5 @@
-//! Marks: for each volume, the masters record a log position that is known to be committed. A replica whose log
-//! does not contain it is *stale*. They exist from feature level 5 on.
+//! Marks: for each volume, the masters record a log position that is known to be committed. A
+//! replica whose log does not contain the mark is *stale*. Marks exist from feature level 5 on.
 
 use dulse_shared::{
     id::{LogIndex, VolumeId},
@@ -7,36 +7,41 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The end of a prefix of a log. Every log contains the default.
+/// A position in a volume's log, identified by the end of the records before it. Every log contains
+/// the default position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "StoredPosition", into = "StoredPosition")]
 pub struct Position {
     pub tip: LogTip,
-    /// The run of the primary that wrote its last record, if it is known. Copied masters reuse epochs.
+    /// The run of the primary that wrote the last record before this position, if known. The epoch
+    /// alone is ambiguous, because masters started from a copy reuse epochs.
     pub writer: Option<Incarnation>,
 }
 
-/// The masters store one for each volume, so it has no field names.
+/// The serialized form of a log position. It has no field names to save space, because the masters
+/// store one for each volume.
 type StoredPosition = (Epoch, LogIndex, Option<Incarnation>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Mark {
     pub position: Position,
-    /// The last epoch in which an operator chose the volume's log, or 0. Records of earlier epochs that this log
-    /// lacks may have been committed.
+    /// The last epoch in which an operator reset the volume to one replica's log, or 0. Records of
+    /// earlier epochs that the chosen log lacks may have been committed.
     pub reset: Epoch,
 }
 
-/// A mark on its way to a replica.
+/// A volume's mark (its last known committed log position), as sent to a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct VolumeMark {
     pub volume: VolumeId,
-    /// The volume's epoch at the sender. A reset lowers the mark, so only this tells which of two is newer.
+    /// The volume's epoch at the sender. A reset can lower the mark, so only the epoch tells which
+    /// of two marks is newer.
     pub epoch: Epoch,
     pub mark: Mark,
 }
 
-/// A committed position. It raises the mark only while the volume is still in `epoch`.
+/// A server's report of a committed position in a volume's log. The report raises the volume's mark
+/// only while the volume is still in `epoch`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct CommitReport {
     pub volume: VolumeId,
@@ -45,7 +50,7 @@ pub struct CommitReport {
 }
 
 impl CommitReport {
-    /// Whether it raises the mark of a volume that is in `epoch`.
+    /// Whether this report advances `mark`, for a volume that is currently in `epoch`.
     pub fn raises(&self, mark: &Mark, epoch: Epoch) -> bool {
         self.epoch == epoch && self.position.tip > mark.position.tip
     }

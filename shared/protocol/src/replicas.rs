@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::marks::{Position, VolumeMark};
 
-/// The released `Configure`, with the volumes' marks. It returns a [`ReplicaStatus`] for each replica.
+/// The leader's request that a server accept volume configurations: the released `Configure`, plus
+/// the volumes' marks. The response has a [`ReplicaStatus`] for each replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConfigureReplicas {
     pub cluster: ClusterId,
-    /// The other servers that the configurations name.
+    /// The addresses of the other servers that the configurations name.
     pub servers: Vec<Neighbour>,
     pub volumes: Vec<VolumeConfig>,
     #[serde(default)]
@@ -23,7 +24,7 @@ pub struct ConfigureReplicas {
 pub struct ReplicaStatus {
     pub id: VolumeId,
     pub log: LogReport,
-    /// That of the log's tip: see [`Position::writer`].
+    /// The run of the primary that wrote the log's last record: see [`Position::writer`].
     #[serde(default)]
     pub writer: Option<Incarnation>,
     #[serde(default)]
@@ -31,49 +32,54 @@ pub struct ReplicaStatus {
 }
 
 impl ReplicaStatus {
-    /// Of a replica that has not compared its log with a mark.
+    /// Creates the status of a replica that has not compared its log with the volume's mark.
     pub const fn untested(id: VolumeId, log: LogReport) -> Self {
         Self { id, log, writer: None, is_stale: false }
     }
 }
 
-/// A replica that its volume no longer needs. Its server compares it with a member before it discards it.
+/// A replica that its volume no longer needs. Its server compares the replica with a member's
+/// before discarding it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SurplusReplica {
     pub mark: VolumeMark,
-    /// The epoch that the server reported for it.
+    /// The epoch that the server reported for the replica.
     pub epoch: Epoch,
-    /// The member's cluster address.
+    /// The cluster address of the member to compare the replica with.
     pub member: String,
     /// The digest of the member's live needles.
     pub digest: u64,
 }
 
-/// A replica that is kept out of service, because it has records that its volume lacks.
+/// A replica that is kept out of service, because it has records that the volume's members lack.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SetAsideReplica {
     pub volume: VolumeId,
-    /// The name of its directory.
+    /// The name of the directory that holds the replica's files.
     pub name: String,
     pub path: String,
     pub contents: Contents,
 }
 
-/// Part of the reason why a volume is not served, if its id means nothing in this cluster.
+/// The phrase in the message for an unserved volume that shows that the volume belongs to another
+/// cluster. Masters search the message for it.
 pub const OF_OTHER_CLUSTER: &str = "the volume belongs to cluster";
 
-/// Part of the reason why a volume is not served, if its files are intact but protected.
+/// The phrase in the message for an unserved volume that shows that its files are intact but
+/// write-protected. Masters search the message for it.
 pub const NOT_WRITABLE: &str = "cannot be opened for writing";
 
-/// What an operator needs to choose between replicas. It is stored beside those that are set aside.
+/// A summary of a replica's contents, which lets an operator choose between replicas. It is stored
+/// beside each replica that is set aside.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Contents {
     pub live_needles: u64,
-    /// The length of its log.
+    /// The number of records in the replica's log.
     pub records: u64,
-    /// The Unix time of its last write; 0 if it is unknown.
+    /// The Unix time of the replica's last write; 0 if it is unknown.
     pub modified_at_secs: u64,
-    /// The shards that it refers to, if it is known to be a stub.
+    /// The shard generation that the replica refers to, if it is known to be the stub of an
+    /// erasure-coded volume.
     pub base: Option<GenerationId>,
 }
 
@@ -84,32 +90,35 @@ impl From<&VolumeReport> for Contents {
     }
 }
 
-/// A replica that an operator has named.
+/// Identifies the replica on a server that an operator's command acts on.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NamedReplica {
     pub cluster: ClusterId,
     pub volume: VolumeId,
-    /// Its name, if it is set aside.
+    /// The name of a replica that is set aside; `None` for the server's present replica.
     pub set_aside: Option<String>,
 }
 
 impl NamedReplica {
-    /// `POST` on a volume server's cluster port, before a reset. Returns a [`ChosenReplica`]. One that is set aside
-    /// first changes places with the server's present replica.
+    /// The route that prepares resetting a volume to this replica: `POST` on a volume server's
+    /// cluster port. Returns a [`ChosenReplica`]. A replica that is set aside is first swapped with
+    /// the server's present replica.
     pub const CHOOSE_ROUTE: &str = "/replica/choose";
-    /// `POST` on a volume server's cluster port. Moves it to the trash.
+    /// The route that moves the replica to the trash: `POST` on a volume server's cluster port.
     pub const TRASH_ROUTE: &str = "/replica/trash";
-    /// `POST` on a volume server's cluster port. Sets it aside.
+    /// The route that sets the replica aside, out of service: `POST` on a volume server's cluster
+    /// port.
     pub const SET_ASIDE_ROUTE: &str = "/replica/set-aside";
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ChosenReplica {
     pub run: Incarnation,
-    /// The epoch that it has accepted.
+    /// The latest epoch that the replica has accepted.
     pub epoch: Epoch,
-    /// The end of its log.
+    /// The end of the replica's log.
     pub position: Position,
-    /// The shards that it refers to, if it is a stub.
+    /// The shard generation that the replica refers to, if it is the stub of an erasure-coded
+    /// volume.
     pub base: Option<GenerationId>,
 }

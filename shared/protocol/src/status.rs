@@ -1,6 +1,7 @@
-//! The answers that the cluster page and `dulse status` both show, and what backups and commands tell the masters.
+//! The status summaries that the cluster page and `dulse status` both show, and the reports that
+//! backups and commands send to the masters.
 //!
-//! Masters word the answers, so that the page and the command cannot disagree.
+//! Masters write the text of the summaries, so that the page and the command cannot disagree.
 
 use dulse_shared::wire::{
     MasterReport,
@@ -8,15 +9,16 @@ use dulse_shared::wire::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A master that has not responded to the leader for this long is unreachable.
+/// How long a master may fail to respond to the leader before it counts as unreachable.
 const MASTER_SILENCE_MS: u64 = 3_000;
 
-/// Whether the data is safe: `safety` in `/cluster/health`.
+/// A summary of whether the data is safe: the `safety` field of `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Safety {
-    /// A few words. They are the verdict, unless that alone would mislead.
+    /// The summary in a few words. It is the health verdict, unless the verdict alone would
+    /// mislead.
     pub headline: Statement,
-    /// What to do about data that has one copy and no backup.
+    /// Advice for the operator, if some data has only one replica and no backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_step: Option<String>,
     /// Which failures would lose data.
@@ -25,22 +27,22 @@ pub struct Safety {
     pub service: Statement,
     /// The last complete backup or mirror round, and the destinations that need attention.
     pub backup: Statement,
-    /// The time since that backup or round began. One that is known to be damaged does not count.
+    /// The time since the last complete backup or mirror round began. A backup that is known to be
+    /// damaged does not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_age_secs: Option<u64>,
 }
 
-/// Text for operators.
+/// A line of status text for operators, with its severity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Statement {
-    /// Its wording may change.
+    /// The text to show. Its wording may change between releases.
     pub text: String,
-    /// How much attention it needs.
+    /// How much attention the statement needs.
     pub level: Level,
 }
 
 impl Statement {
-    /// A statement with this level.
     pub fn new(level: Level, text: impl Into<String>) -> Self {
         Self { text: text.into(), level }
     }
@@ -52,56 +54,61 @@ impl Statement {
 pub enum Level {
     /// All is well.
     Good,
-    /// It is worth knowing.
+    /// Worth knowing, but not a problem.
     Info,
-    /// Something fails now.
+    /// Something is failing now.
     Critical,
-    /// Something is at risk or unknown. So is a level of a later version.
+    /// Something is at risk or unknown. Unknown levels from later versions also deserialize to this
+    /// one.
     #[serde(other)]
     Warning,
 }
 
-/// How much is stored and how much more fits: `space` in `/cluster/health`.
+/// How much is stored and how much more fits: the `space` field of `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Space {
-    /// New data that fits at the default replication.
+    /// How much new data fits at the default replication.
     pub left_bytes: u64,
-    /// That figure, the stored data and the forecast, for operators.
+    /// A line for operators that states the stored data, the remaining capacity and the forecast.
     pub summary: String,
 }
 
-/// What a run without a name tells the masters: that it has published a complete backup, or found it damaged.
+/// The report of an unnamed backup run to the masters: it has published a complete backup, or has
+/// found the backup damaged.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BackupReport {
-    /// A duration instead of a time, so that the two machines' clocks need not agree.
+    /// How long the run took. This is a duration instead of a timestamp, so that the two machines'
+    /// clocks need not agree.
     pub round_ms: u64,
-    /// Where the backup is.
+    /// The file system that holds the backup.
     #[serde(default)]
     pub file_system: Option<FileSystem>,
-    /// Only from feature level 6 on: an older leader would record a complete backup.
+    /// Whether the run found the backup damaged. Set only from feature level 6 on, because an older
+    /// leader would ignore it and record a complete backup.
     #[serde(default)]
     pub is_damaged: bool,
 }
 
 impl BackupReport {
-    /// `POST` on the leader's cluster port.
+    /// The route for this report: `POST` on the leader's cluster port.
     pub const ROUTE: &str = "/admin/backup-report";
 }
 
-/// The command that writes a destination.
+/// Which command writes a backup destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DestinationKind {
-    /// `dulse cluster backup --name`.
+    /// A named backup, written by `dulse cluster backup --name`.
     Backup,
-    /// `dulse cluster mirror`, or a kind of a later version.
+    /// A mirror, written by `dulse cluster mirror`. Unknown kinds from later versions also
+    /// deserialize to this one.
     #[default]
     #[serde(other)]
     Mirror,
 }
 
 impl DestinationKind {
-    /// What messages call such a destination.
+    /// The noun that messages use for this kind of destination.
     pub fn noun(self) -> &'static str {
         match self {
             Self::Backup => "backup",
@@ -110,40 +117,41 @@ impl DestinationKind {
     }
 }
 
-/// `POST /admin/mirror` on the leader: what a mirror or a named backup tells the masters. Below feature level 6,
-/// only `report` counts.
+/// The report of a mirror or a named backup to the masters: `POST /admin/mirror` on the leader.
+/// Below feature level 6, the masters use only `report`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DestinationReport {
-    /// The released message.
+    /// The part of the report that earlier releases understand.
     #[serde(flatten)]
     pub report: MirrorReport,
-    /// The command that reports.
+    /// Whether a mirror or a named backup sends this report.
     #[serde(default)]
     pub kind: DestinationKind,
-    /// Where a complete round has put the backup.
+    /// The file system on which a complete round has put the backup.
     #[serde(default)]
     pub file_system: Option<FileSystem>,
-    /// Whether a failure is damage to what earlier rounds have published.
+    /// Whether the reported failure is damage to data that earlier rounds have published.
     #[serde(default)]
     pub is_damaged: bool,
 }
 
-/// A mirror or a named backup: an element of `mirrors` in `/cluster/health`.
+/// The status of a mirror or a named backup: an element of `mirrors` in `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DestinationStatus {
-    /// The released fields.
+    /// The part of the status that earlier releases understand.
     #[serde(flatten)]
     pub status: MirrorStatus,
-    /// The command that last wrote it.
+    /// The command that last wrote to the destination.
     #[serde(default)]
     pub kind: DestinationKind,
-    /// Whether its last complete round was on a file system with a volume server's data.
+    /// Whether the last complete round wrote to a file system that also holds a volume server's
+    /// data.
     #[serde(default)]
     pub shares_file_system: bool,
 }
 
 impl DestinationStatus {
-    /// The state as the tables show it.
+    /// The destination's state as the status tables show it.
     pub fn state_text(&self) -> String {
         let remark = if self.shares_file_system { ", on the data's file system" } else { "" };
         format!("{}{remark}", self.status.state)
@@ -153,60 +161,63 @@ impl DestinationStatus {
 /// Identifies a file system to all processes of a machine, whatever their user or container.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FileSystem {
-    /// The running kernel.
+    /// The boot id of the running kernel.
     pub boot_id: String,
-    /// Its device numbers in that kernel: one, or one for each subvolume.
+    /// The file system's device numbers in the running kernel: one, or one for each subvolume.
     pub devices: Vec<u64>,
 }
 
 impl FileSystem {
-    /// `POST` on the leader's cluster port. Returns a [`SharedFileSystem`], or null if no server has data on it.
+    /// The route that checks whether a volume server has data on this file system: `POST` on the
+    /// leader's cluster port. Returns a [`SharedFileSystem`], or null if no server has.
     pub const ROUTE: &str = "/admin/backup-file-system";
 }
 
-/// A file system that holds a volume server's data.
+/// A file system that a backup shares with a volume server's data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SharedFileSystem {
-    /// `host:port` of the server with the largest reserve there.
+    /// The `host:port` of the volume server with the largest reserve on the file system.
     pub server: String,
-    /// The free space below which that server gets no new files.
+    /// The volume server's reserve: the free space below which it gets no new files.
     pub reserve_bytes: u64,
 }
 
-/// Whether a master is unreachable, by the leader's report of it.
+/// Whether a master is unreachable, according to the leader's report about it.
 pub fn is_silent(master: &MasterReport) -> bool {
     !master.is_this_one && master.heard_ms.is_none_or(|ms| ms > MASTER_SILENCE_MS)
 }
 
-/// What a command has changed in S3. The leader passes its line to a gateway, which no command can call.
+/// A command's report of what it has changed in S3. Commands cannot call gateways, so the leader
+/// passes the access log line on to one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CommandReport {
-    /// For the access log: JSON, without a line break.
+    /// The line for the S3 access log: JSON, without a line break.
     pub line: String,
-    /// For the leader's own log. None if only objects have changed.
+    /// The message for the leader's own log; `None` if only objects have changed.
     pub summary: Option<String>,
-    /// For the cluster's events, which are public. None unless the command is destructive.
+    /// The text for the cluster's events, which are public; `None` unless the command is
+    /// destructive.
     pub event: Option<String>,
 }
 
 impl CommandReport {
-    /// `POST` on a master's cluster port, which returns a [`LineDelivery`].
+    /// The route for this report: `POST` on a master's cluster port. Returns a [`LineDelivery`].
     pub const ROUTE: &str = "/admin/command-report";
 }
 
-/// What has become of the line in a [`CommandReport`].
+/// Whether the access log line of a [`CommandReport`] has reached a gateway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LineDelivery {
-    /// A gateway has taken it.
+    /// A gateway has accepted the line for its access log.
     Logged,
-    /// A gateway had an access log recently, but none has taken the line yet.
+    /// Some gateway had an access log recently, but none has accepted the line yet.
     Pending,
     NoAccessLog,
 }
 
-/// The text of a destructive command's event.
+/// Returns the text of the cluster event that records a destructive command.
 pub fn command_event(command: &str, is_outcome_known: bool) -> String {
     if is_outcome_known {
         format!("an operator's command was carried out: {command}")

@@ -1,7 +1,8 @@
-//! The client's end of the connections for one route.
+//! The client side of framed calls to one route.
 //!
-//! Each runtime has its own connection to each server, so a call wakes no other thread. A call that is abandoned
-//! takes its connection out of use, because the network may have lost it. The other calls on it still finish.
+//! Each runtime has its own connection to each server, so a call wakes no other thread. When a
+//! caller abandons a call, its connection gets no new calls, because the network may have dropped
+//! it. The calls already on that connection still finish.
 
 use std::{
     collections::HashMap,
@@ -34,24 +35,26 @@ use tokio::{
 
 use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL, Reader};
 
-/// Calls that wait to be written. Further callers wait too.
+/// The maximum number of calls that wait to be written to a connection. Further callers wait for a
+/// free slot.
 const MAX_QUEUED_CALLS: usize = 1_024;
 const UPGRADE_LIMIT: Duration = Duration::from_secs(5);
-/// After this time, a server of an earlier release is asked again.
+/// How long to remember that a server of an earlier release lacks framed calls, before trying the
+/// upgrade again.
 const UNSUPPORTED_FOR: Duration = Duration::from_secs(10);
 
 type CallResult = Result<Option<Bytes>, PeerError>;
 
-/// Calls one route of any server.
+/// A client that makes framed calls to one route, on any server.
 #[derive(Debug)]
 pub struct CallClient {
     peers: PeerClient,
     path: &'static str,
-    /// By the server's cluster address.
+    /// The open connections, by runtime and by the server's cluster address.
     connections: RwLock<HashMap<runtime::Id, HashMap<String, Arc<Link>>>>,
 }
 
-/// The callers' end of a [`Connection`], which ends with it.
+/// The callers' handle to a [`Connection`]. The connection closes when the handle is dropped.
 #[derive(Debug)]
 struct Link {
     calls: mpsc::Sender<Call>,
@@ -75,13 +78,14 @@ impl CallClient {
         Self { peers, path, connections: RwLock::default() }
     }
 
-    /// For the route's `POST`.
+    /// The plain HTTP client, for falling back to the route's `POST`.
     pub fn peers(&self) -> &PeerClient {
         &self.peers
     }
 
-    /// The body of the response. `None` if the server is of an earlier release, and has executed nothing.
-    /// Errors mean what they mean for an HTTP request.
+    /// Sends a call to the server at `address`, and returns the response body. Returns `None` if
+    /// the server is of an earlier release without framed calls, and so has executed nothing.
+    /// Errors have the same meaning as for an HTTP request.
     pub fn call<'a>(
         &'a self,
         address: &'a str,
@@ -89,7 +93,7 @@ impl CallClient {
         limit: Duration,
     ) -> BoxFuture<'a, CallResult> {
         let attempts = async move {
-            // A server closes idle connections.
+            // Try twice, because the server may just have closed an idle connection.
             for _ in 0..2 {
                 if let Outcome::Returned(result) = self.attempt(address, body.clone()).await {
                     return result;
@@ -105,7 +109,8 @@ impl CallClient {
     async fn attempt(&self, address: &str, body: Bytes) -> Outcome {
         let (reply, outcome) = oneshot::channel();
         let link = self.link(address);
-        // On a slow network, opening may take longer than any one call may.
+        // Abandoning a call keeps a connection that is still opening: on a slow network, opening
+        // may outlast any one call's timeout.
         let was_open = link.is_open.load(Ordering::Relaxed);
         let mut guard = AbandonGuard { client: self, link: was_open.then_some(&link) };
         if link.calls.send(Call { body, reply }).await.is_err() {
@@ -133,7 +138,7 @@ impl CallClient {
             path: self.path,
             unanswered: Mutex::default(),
         };
-        // Like a pooled HTTP connection, it ends with its last user and needs no tracking.
+        // Like a pooled HTTP connection, this task ends with its last user and needs no tracking.
         drop(runtime.spawn(connection.run(queue)));
         let mut connections = self.connections.write();
         connections.entry(runtime.id()).or_default().insert(address.to_owned(), link.clone());
@@ -150,7 +155,8 @@ impl CallClient {
 
 struct AbandonGuard<'a> {
     client: &'a CallClient,
-    /// `None` once the call has its outcome.
+    /// The connection to take out of use if the call is abandoned. `None` once the call has its
+    /// outcome.
     link: Option<&'a Arc<Link>>,
 }
 
@@ -167,7 +173,7 @@ struct Connection {
     peers: PeerClient,
     address: String,
     path: &'static str,
-    /// The calls that may have been sent, by id.
+    /// The calls that may have been sent and have no response yet, by id.
     unanswered: Mutex<HashMap<u64, oneshot::Sender<Outcome>>>,
 }
 
@@ -177,7 +183,7 @@ impl Connection {
             Ok(connection) => {
                 self.is_open.store(true, Ordering::Relaxed);
                 let sent = self.exchange(connection, &mut queue).await;
-                // First, so that a caller that tries again gets a new connection.
+                // Close the queue first, so that a caller that retries gets a new connection.
                 queue.close();
                 for (_, reply) in self.unanswered.lock().drain() {
                     drop(reply.send(sent.clone()));
@@ -205,7 +211,8 @@ impl Connection {
         upgraded.map_err(|error| unreachable(&self.address, CallError::Connect(error.to_string())))
     }
 
-    /// Keeps the error of an upgrade from passing for that of a call, whose outcome would be unknown.
+    /// Reports a failed HTTP upgrade as a connection error, so that callers know that their call
+    /// was never sent, instead of treating its outcome as unknown.
     fn never_sent(&self, error: PeerError) -> PeerError {
         let cause = match &error {
             PeerError::Unreachable { source, .. } if !source.is_connect() => source.to_string(),
@@ -215,7 +222,8 @@ impl Connection {
         unreachable(&self.address, CallError::Connect(cause))
     }
 
-    /// Returns the outcome of the calls that are left without a response.
+    /// Sends calls and delivers responses until the connection ends. Returns the outcome for the
+    /// calls that got no response.
     async fn exchange(&self, connection: Upgraded, queue: &mut mpsc::Receiver<Call>) -> Outcome {
         let (reader, writer) = FrameCodec::new(MAX_RESPONSE_BYTES).attach(connection);
         let mut id = 0;
@@ -226,10 +234,10 @@ impl Connection {
             Ok(Frame { head: Head::Request { id }, body: call.body })
         });
         let ended = tokio::select! {
-            // Nothing is written to a connection that is known to be closed.
+            // Read first, so that nothing is written to a connection that is known to be closed.
             biased;
             ended = self.receive(reader) => ended,
-            // Without an error, it ends only when no caller is left.
+            // Writing ends without an error only when no caller is left.
             ended = requests.forward(writer) => ended,
         };
         ended.map_or_else(|error| broken(&self.address, error), |()| Outcome::NotExecuted)

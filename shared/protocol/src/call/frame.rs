@@ -1,6 +1,7 @@
-//! A frame is its length as a big-endian `u32`, a [`Head`] in postcard's encoding, and a body.
+//! The wire format of framed calls. A frame is its length as a big-endian `u32`, a [`Head`] in
+//! postcard's encoding, and a body.
 //!
-//! That encoding has no field names, so a message that changes needs a new route.
+//! Postcard's encoding has no field names, so a message that changes needs a new route.
 
 use std::io;
 
@@ -15,9 +16,9 @@ use tokio_util::codec::{Decoder, Encoder, FramedRead, FramedWrite, LengthDelimit
 /// The value of the `Upgrade` header.
 pub(super) const PROTOCOL: &str = "dulse-calls/1";
 pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 20;
-/// The head of a request or a response is no longer.
+/// The maximum encoded size of a request or response head.
 const MAX_HEAD_BYTES: usize = 16;
-/// Frames are written together up to this size.
+/// The size up to which waiting frames are combined into one write.
 const WRITE_BYTES: usize = 64 << 10;
 
 pub(super) type Reader = FramedRead<ReadHalf<TokioIo<Upgraded>>, FrameCodec>;
@@ -36,7 +37,7 @@ pub(super) enum Head {
         code: Code,
         message: String,
     },
-    /// The server's last frame. It has not executed the requests that have no response.
+    /// The server's last frame. Requests that have no response by then were not executed.
     Closing,
 }
 
@@ -50,7 +51,7 @@ pub(super) struct Frame {
 pub(super) struct FrameCodec(LengthDelimitedCodec);
 
 impl FrameCodec {
-    /// A frame with a longer body is refused before it is read.
+    /// Creates a codec that rejects a frame whose body exceeds `max_body_bytes`, before reading it.
     pub(super) fn new(max_body_bytes: usize) -> Self {
         let max_bytes = MAX_HEAD_BYTES + max_body_bytes;
         Self(LengthDelimitedCodec::builder().max_frame_length(max_bytes).new_codec())
@@ -87,7 +88,8 @@ impl Encoder<Frame> for FrameCodec {
     }
 }
 
-/// A message as a body. It must serialize every field, whatever its value.
+/// Encodes a message as the body of a frame. The message must serialize every field, whatever its
+/// value, because the encoding has no field names.
 pub fn encode(message: &(impl Serialize + ?Sized)) -> Result<Bytes, Problem> {
     let failed = |error| Problem::new(Code::Internal, format!("cannot encode a message: {error}"));
     postcard::to_stdvec(message).map(Bytes::from).map_err(failed)

@@ -1,8 +1,9 @@
 //! Calls between servers over a framed connection, which cost a fraction of an HTTP request.
 //!
-//! A client upgrades a `GET` of a cluster port's route, so TLS and the route's admission apply as to any request.
-//! Concurrent calls share the connection, waiting frames share a write, and responses return in any order. A call is
-//! executed at most once. The route's `POST` serves earlier releases.
+//! A client upgrades a `GET` of a cluster port's route, so TLS and the route's access checks apply
+//! as to any request. Concurrent calls share the connection, waiting frames share a write, and
+//! responses return in any order. A call is executed at most once. Earlier releases use the route's
+//! `POST` instead.
 //!
 //! Each route has connections of its own, so that a read never waits behind a large commit.
 

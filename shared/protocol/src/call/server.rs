@@ -1,4 +1,4 @@
-//! The server's end of a connection for calls.
+//! The server side of a connection for framed calls.
 
 use std::{
     io,
@@ -29,9 +29,10 @@ use tokio::time::timeout;
 
 use super::frame::{Frame, FrameCodec, Head, MAX_RESPONSE_BYTES, PROTOCOL};
 
-/// Further requests stay in the socket until one of these has its response.
+/// The maximum number of calls in progress on one connection. Further requests stay in the socket
+/// until a call finishes.
 const MAX_CONCURRENT_CALLS: usize = 512;
-/// A connection is closed once it has had no request for this long.
+/// How long a connection may go without a request before the server closes it.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// How long a client has to read the last frame.
 const CLOSE_LIMIT: Duration = Duration::from_millis(250);
@@ -73,7 +74,8 @@ async fn serve(
     };
     let calls = reader.by_ref().take_until(ending).map_ok(|request| {
         was_called.store(true, Ordering::Relaxed);
-        // Or another connection of this thread would count as its only busy one.
+        // Count the call as a request, or another connection would be taken for this thread's only
+        // busy one, and could block the thread.
         note_request(0);
         respond(handler.clone(), request)
     });
