@@ -21,23 +21,24 @@ pub struct ServerAddress {
 }
 
 impl ServerAddress {
-    /// `host:port` of the public listener.
+    /// The `host:port` of the public listener.
     pub fn public(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 
-    /// `host:port` of the cluster listener.
+    /// The `host:port` of the cluster listener.
     pub fn cluster(&self) -> String {
         format!("{}:{}", self.host, self.cluster_port)
     }
 }
 
-/// `None` if it would exceed 65535. Port 0 maps to 0, so that the operating system picks both ports.
+/// Returns the default cluster port for a public port, or `None` if it would exceed 65535. Port 0
+/// maps to 0, so that the operating system picks both ports.
 pub fn default_cluster_port(port: u16) -> Option<u16> {
     if port == 0 { Some(0) } else { port.checked_add(CLUSTER_PORT_OFFSET) }
 }
 
-/// A host without the brackets of an IPv6 address.
+/// Strips the brackets from an IPv6 host. Other hosts are returned unchanged.
 pub fn bare(host: &str) -> &str {
     host.trim_matches(['[', ']'])
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Allows a number of retries, with pauses that double up to a limit.
+/// A retry schedule: a limited number of retries, with pauses that double up to a maximum.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     retries_left: u32,

@@ -1,29 +1,33 @@
-//! How much of a disk each kind of work must leave available. Masters plan by this rule, and volume servers
-//! enforce it.
+//! How much of a disk each kind of work must leave available. Masters plan by this rule, and volume
+//! servers enforce it.
 //!
-//! *Available* space is free space plus purgeable trash, less the claims of running jobs. The *reserve* is
-//! `--min-free-space`. Only work that returns space may use the lower part of it, so a full cluster can always
-//! delete and vacuum.
+//! *Available* space is free space plus purgeable trash, less the claims of running jobs. The
+//! *reserve* is `--min-free-space`. Only work that frees space may use the last part of the
+//! reserve, so a full cluster can always delete and vacuum.
 
-/// A needle of the largest size, while it arrives and is written.
+/// The disk space that a needle of the largest size takes while it is received and written.
 const LARGEST_UPLOAD_BYTES: u64 = 512 << 20;
-/// Twice the largest default volume, so that any volume can be vacuumed within the reserve.
+/// The cap on the default reserve. It is twice the largest default volume, so that any volume can
+/// be vacuumed within the reserve.
 const MAX_DEFAULT_RESERVE_BYTES: u64 = 60 << 30;
-/// Enough for tombstones, sidecars and a master's state, however large the reserve is.
+/// The cap on the floor, the space that even vacuums must leave. It is enough for tombstones,
+/// sidecars and a master's state, however large the reserve is.
 const MAX_FLOOR_BYTES: u64 = 1 << 30;
 
 /// A kind of work that takes disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Work {
-    /// Assignments, new volumes, moves, encoding and decoding. They leave the whole reserve.
+    /// Fid assignments, new volumes, moves, encoding and decoding. They must leave the whole
+    /// reserve.
     Placement,
-    /// Uploads to fids that were assigned already. They leave three quarters of it.
+    /// Uploads to fids that were already assigned. They must leave three quarters of the reserve.
     Upload,
     /// Repairs of lost replicas and shards. They may use a little more than uploads, so that a disk of the same
     /// size can replace one that uploads have filled.
     Repair,
-    /// Vacuums, and the stubs that take the deletes of coded volumes. They leave the floor.
+    /// Vacuums, and the stubs that record the deletes of erasure-coded volumes. They must leave a
+    /// fifth of the reserve, at most 1 GB.
     Reclaim,
     /// Tombstones, sidecars and a master's state. They may fill the disk.
     Metadata,
@@ -41,14 +45,14 @@ impl Work {
         }
     }
 
-    /// The bytes that this work may take.
+    /// Returns how many of the available bytes this kind of work may use.
     pub fn usable_bytes(self, available_bytes: u64, reserve_bytes: u64) -> u64 {
         available_bytes.saturating_sub(self.must_leave(reserve_bytes))
     }
 }
 
-/// The reserve of a disk without `--min-free-space`: 2 % of it, at most 60 GB. It is at least as large as the
-/// largest upload, or else a tenth of a small disk.
+/// Returns a disk's reserve when `--min-free-space` is not given: 2 % of the disk, at most 60 GB.
+/// The minimum is the space for the largest upload, or a tenth of the disk if that is less.
 pub fn default_reserve(total_bytes: u64) -> u64 {
     (total_bytes / 50).clamp(LARGEST_UPLOAD_BYTES.min(total_bytes / 10), MAX_DEFAULT_RESERVE_BYTES)
 }

@@ -20,7 +20,7 @@ use crate::platform::BOOT_CLOCK;
 pub enum Clock {
     #[default]
     System,
-    /// For tests: it advances only on request.
+    /// A clock for tests, which advances only on request.
     Manual(Arc<ManualClock>),
 }
 
@@ -105,9 +105,10 @@ impl Clock {
         self.boot().since(start)
     }
 
-    /// The time until boot time is a multiple of `period`, which is at most `period`. Periodic tasks that pause
-    /// this long wake together, and so cost an idle process less. It can be almost zero, so it must not
-    /// separate a failure from the check that confirms it. A manual clock gives the whole period.
+    /// Returns the time until boot time is next a multiple of `period`, which is at most `period`.
+    /// Periodic tasks that sleep this long wake together, which costs an idle process less. The
+    /// result can be almost zero, so do not use it as the delay between a failure and the check
+    /// that confirms it. A manual clock returns the whole period.
     pub fn until_tick(&self, period: Duration) -> Duration {
         match self {
             Self::System => self.boot().until_multiple_of(period),

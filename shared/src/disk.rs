@@ -17,7 +17,8 @@ pub fn fsync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Replaces a file durably, through `PATH.tmp`. After a crash it has either its old or its new contents.
+/// Replaces a file durably, by renaming `PATH.tmp` over it. After a crash, the file has either its
+/// old or its new contents.
 #[doc(hidden)]
 pub fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
     let staged = path.with_added_extension("tmp");

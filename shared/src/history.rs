@@ -20,9 +20,9 @@ const SPANS: [(u64, usize); 2] = [(5, 720), (60, 1_440)];
 /// The time range of a graph.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Span {
-    /// At five-second resolution.
+    /// The last hour, at five-second resolution.
     Hour,
-    /// At one-minute resolution.
+    /// The last day, at one-minute resolution.
     Day,
 }
 
@@ -35,7 +35,8 @@ pub struct Look {
     pub free_bytes: u64,
 }
 
-/// One interval. Rates are per second. Latency percentiles are in milliseconds, and NaN if there was no request.
+/// The measurements of one sampling interval. Rates are per second. Latency percentiles are in
+/// milliseconds, and NaN if there was no request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
     /// The end of the interval, in Unix time.
@@ -74,7 +75,8 @@ const COLUMNS: [Column; 11] = [
 struct Series {
     /// The end of the last interval, and the cumulative counters at that time.
     last: Option<(u64, Traffic)>,
-    /// The newest sample, unless that was restored.
+    /// The newest sample that this process took. Samples restored from an earlier process do not
+    /// count.
     latest: Option<Sample>,
     samples: VecDeque<Sample>,
 }
@@ -84,7 +86,7 @@ struct Series {
 pub struct History([Mutex<Series>; SPANS.len()]);
 
 impl History {
-    /// Samples `look` periodically until `tasks` stop.
+    /// Calls `look` and records a sample periodically, until `tasks` stop.
     pub async fn keep(&self, clock: Clock, tasks: Tasks, mut look: impl FnMut() -> Look) {
         let mut steps = tokio::time::interval(STEP);
         loop {
@@ -107,7 +109,7 @@ impl History {
         self.0[0].lock().latest.unwrap_or(none)
     }
 
-    /// The end of the latest interval that had a request.
+    /// The Unix time at which the latest interval with a request ended.
     #[doc(hidden)]
     pub fn last_request_secs(&self) -> Option<u64> {
         self.0.iter().find_map(|series| {
@@ -116,8 +118,8 @@ impl History {
         })
     }
 
-    /// Puts the samples of an earlier process, oldest first, before those of this one. It skips any that are
-    /// outside the span or out of order.
+    /// Inserts the samples of an earlier process, given oldest first, before those of this process.
+    /// Skips samples that are outside the span or out of order.
     #[doc(hidden)]
     pub fn restore(
         &self,

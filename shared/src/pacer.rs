@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::clock::{BootTime, Clock};
 
-/// A rate that all its users share.
+/// A rate limiter whose rate is shared by all its users.
 #[derive(Debug)]
 pub struct Pacer {
     bytes_per_sec: NonZeroU64,
@@ -28,7 +28,7 @@ impl Pacer {
         start.since(now)
     }
 
-    /// Waits until `bytes` more are allowed.
+    /// Waits until the rate limit allows `bytes` more.
     pub async fn take(&self, bytes: u64) {
         tokio::time::sleep(self.wait(bytes, Clock::System.boot())).await;
     }

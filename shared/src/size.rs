@@ -6,7 +6,7 @@ use std::{fmt, str::FromStr};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ByteSize(pub u64);
 
-/// Unit letters by power of 1024.
+/// The names of the size units, indexed by power of 1024.
 pub(crate) const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ impl FromStr for ByteSize {
             matches!(unit.strip_prefix(&known[..1]), Some("" | "B" | "I" | "IB")) && *known != "B"
         };
         let power = match unit.as_str() {
-            // A fraction of a byte is a forgotten unit.
+            // A fractional number of bytes means that the user forgot the unit.
             "" | "B" if !number.contains('.') => 0,
             _ => UNITS.iter().position(is_unit).ok_or_else(error)?,
         };
@@ -34,8 +34,8 @@ impl FromStr for ByteSize {
     }
 }
 
-/// A decimal number such as `1.5` times `factor`, rounded up so that only zero gives zero. `None` if the text
-/// is not such a number or the result overflows.
+/// Multiplies a decimal number such as `1.5` by `factor`, and rounds up so that only zero gives
+/// zero. Returns `None` if the text is not such a number or the result overflows.
 pub fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits = Some([whole, fraction].concat()).filter(|digits| !digits.starts_with('+'))?;
@@ -45,7 +45,8 @@ pub fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
 }
 
 impl fmt::Display for ByteSize {
-    /// Exact below 1 KB and where a unit divides evenly, else one decimal.
+    /// Formats the size exactly below 1 KB and where a unit divides it evenly, and otherwise with
+    /// one decimal.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let power = (1..UNITS.len()).take_while(|power| self.0 >> (10 * power) > 0).last();
         let power = power.unwrap_or(0);

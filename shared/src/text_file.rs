@@ -8,10 +8,11 @@ use std::{
     path::Path,
 };
 
-/// The largest such file is a system's CA bundle, of a few hundred KiB.
+/// The size limit of a configuration or key file. The largest real one is a system's CA bundle, of
+/// a few hundred KiB.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// The text of a file, without its byte order mark.
+/// Reads a UTF-8 or UTF-16 text file, and removes its byte order mark.
 pub fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(read_bytes(path)?).map_err(|_| invalid_encoding())
 }

@@ -8,11 +8,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// Latency buckets, two per power of two: 64 µs, 96 µs, 128 µs, … up to 3 s and above.
+/// The number of latency buckets, two per power of two: 64 µs, 96 µs, 128 µs, … up to 3 s and
+/// above.
 const CLASSES: usize = 32;
 const SHORTEST_LOG2: u32 = 6;
 
-/// Requests of one kind since a server's start.
+/// The counters of one kind of request, since a server's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Requests {
     /// Completed requests, including failed ones.
@@ -25,7 +26,7 @@ pub struct Requests {
     pub by_time: [u64; CLASSES],
 }
 
-/// All requests for files since a server's start.
+/// The counters of all file reads and writes since a server's start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Traffic {
     pub reads: Requests,
@@ -34,7 +35,8 @@ pub struct Traffic {
 }
 
 impl Requests {
-    /// The increase since `earlier`. A lower count means that the server restarted, so all of it is new.
+    /// The increase since `earlier`. A lower count means that the server restarted, so the current
+    /// totals are returned in full.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         if earlier.count > self.count {
@@ -91,7 +93,7 @@ fn class_of(time: Duration) -> usize {
     usize::try_from(class).unwrap_or(CLASSES).min(CLASSES - 1)
 }
 
-/// The upper bound of a bucket.
+/// The upper bound of a latency bucket.
 fn longest(class: usize) -> Duration {
     let base = 1_u64 << (SHORTEST_LOG2 as usize + class / 2);
     Duration::from_micros(if class.is_multiple_of(2) { base + base / 2 } else { 2 * base })

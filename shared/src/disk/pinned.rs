@@ -1,7 +1,7 @@
-//! Notices when a path stops naming the file or directory that a process has open.
+//! Detects when a path no longer refers to the file or directory that a process has open.
 //!
-//! After an unmount, a path leads into the bare mount point. What was written there would be
-//! acknowledged, and be hidden as soon as the disk returned.
+//! After an unmount, a path leads into the empty mount point. Data written there would be
+//! acknowledged, and then be hidden as soon as the disk was mounted again.
 
 use std::{
     fs, io,
@@ -9,8 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A path, and the inode that it named. The caller keeps that inode open, or a file in it, so its
-/// number is not reused.
+/// A path, and the inode that it referred to when it was pinned. The caller keeps that inode, or a
+/// file inside it, open, so that the inode number is not reused.
 #[derive(Clone, Debug)]
 pub struct PinnedPath {
     path: PathBuf,
@@ -18,7 +18,7 @@ pub struct PinnedPath {
 }
 
 impl PinnedPath {
-    /// Pins what `path` names now.
+    /// Records the inode that `path` refers to now.
     pub fn new(path: &Path) -> io::Result<Self> {
         Ok(Self { path: path.to_owned(), inode: inode_at(path)? })
     }
@@ -28,7 +28,7 @@ impl PinnedPath {
         &self.path
     }
 
-    /// Fails unless the path still names the same inode.
+    /// Fails unless the path still refers to the pinned inode.
     pub fn check(&self) -> io::Result<()> {
         match inode_at(&self.path) {
             Ok(inode) if inode == self.inode => Ok(()),

@@ -17,7 +17,7 @@ impl Collection {
         &self.0
     }
 
-    /// Whether this is the collection without a name.
+    /// Whether this is the default collection, whose name is empty.
     pub fn is_default(&self) -> bool {
         self.0.is_empty()
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Cookie(pub u32);
 
 impl Cookie {
-    /// Drawn from the thread's cryptographically secure generator.
+    /// Generates a cookie with the thread's cryptographically secure generator.
     pub fn random() -> Self {
         Self(rand::random())
     }

@@ -10,10 +10,11 @@ use std::{fmt, str::FromStr};
 use super::{Cookie, NeedleKey, ParseVolumeIdError, VolumeId};
 
 const COOKIE_DIGITS: usize = 8;
-/// A 64-bit key and a 32-bit cookie, in hex.
+/// The maximum number of hex digits after the comma: a 64-bit key and a 32-bit cookie.
 const MAX_DIGITS: usize = 24;
 
-/// A needle's address, and the cookie that proves that the caller did not guess it.
+/// A file id: a needle's volume and key, and the cookie that proves that the caller did not guess
+/// them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Fid {
     pub volume: VolumeId,
@@ -23,7 +24,8 @@ pub struct Fid {
 }
 
 impl Fid {
-    /// Parses what follows the comma (or, in `/vid/fid`, the slash).
+    /// Parses the key and cookie of a fid: the text after the comma, or after the slash in
+    /// `/vid/fid`.
     pub fn parse_needle(volume: VolumeId, text: &str) -> Result<Self, ParseFidError> {
         let (digits, delta) = match text.split_once('_') {
             Some((digits, delta)) => (digits, parse_delta(delta)?),

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of earlier records since the volume was created. It is the same on every replica, and
-/// compaction does not change it.
+/// A record's position in a volume's log: the number of records before it since the volume was
+/// created. It is the same on every replica, and compaction does not change it.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]

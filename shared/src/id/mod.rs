@@ -1,6 +1,7 @@
 //! Identifiers, and small value types such as TTL and replica placement.
 //!
-//! They do no I/O. External input is parsed with `FromStr`, whose error describes the expected format.
+//! These types do no I/O. External input is parsed with `FromStr`, whose error describes the
+//! expected format.
 
 mod collection;
 mod cookie;

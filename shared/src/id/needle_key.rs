@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct NeedleKey(NonZeroU64);
 
 impl NeedleKey {
-    /// `None` for 0.
+    /// Wraps a key, or returns `None` for 0.
     pub const fn new(key: u64) -> Option<Self> {
         match NonZeroU64::new(key) {
             Some(key) => Some(Self(key)),

@@ -1,6 +1,7 @@
 //! Random identifiers of clusters, servers and the like, formatted as hex.
 
-/// The invalid input, and the expected number of hex digits.
+/// The error for a malformed random id. Holds the invalid input, and the expected number of hex
+/// digits.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid ID {0:?}: expected {1} hex digits")]
 pub struct ParseRandomIdError(pub String, pub usize);
@@ -16,7 +17,7 @@ macro_rules! random_id {
         impl $name {
             const DIGITS: usize = size_of::<$number>() * 2;
 
-            /// A new id.
+            /// Generates a new random id.
             pub fn random() -> Self {
                 Self(rand::random())
             }

@@ -2,8 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
-/// `xyz`: x replicas in other data centers, y in other racks of the same data center, z on other
-/// servers of the same rack. Stored in one byte of the superblock as x·100 + y·10 + z.
+/// A volume's replication setting `xyz`: x extra replicas in other data centers, y in other racks
+/// of the same data center, and z on other servers of the same rack. Stored in one byte of the
+/// superblock as x·100 + y·10 + z.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct ReplicaPlacement(u8);
 
@@ -17,17 +18,17 @@ impl ReplicaPlacement {
         self.0
     }
 
-    /// Replicas in other data centers.
+    /// The number of replicas in other data centers.
     pub const fn other_data_centers(self) -> u8 {
         self.0 / 100
     }
 
-    /// Replicas in other racks of the same data center.
+    /// The number of replicas in other racks of the same data center.
     pub const fn other_racks(self) -> u8 {
         self.0 / 10 % 10
     }
 
-    /// Replicas on other servers of the same rack.
+    /// The number of replicas on other servers of the same rack.
     pub const fn same_rack(self) -> u8 {
         self.0 % 10
     }

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-/// When a write was sequenced, in Unix nanoseconds; increasing within a volume. Stored as a record's
-/// `append_at_ns`. TTLs count from it, but only the log order determines a needle's latest version.
+/// The time at which the primary ordered a write, in Unix nanoseconds. It increases within a
+/// volume, and is stored as a record's `append_at_ns`. TTLs count from it, but only the log order
+/// determines a needle's latest version.
 #[derive(
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]

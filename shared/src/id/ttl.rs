@@ -2,7 +2,8 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-/// A count and a unit, stored in two bytes of a superblock or needle. A count of 0 means no TTL.
+/// A time to live: a count and a unit, stored in two bytes of a superblock or needle. A count of 0
+/// means no TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Ttl {
     count: u8,
@@ -25,7 +26,8 @@ pub enum TtlUnit {
     Year = 6,
 }
 
-/// Largest first, so that normalising stops at the largest that divides.
+/// Each TTL unit with its length in minutes and its letter. The largest comes first, so that
+/// normalizing picks the largest unit that divides exactly.
 const UNITS: [(TtlUnit, u64, char); 6] = [
     (TtlUnit::Year, 365 * 24 * 60, 'y'),
     (TtlUnit::Month, 30 * 24 * 60, 'M'),
@@ -35,13 +37,13 @@ const UNITS: [(TtlUnit, u64, char); 6] = [
     (TtlUnit::Minute, 1, 'm'),
 ];
 
-/// A volume is kept at most this long after its last needle has expired.
+/// The longest time for which a volume is kept after its last needle has expired.
 const MAX_VOLUME_GRACE: Duration = Duration::from_secs(10 * 60);
 
 impl Ttl {
     pub const NONE: Self = Self { count: 0, unit: TtlUnit::None };
 
-    /// From the two bytes on disk, count first; `None` for an unknown unit.
+    /// Decodes the two bytes on disk, count first. Returns `None` for an unknown unit.
     pub fn from_bytes([count, unit]: [u8; 2]) -> Option<Self> {
         if count == 0 {
             return Some(Self::NONE);
@@ -50,7 +52,7 @@ impl Ttl {
         Some(Self { count, unit })
     }
 
-    /// The two bytes on disk, count first.
+    /// Encodes the TTL as its two bytes on disk, count first.
     pub const fn as_bytes(self) -> [u8; 2] {
         [self.count, self.unit as u8]
     }
@@ -68,7 +70,7 @@ impl Ttl {
         self.unit
     }
 
-    /// `None` if there is no TTL.
+    /// The TTL as a duration, or `None` if there is no TTL.
     pub fn duration(self) -> Option<Duration> {
         let (_, minutes, _) = UNITS.into_iter().find(|(unit, ..)| *unit == self.unit)?;
         Some(Duration::from_secs(u64::from(self.count) * minutes * 60))
@@ -129,7 +131,9 @@ impl FromStr for Ttl {
 }
 
 impl Ttl {
-    /// Uses the largest unit that divides exactly and whose count fits in a byte. If there is none, rounds up.
+    /// Converts minutes to a TTL in the largest unit that divides them exactly and whose count fits
+    /// in a byte. If there is no such unit, rounds up. Returns `None` if the TTL is too long for
+    /// any unit.
     fn from_minutes(minutes: u64) -> Option<Self> {
         if minutes == 0 {
             return Some(Self::NONE);

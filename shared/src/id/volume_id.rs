@@ -4,13 +4,13 @@ use std::{fmt, num::NonZeroU32, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// An integer from 1 to 2³² − 1. Ids are never reused.
+/// A volume's id: an integer from 1 to 2³² − 1. Ids are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VolumeId(NonZeroU32);
 
 impl VolumeId {
-    /// `None` for 0.
+    /// Wraps an id, or returns `None` for 0.
     pub const fn new(id: u32) -> Option<Self> {
         match NonZeroU32::new(id) {
             Some(id) => Some(Self(id)),

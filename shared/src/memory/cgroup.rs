@@ -1,4 +1,5 @@
-//! Reads the memory limit that cgroups, v1 or v2, put on this process. What is unreadable sets no limit.
+//! Reads the memory limit that cgroups, v1 or v2, put on this process. A file that cannot be read
+//! sets no limit.
 
 use std::{fs, path::Path};
 
@@ -8,15 +9,17 @@ enum Version {
     V2,
 }
 
-/// A mounted hierarchy that may have the memory controller.
+/// A mounted cgroup hierarchy that may have the memory controller.
 struct Mount {
     version: Version,
-    /// The cgroup that is visible at `point`. A container may see only its own.
+    /// The path of the cgroup that is visible at the mount point. A container may see only its own
+    /// cgroup.
     top: String,
     point: String,
 }
 
-/// The lowest limit of the process's cgroup and its ancestors. `root` is that of the file system.
+/// Returns the lowest memory limit of the process's cgroup and its ancestors. `root` is the root
+/// directory of the file system.
 pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
     let read = |path| Some(String::from_utf8_lossy(&fs::read(root.join(path)).ok()?).into_owned());
     let memberships = read("proc/self/cgroup")?;
@@ -31,7 +34,8 @@ pub(super) fn limit_bytes(root: &Path) -> Option<u64> {
 }
 
 impl Mount {
-    /// A line of `mountinfo`: `ID PARENT DEVICE TOP POINT … - TYPE SOURCE OPTIONS`.
+    /// Parses a line of `mountinfo`: `ID PARENT DEVICE TOP POINT … - TYPE SOURCE OPTIONS`. Returns
+    /// `None` for other kinds of mount.
     fn parse(line: &str) -> Option<Self> {
         let (place, file_system) = line.split_once(" - ")?;
         let version = match file_system.split(' ').collect::<Vec<_>>()[..] {
@@ -46,7 +50,8 @@ impl Mount {
 }
 
 impl Version {
-    /// The path in a line `ID:CONTROLLERS:PATH`, if the line is about this hierarchy.
+    /// Returns the cgroup path from a line `ID:CONTROLLERS:PATH` of `/proc/self/cgroup`, if the
+    /// line is about this hierarchy.
     fn cgroup_in(self, line: &str) -> Option<&str> {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         match self {

@@ -5,52 +5,54 @@ use std::{fmt, path::Path, sync::OnceLock};
 use super::cgroup;
 use crate::{platform, size::ByteSize};
 
-/// For a system that shows neither a cgroup nor its memory.
+/// The memory limit to assume if neither a cgroup limit nor the machine's memory can be read.
 const ASSUMED_BYTES: u64 = 1 << 30;
 
 static OF_PROCESS: OnceLock<MemoryLimit> = OnceLock::new();
 
-/// The memory that a process plans with.
+/// The amount of memory by which a process sizes its buffer pools, and where that figure came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryLimit {
     bytes: u64,
     source: LimitSource,
 }
 
-/// Where a limit comes from.
+/// Where a memory limit comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum LimitSource {
-    /// The operator set it.
+    /// The operator set the limit.
     Configured,
-    /// The process's cgroup, or one of its ancestors.
+    /// The limit is that of the process's cgroup, or of one of its ancestors.
     Cgroup,
-    /// The machine's memory.
+    /// The limit is the machine's physical memory.
     Machine,
-    /// Nothing could be detected.
+    /// Nothing could be detected, so a default is assumed.
     Assumed,
 }
 
 impl MemoryLimit {
-    /// Below this, a pool could not hold one request. A lower limit is raised to it.
+    /// The smallest memory limit, below which a pool could not hold one request. A lower limit is
+    /// raised to it.
     pub const MIN_BYTES: u64 = 64 << 20;
 
-    /// A limit that the operator set.
+    /// Creates a limit that the operator has set.
     pub fn configured(bytes: u64) -> Self {
         Self::new(bytes, LimitSource::Configured)
     }
 
-    /// The lowest of the cgroups' limits and the machine's memory.
+    /// Detects the limit: the lowest of the cgroups' limits and the machine's memory.
     pub fn detect() -> Self {
         Self::detect_under(Path::new("/"), platform::memory_bytes())
     }
 
-    /// The limit that was installed, or else the detected one.
+    /// Returns the process's limit: the installed one, or else the detected one.
     pub fn of_process() -> Self {
         *OF_PROCESS.get_or_init(Self::detect)
     }
 
-    /// Makes this the process's limit. It fails with the one in force if another was used already.
+    /// Makes this the process's limit. If a different limit is already in use, fails and returns
+    /// that one.
     pub fn install(self) -> Result<(), Self> {
         let in_force = *OF_PROCESS.get_or_init(|| self);
         if in_force == self { Ok(()) } else { Err(in_force) }

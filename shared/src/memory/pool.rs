@@ -9,15 +9,16 @@ use tokio::sync::Semaphore;
 
 use super::MemoryLimit;
 
-/// Shares are counted in this many parts of the limit.
+/// The number of equal parts into which the memory limit is divided. Each pool gets a whole number
+/// of parts.
 const PARTS: u64 = 64;
 const MIB: u64 = 1 << 20;
 
-/// Buffers of one kind, in the whole process.
+/// A process-wide pool of buffers of one kind, which gets a fixed share of the memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Pool {
-    /// The kernel's buffers of connections, which a cgroup counts.
+    /// The kernel's socket buffers, which count against a cgroup's limit.
     Sockets,
     /// Data read from volumes and not yet sent to clients.
     Responses,
@@ -46,12 +47,13 @@ pub enum Pool {
 }
 
 impl Pool {
-    /// The size of this pool under the process's limit.
+    /// The size of this pool under the process's memory limit.
     pub fn bytes(self) -> u64 {
         self.bytes_within(MemoryLimit::of_process().bytes())
     }
 
-    /// One permit for each byte of [`Pool::Relay`], which masters and S3 gateways share.
+    /// Returns the process-wide semaphore with one permit for each byte of [`Pool::Relay`]. Masters
+    /// and S3 gateways share it.
     #[doc(hidden)]
     pub fn relay_permits() -> Arc<Semaphore> {
         static PERMITS: LazyLock<Arc<Semaphore>> =
@@ -64,13 +66,14 @@ impl Pool {
         (limit_bytes / PARTS * parts).min(useful_bytes)
     }
 
-    /// The pool's number of parts, and a cap beyond which the page cache makes better use of the memory.
+    /// Returns the pool's number of parts of the memory limit, and a cap in bytes beyond which the
+    /// page cache makes better use of the memory.
     fn share(self) -> (u64, u64) {
         match self {
             Self::Sockets => (8, u64::MAX),
             Self::Responses => (4, 40 * MIB),
             Self::SmallUploads | Self::Spools => (4, 256 * MIB),
-            // Twenty of S3's largest needles.
+            // The cap holds twenty of S3's largest needles.
             Self::LargeUploads => (6, 164 * MIB),
             Self::Images => (2, 256 * MIB),
             Self::ReadCaches => (1, 8 * MIB),

@@ -1,6 +1,6 @@
 //! The key that signs the actions of the admin pages, so that no secret leaves the browser.
 //!
-//! It is derived from the admin token or from an S3 secret key, and is of no use for S3.
+//! The key is derived from the admin token or from an S3 secret key, and cannot sign S3 requests.
 //! `pages/actions.js` derives it in the same way.
 
 use std::fmt;
@@ -11,12 +11,12 @@ use ring::{
     hmac,
 };
 
-/// Verifies signatures that were made with one secret.
+/// The HMAC key that signs and verifies the actions of the admin pages, derived from one secret.
 #[derive(Clone, Copy)]
 pub struct AdminKey([u8; SHA256_OUTPUT_LEN]);
 
 impl AdminKey {
-    /// The key of an admin token or an S3 secret key.
+    /// Derives the key from an admin token or an S3 secret key.
     pub fn derive(secret: &str) -> Self {
         let mut key = [0; SHA256_OUTPUT_LEN];
         key.copy_from_slice(digest(&SHA256, format!("dulse-admin:{secret}").as_bytes()).as_ref());
@@ -33,13 +33,13 @@ impl AdminKey {
         STANDARD.encode(hmac::sign(&self.hmac_key(), text.as_bytes()))
     }
 
-    /// Compares in constant time.
+    /// Whether `signature` is this key's signature of `text`. Compares in constant time.
     pub fn verifies(&self, text: &str, signature: &str) -> bool {
         let tag = STANDARD.decode(signature);
         tag.is_ok_and(|tag| hmac::verify(&self.hmac_key(), text.as_bytes(), &tag).is_ok())
     }
 
-    /// Compares in constant time.
+    /// Whether this key was derived from `secret`. Compares in constant time.
     pub fn is_derived_from(&self, secret: &str) -> bool {
         self.verifies("", &Self::derive(secret).sign(""))
     }

@@ -1,11 +1,13 @@
 //! Combines concurrent calls into batches, so that they share a round trip or a sync.
 //!
-//! Invariants: a call is in at most one batch, and that batch begins after the call did, so a batched read
-//! is as linearizable as a single one. A queued call is executed even if its caller leaves.
+//! Invariants: a call is in at most one batch, and that batch begins after the call did, so a
+//! batched read is as linearizable as a single one. A queued call is executed even if its caller
+//! stops waiting.
 //!
 //! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one.
 //! Callers whose batch has just returned tend to call again, so the next batch waits for the same
-//! number of calls, but no longer than the previous batch took, or a few times that if they are many.
+//! number of calls. It waits no longer than the previous batch took, or a few times that if there
+//! are many callers.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -23,45 +25,48 @@ use super::{
     tasks::Tasks,
 };
 
-/// A batch that has been in flight for this long is on a slow link, and the next one does not wait for it.
+/// How long a batch may be in flight before the next one starts without waiting for it. A batch
+/// that takes this long is on a slow link.
 const OVERLAP_AFTER: Duration = Duration::from_millis(10);
 
-/// Timers round up to a millisecond, which would multiply the latency of anything much shorter.
+/// The shortest wait for more calls that is worth a timer. Timers round up to a millisecond, which
+/// would multiply the latency of a much shorter batch.
 const MIN_PATIENCE: Duration = Duration::from_micros(500);
 
-/// From this many callers on, a batch waits [`BUSY_PATIENCE`] times as long. They return in several groups, each
-/// of which would otherwise pay for a batch.
+/// The number of expected calls from which a batch waits [`BUSY_PATIENCE`] times as long for them.
+/// Many callers return in several groups, and each group would otherwise cost a batch.
 const BUSY_FROM_CALLS: usize = 8;
 const BUSY_PATIENCE: u32 = 3;
 
 /// The bounds of a [`Batcher`].
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Calls that may wait for a batch.
+    /// The maximum number of calls that wait for a batch.
     pub queued: usize,
-    /// The sum of the weights in a batch. A heavier call is executed alone.
+    /// The maximum total weight of the calls in a batch. A heavier call is executed alone.
     pub batch_weight: usize,
-    /// Batches in flight. Above 1, they may be executed out of order.
+    /// The maximum number of batches in flight. Above 1, batches may be executed out of order.
     pub in_flight: usize,
     /// The maximum delay while waiting for more calls to join a batch.
     pub patience: Duration,
 }
 
-/// Why a call has no result.
+/// Why a batched call has no result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
-    /// The call was not executed.
+    /// The queue is full, and the call was not executed.
     #[error("too many requests are queued")]
     Full,
-    /// The call may have been executed.
+    /// The call's batch was aborted. The call may have been executed.
     #[error("the request's batch was aborted")]
     Aborted,
 }
 
-/// Returns one result per request, in their order.
+/// The function that executes a batch. It returns one result per request, in the order of the
+/// requests.
 type Execute<Q, A> = dyn Fn(Vec<Q>) -> BoxFuture<'static, Vec<A>> + Send + Sync;
 
-/// Batches requests `Q` with results `A`.
+/// Combines concurrent requests of type `Q`, each with a result of type `A`, into batches.
 pub struct Batcher<Q, A>(Arc<Shared<Q, A>>);
 
 struct Shared<Q, A> {
@@ -75,9 +80,10 @@ struct Shared<Q, A> {
 struct State<Q, A> {
     queue: VecDeque<Call<Q, A>>,
     queued_weight: usize,
-    /// Whether a task executes the queue. It runs only while there are calls.
+    /// Whether a task is draining the queue. That task runs only while there are calls.
     has_driver: bool,
-    /// The calls of the last batch, and those that were queued when it ended.
+    /// The number of calls that the next batch waits for: those of the last batch, plus those that
+    /// were queued when it ended.
     expected: usize,
     /// How long the last batch took.
     last: Duration,
@@ -90,7 +96,8 @@ struct Call<Q, A> {
 }
 
 impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
-    /// `execute` returns one result per request, in their order. `tasks` waits for batches in flight.
+    /// Creates a batcher. `execute` runs a batch, and returns one result per request, in order. On
+    /// shutdown, `tasks` waits for the batches in flight.
     pub fn new<F>(
         limits: Limits,
         tasks: &Tasks,
@@ -115,7 +122,7 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
         }))
     }
 
-    /// The result of `request`, from the batch that it joins.
+    /// Adds `request` to the next batch, and waits for its result.
     pub async fn call(&self, request: Q, weight: usize) -> Result<A, BatchError> {
         let (reply, result) = Reply::new(Some(Handle::current()));
         let (needs_driver, is_gathered) = {
@@ -128,7 +135,8 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
             (!std::mem::replace(&mut state.has_driver, true), self.0.is_gathered(&state))
         };
         if needs_driver {
-            // On the caller's thread, which saves two handovers and must not block meanwhile.
+            // Run the batch on the caller's thread, which saves two handovers. The thread must not
+            // block on disk I/O meanwhile.
             let driver = Driver(Some(self.0.clone()));
             let shared_work = begin_shared_work();
             self.0.tasks.spawn_contained(async move {
@@ -147,7 +155,7 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
         state.queue.len() >= state.expected || state.queued_weight >= self.limits.batch_weight
     }
 
-    /// Waits for the expected calls.
+    /// Waits a limited time for the expected number of calls to be queued.
     async fn gather(&self) {
         let gathered = self.gathered.notified();
         let (expected, last, is_gathered) = {
@@ -190,13 +198,15 @@ impl<Q, A> State<Q, A> {
     }
 }
 
-/// The task that drains the queue. `None` once it has found the queue empty and exited normally.
+/// The task that drains the queue. Holds `None` once it has found the queue empty and exited
+/// normally.
 struct Driver<Q, A>(Option<Arc<Shared<Q, A>>>);
 
 impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
     async fn run(mut self) {
         let Some(shared) = self.0.clone() else { return };
-        // The callers of a slow batch return late, but together. The first must not make the others wait for it.
+        // The callers of a slow batch call again late, but together. Wait for them, so that the
+        // first does not start a batch that the others must wait for.
         if shared.state.lock().last > shared.limits.patience {
             shared.gather().await;
         }

@@ -1,9 +1,9 @@
-//! A bound on the bytes that request bodies occupy while they arrive.
+//! A bound on the memory that request bodies occupy while they arrive.
 //!
-//! A body is charged for the bytes received, not for those that it announced or might have. Half-received
-//! bodies could then use up the budget and wait for each other, so a part of it is a reserve: a body that
-//! cannot be charged as it goes takes from there all that it may still need, and never waits again. While a
-//! body waits, the slowest sender is evicted.
+//! A body is charged for the bytes received, not for its announced or maximum size. Half-received
+//! bodies could then use up the budget and deadlock, so part of the budget is a reserve. A body
+//! that cannot be charged incrementally takes all that it may still need from the reserve, and
+//! never waits again. While a body waits, the slowest sender is evicted.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, task::Poll, time::Duration};
 
@@ -16,30 +16,32 @@ use tokio::{
 
 use crate::wire::{Code, Problem};
 
-/// How often a waiting body evicts a slow sender.
+/// How often a body that waits for budget evicts a slow sender.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
-/// A sender that lags by this much is slow.
+/// The lag from which a sender counts as slow, and may be evicted.
 const SLOW: Duration = Duration::from_secs(1);
-/// Bytes are counted in units of this, so that a semaphore's range suffices.
+/// The unit in which the budget counts bytes, so that the count fits in a semaphore's range.
 const UNIT_BYTES: u64 = 1 << 10;
-/// Evicting a body with fewer units would free too little.
+/// The smallest charge, in KiB units, for which a body may be evicted. Evicting a smaller body
+/// would free too little.
 const MIN_EVICTED_UNITS: u32 = 8;
-/// The lag that each received unit cancels, so that a sender at 64 KiB/s is never slow.
+/// The lag that each received KiB cancels, so that a sender at 64 KiB/s never counts as slow.
 const EARNED_PER_UNIT: Duration = Duration::from_millis(16);
 
-/// The bytes that bodies of one kind share.
+/// A memory budget that the request bodies of one kind share.
 #[derive(Debug)]
 pub struct BodyBudget {
     metered: Arc<Semaphore>,
     reserve: Arc<Semaphore>,
-    /// The senders that the server is waiting for, the most lagging first.
+    /// The eviction signals of the senders that the server is waiting for, the most lagging sender
+    /// first.
     awaited: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
     max_wait: Duration,
 }
 
 impl BodyBudget {
-    /// A budget of `bytes`, including a reserve that must hold the largest body. A body is refused once it has
-    /// waited for `max_wait`.
+    /// Creates a budget of `bytes`, which includes a reserve that must hold the largest body. A
+    /// body is refused once it has waited `max_wait` for budget.
     pub fn new(bytes: u64, reserve_bytes: u64, max_wait: Duration) -> Self {
         let semaphore = |bytes| Arc::new(Semaphore::new(units(bytes) as usize));
         Self {
@@ -50,17 +52,18 @@ impl BodyBudget {
         }
     }
 
-    /// Opens the account of one body.
+    /// Opens an account that charges one body to this budget.
     pub fn account(&self) -> Account<'_> {
         Account { budget: self, charge: Charge::default(), received_units: 0, lag: Duration::ZERO }
     }
 
-    /// The bytes that no body is charged for.
+    /// The bytes of the budget that no body is charged for.
     pub fn free_bytes(&self) -> u64 {
         (self.metered.available_permits() + self.reserve.available_permits()) as u64 * UNIT_BYTES
     }
 
-    /// Adds `missing` units to a charge, or else `remaining` units of the reserve.
+    /// Adds `missing` units to `charge`, or else takes all `remaining` units from the reserve.
+    /// Evicts slow senders while it waits, and fails after the budget's maximum wait.
     async fn add(&self, charge: &mut Charge, missing: u32, remaining: u32) -> Result<(), Problem> {
         if let Ok(permit) = self.metered.clone().try_acquire_many_owned(missing) {
             merge(&mut charge.metered, permit);
@@ -99,7 +102,7 @@ impl BodyBudget {
     }
 }
 
-/// The response to an upload for which no budget is left.
+/// The error for an upload for which no budget is left.
 pub fn too_many_uploads() -> Problem {
     let text = "too many concurrent uploads on this server; nothing was stored: retry later";
     Problem::new(Code::Overloaded, text)
@@ -136,7 +139,7 @@ impl Charge {
     }
 }
 
-/// The charge for a body that is still arriving.
+/// Tracks the budget charge and the sender's lag of a body that is still arriving.
 #[derive(Debug)]
 pub struct Account<'a> {
     budget: &'a BodyBudget,
@@ -147,7 +150,7 @@ pub struct Account<'a> {
 }
 
 impl Account<'_> {
-    /// Waits for the sender's next bytes, unless the body is evicted meanwhile.
+    /// Waits for the sender's next bytes. Fails if the body is evicted meanwhile.
     pub async fn wait<T>(
         &mut self,
         next: impl Future<Output = Result<T, Problem>>,
@@ -172,7 +175,7 @@ impl Account<'_> {
         received
     }
 
-    /// Records that `bytes` have arrived in total, which reduces the lag.
+    /// Records that `bytes` have arrived in total, which reduces the sender's lag.
     pub fn note_received(&mut self, bytes: u64) {
         let new = units(bytes).saturating_sub(self.received_units);
         self.received_units += new;
@@ -206,7 +209,7 @@ impl Account<'_> {
     }
 }
 
-/// Removes a sender from the eviction candidates on drop.
+/// A guard that removes a sender from the eviction candidates on drop.
 struct Awaited<'a>(&'a BodyBudget, (Instant, u64));
 
 impl Drop for Awaited<'_> {

@@ -53,7 +53,7 @@ fn failed(error: impl fmt::Display) -> IdentityError {
 }
 
 impl ClusterIdentity {
-    /// Issues a member certificate from the CA that `secret` derives.
+    /// Issues a member certificate from the CA that is derived from `secret`.
     pub fn new(secret: &ClusterSecret) -> Result<Self, IdentityError> {
         Self::accepting(secret, &[])
     }
@@ -75,7 +75,7 @@ impl ClusterIdentity {
         })
     }
 
-    /// [`ClusterSecret::fingerprint`] of its cluster.
+    /// The [`ClusterSecret::fingerprint`] of the secret that this identity was derived from.
     pub fn fingerprint(&self) -> &str {
         &self.fingerprint
     }
@@ -120,7 +120,7 @@ impl ClusterIdentity {
     }
 }
 
-/// The certificates of the trusted CAs, a member's, and the member's key.
+/// The certificates of the trusted CAs, and a member's own certificate and private key.
 struct Credentials {
     authorities: Vec<CertificateDer<'static>>,
     member: CertificateDer<'static>,
@@ -184,8 +184,8 @@ impl Credentials {
     }
 }
 
-/// The CA's name includes the fingerprint, so that another cluster's certificate fails with an
-/// unknown issuer rather than a bad signature.
+/// Returns the parameters of the cluster's CA certificate. The CA's name includes the fingerprint,
+/// so that another cluster's certificate fails with an unknown issuer rather than a bad signature.
 fn authority_params(fingerprint: &str) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = named(&format!("dulse cluster {fingerprint}"));
@@ -215,14 +215,16 @@ fn with_unlimited_validity(mut params: CertificateParams) -> CertificateParams {
     params
 }
 
-/// Prefers AES-128, which takes less CPU time than AES-256 and is as strong as the key exchange.
+/// Returns the TLS crypto provider. It prefers AES-128, which takes less CPU time than AES-256 and
+/// is as strong as the key exchange.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     let mut provider = default_provider();
     provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }
 
-/// Always returns [`ASSUMED_TIME`], because a cluster secret does not expire.
+/// A TLS time source that always returns [`ASSUMED_TIME`], because a cluster secret does not
+/// expire.
 #[derive(Debug)]
 struct NoClock;
 

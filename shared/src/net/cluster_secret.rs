@@ -1,8 +1,10 @@
-//! The cluster secret, 32 random bytes that all servers of a cluster share, and the values derived from it.
+//! The cluster secret, 32 random bytes that all servers of a cluster share, and the values derived
+//! from it.
 //!
-//! Its text form has a prefix and a checksum, to distinguish a truncated or mistyped file from another cluster's
-//! secret. Any other long text, such as a secret manager generates, is hashed to a secret, unless it resembles that
-//! form. Derivation is one-way, and the secret is never sent over the network. File I/O is left to the caller.
+//! The secret's text form has a prefix and a checksum, to distinguish a truncated or mistyped file
+//! from another cluster's secret. Any other long text, such as one that a secret manager generates,
+//! is hashed to a secret, unless it resembles that text form. Derivation is one-way, and the secret
+//! is never sent over the network. File I/O is left to the caller.
 
 use std::{fmt, str::FromStr};
 
@@ -14,17 +16,22 @@ use ring::{
 const SECRET_BYTES: usize = 32;
 /// The output size of SHA-256.
 const HASH_BYTES: usize = 32;
-/// A typo goes undetected with a probability of 2⁻³².
+/// The size of the checksum in a secret's text form. A typo goes undetected with a probability of
+/// 2⁻³².
 const CHECK_BYTES: usize = 4;
-/// Two secrets have the same fingerprint with a probability of 2⁻⁴⁸.
+/// The size of a secret's fingerprint. Two secrets have the same fingerprint with a probability of
+/// 2⁻⁴⁸.
 const FINGERPRINT_BYTES: usize = 6;
-/// The number versions both the text format and the key derivation.
+/// The prefix of a secret's text form. Its number is the version of both the text format and the
+/// key derivation.
 const PREFIX: &str = "dulse-cluster-secret-1-";
-/// What the prefixes of all versions begin with.
+/// The beginning that the prefixes of all format versions share.
 const FORMAT_NAME: &str = "dulse-cluster-secret-";
-/// As many hexadecimal digits have 128 bits.
+/// The minimum length of a free-form text that is hashed to a secret. In hex digits, this length
+/// gives 128 bits.
 const MIN_TEXT_BYTES: usize = 32;
-/// Two such lines fit into the part of a secret file that is read.
+/// The maximum length of a free-form text that is hashed to a secret. Two such lines fit in the
+/// part of a secret file that is read.
 const MAX_TEXT_BYTES: usize = 1024;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const REMEDY: &str = "copy the file from another server in the cluster, or run `dulse cluster \
@@ -41,14 +48,14 @@ const FINGERPRINT_LABEL: &[u8] = b"fingerprint";
 pub struct ClusterSecret([u8; SECRET_BYTES]);
 
 impl ClusterSecret {
-    /// Uses the operating system's random number generator.
+    /// Generates a new secret with the operating system's random number generator.
     pub fn generate() -> Result<Self, GenerateSecretError> {
         let mut bytes = [0; SECRET_BYTES];
         SystemRandom::new().fill(&mut bytes).map_err(|_| GenerateSecretError)?;
         Ok(Self(bytes))
     }
 
-    /// The contents of a secret file: one line.
+    /// Formats the secret as the one line of a secret file.
     pub fn to_text(&self) -> String {
         format!("{PREFIX}{}-{}\n", hex(&self.0), hex(&self.check()))
     }
@@ -59,7 +66,8 @@ impl ClusterSecret {
         hash.iter().take(FINGERPRINT_BYTES).map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Parses what follows the prefix.
+    /// Parses the hex digits and the checksum that follow the prefix. Returns `None` if they are
+    /// malformed or do not match.
     fn from_digits(digits: &str) -> Option<Self> {
         let (bytes, check) = digits.split_once('-')?;
         let secret = Self(unhex(bytes)?);
@@ -76,7 +84,8 @@ impl ClusterSecret {
         self.derive(AUTHORITY_LABEL)
     }
 
-    /// HKDF (RFC 5869) with SHA-256, of which the first block is enough.
+    /// Derives a value for `label` by HKDF (RFC 5869) with SHA-256. Only the first output block is
+    /// needed.
     fn derive(&self, label: &[u8]) -> [u8; HASH_BYTES] {
         let extracted = hmac(SALT, &[&self.0]);
         hmac(&extracted, &[label, &[1]])
@@ -97,7 +106,8 @@ pub struct GenerateSecretError;
 pub enum ParseSecretError {
     #[error("the cluster secret is empty: {REMEDY}")]
     Empty,
-    /// The prefix has an unknown version, or a text without it is too short, too long or has other characters.
+    /// The prefix has an unknown version, or a text without the prefix is too short, is too long,
+    /// or has characters that are not allowed.
     #[error(
         "invalid cluster secret (expected on each line the prefix {PREFIX}, or {MIN_TEXT_BYTES} to \
          {MAX_TEXT_BYTES} random printable ASCII characters without spaces): {REMEDY}"
@@ -126,7 +136,8 @@ impl FromStr for ClusterSecret {
         if is_damaged_text_form(text) {
             return Err(ParseSecretError::Damaged);
         }
-        // Without spaces, no comment or error message can become a secret that anyone could guess.
+        // Forbid spaces, so that no comment or error message in the file can become a guessable
+        // secret.
         let is_usable = (MIN_TEXT_BYTES..=MAX_TEXT_BYTES).contains(&text.len())
             && text.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_usable {
@@ -136,8 +147,9 @@ impl FromStr for ClusterSecret {
     }
 }
 
-/// Whether a text that does not begin with the prefix has the beginning or the end of the text form. Hashing it
-/// would start a server with a secret that no other has.
+/// Whether a text without the full prefix looks like a damaged copy of a secret's text form,
+/// because it has that form's beginning or end. Hashing it would start a server with a secret that
+/// no other server has.
 fn is_damaged_text_form(text: &str) -> bool {
     let has_checksum = text.rsplit_once('-').is_some_and(|(rest, check)| {
         let digits = rest.bytes().rev().take_while(u8::is_ascii_hexdigit).count();

@@ -1,7 +1,9 @@
-//! Classifies connection errors that indicate mismatched cluster secrets, for the logs of both sides. Pure.
+//! Classifies connection errors that indicate mismatched cluster secrets, for the logs of both
+//! sides. This module does no I/O.
 //!
-//! In TLS 1.3 the client finishes its handshake before the server verifies its certificate, so a rejection
-//! may surface only on the first read. Handshake errors and read errors are therefore both classified here.
+//! In TLS 1.3 the client finishes its handshake before the server verifies its certificate, so a
+//! rejection may surface only on the first read. Handshake errors and read errors are therefore
+//! both classified here.
 
 use std::{error::Error, io};
 
@@ -82,7 +84,7 @@ pub(super) fn find_tls<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustl
     })
 }
 
-/// An error followed by its chain of sources.
+/// Iterates over an error and then its chain of sources.
 pub(super) fn causes<'a>(
     error: &'a (dyn Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

@@ -1,4 +1,4 @@
-//! Conditional requests and HTTP dates, by RFC 9110 sections 13 and 5.6.7. Pure.
+//! Conditional requests and HTTP dates, by RFC 9110 sections 13 and 5.6.7. This module does no I/O.
 //!
 //! A condition on the ETag overrides the corresponding one on the date. Invalid dates are ignored.
 
@@ -12,14 +12,14 @@ use http::{HeaderMap, HeaderName, header};
 pub struct Validators<'a> {
     /// The ETag with its quotes.
     pub etag: &'a str,
-    /// In Unix time.
+    /// The last modification, in Unix time.
     pub last_modified_secs: Option<u64>,
 }
 
 /// The preconditions of a request. Dates are in Unix time.
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
-    /// `*`, or a comma-separated list of ETags.
+    /// The `If-Match` header: `*`, or a comma-separated list of ETags.
     pub if_match: Option<String>,
     pub if_none_match: Option<String>,
     pub if_modified_since: Option<u64>,
@@ -27,7 +27,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// From the standard headers.
+    /// Reads the preconditions from a request's standard headers.
     pub fn of(request: &HeaderMap) -> Self {
         Self {
             if_match: list(request, &header::IF_MATCH),
@@ -42,14 +42,14 @@ impl Conditions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Proceed,
-    /// 304.
+    /// The client's copy is current: respond with 304.
     NotModified,
-    /// 412.
+    /// A precondition failed: respond with 412.
     Failed,
 }
 
 impl Validators<'_> {
-    /// Evaluates the conditions in the order of section 13.2.2.
+    /// Evaluates the conditions in the order of RFC 9110 section 13.2.2.
     pub fn evaluate(&self, conditions: &Conditions) -> Verdict {
         let changed_since = |since: Option<u64>| Some(self.last_modified_secs? > since?);
         let has_failed = match &conditions.if_match {
@@ -84,7 +84,7 @@ impl Validators<'_> {
     }
 }
 
-/// All lines of a header as one list.
+/// Joins all lines of a header into one comma-separated list.
 fn list(request: &HeaderMap, name: &HeaderName) -> Option<String> {
     let lines = request.get_all(name).iter();
     let lines = lines.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
@@ -95,8 +95,8 @@ fn date(request: &HeaderMap, name: &HeaderName) -> Option<u64> {
     parse_http_date(request.get(name)?.to_str().ok()?)
 }
 
-/// Returns Unix time, and 0 for dates before 1970. Accepts the three HTTP formats and the variants
-/// that clients send: one-digit days, `UTC`, and numeric zones.
+/// Parses an HTTP date into Unix time, with 0 for dates before 1970. Accepts the three HTTP formats
+/// and the variants that clients send: one-digit days, `UTC`, and numeric zones.
 pub fn parse_http_date(text: &str) -> Option<u64> {
     const FORMATS: [&str; 4] =
         ["%d %b %Y %T UTC", "%d-%b-%y %T GMT", "%d-%b-%Y %T GMT", "%b %d %T %Y"];

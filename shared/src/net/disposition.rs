@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-/// The file name in a `Content-Disposition`: the extended form if there is one.
+/// Returns the file name in a `Content-Disposition` header. Prefers the extended `filename*` form.
 pub fn file_name(disposition: &str) -> Option<String> {
     let lower = disposition.to_ascii_lowercase();
     if let Some(start) = lower.find("filename*=utf-8''") {

@@ -7,16 +7,19 @@ use http::HeaderMap;
 use super::peer::{LEVEL_HEADER, PeerClient, PeerError};
 use crate::wire::{Code, FeatureLevel, ServerLevels};
 
-/// Short, because the response is served from memory.
+/// The timeout for fetching a server's feature levels. It is short, because the response is served
+/// from memory.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The highest level that the sender of a request supports. [`PeerClient`] states it in every request.
+/// Returns the highest feature level that the sender of a request supports. [`PeerClient`] states
+/// it in a header of every request.
 pub fn caller_level(headers: &HeaderMap) -> FeatureLevel {
     let stated = headers.get(LEVEL_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
     stated.map_or(FeatureLevel::INITIAL, FeatureLevel)
 }
 
-/// Fetches a server's levels from its cluster port. A build without the route is at level 1.
+/// Fetches a server's feature levels from its cluster port. A build without the route is at level
+/// 1.
 pub async fn fetch_levels(peers: &PeerClient, address: &str) -> Result<ServerLevels, PeerError> {
     match peers.fetch(address, ServerLevels::ROUTE, TIMEOUT).await {
         Err(PeerError::Refused { code: Some(Code::NoRoute), .. }) => Ok(ServerLevels::default()),

@@ -21,16 +21,19 @@ use crate::{
     wire::{Code, FeatureLevel, Problem},
 };
 
-/// Cluster ports serve the fid API to gateways under this path.
+/// The path prefix under which cluster ports serve the fid API to S3 gateways.
 const GATEWAY_PREFIX: &str = "/gateway";
-/// The most addresses that a [`GatewayClient`] caches. When the cache is full, it is cleared.
+/// The maximum number of addresses that a [`GatewayClient`] caches. When the cache is full, it is
+/// cleared.
 const MAX_REMEMBERED: usize = 16 << 10;
 
-/// Set in the needle keys of plain files in the collection `s3`, and never in those of a gateway. A volume
-/// server can therefore refuse the fids of a gateway's batch before they are written.
+/// The needle key bit that is set for plain fid API files in the collection `s3`, and never for a
+/// gateway's needles. A volume server can therefore refuse public requests for a gateway's fids
+/// even before they are written.
 pub const PLAIN_KEY_BIT: u64 = 1 << 62;
 
-/// Who sent a request. The port that received it decides this, never its content.
+/// Whether a request comes from the public or from an S3 gateway. The port that received the
+/// request decides this, never its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
     /// Any client of a public port.
@@ -46,12 +49,12 @@ impl Caller {
     }
 }
 
-/// The response of a public fid route under `--s3-only`.
+/// The error that public fid routes return under `--s3-only`.
 pub fn fid_api_closed() -> Problem {
     Problem::new(Code::Forbidden, "the fid API is disabled by --s3-only: use the S3 endpoint")
 }
 
-/// Cluster port routes that hand the requests of a [`GatewayClient`] to `service`.
+/// Returns the cluster port routes that pass the requests of a [`GatewayClient`] to `service`.
 pub fn gateway_routes(service: impl Answer) -> Router {
     let service = Arc::new(service);
     let handler = async move |mut request: Request| {
@@ -63,23 +66,23 @@ pub fn gateway_routes(service: impl Answer) -> Router {
     Router::new().nest_service(GATEWAY_PREFIX, any(handler))
 }
 
-/// The volume server in a gateway's own process.
+/// Direct access to the volume server in an S3 gateway's own process.
 pub trait LocalVolumes: Send + Sync {
-    /// Its advertised `host:port`.
+    /// The volume server's advertised `host:port`.
     fn url(&self) -> &str;
 
-    /// A needle of up to about a megabyte, verified as for a GET, without the cost of HTTP. `None` in every
-    /// other case, errors included: the caller then sends the GET.
+    /// Reads a needle of up to about a megabyte, verified as for a GET, without the cost of HTTP.
+    /// Returns `None` in every other case, including errors, and the caller then sends the GET.
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>>;
 
-    /// Like [`Self::read_whole`], for a needle of `size` bytes that only other servers have. Concurrent reads of
-    /// small ones share a connection.
+    /// Like [`Self::read_whole`], for a needle of `size` bytes that only other servers have.
+    /// Concurrent reads of small needles share a connection.
     fn read_remote(&self, _fid: Fid, _size: u64) -> BoxFuture<'_, Option<WholeNeedle>> {
         Box::pin(async { None })
     }
 
-    /// Space in a data directory for a body that the gateway must receive before it can store it. `None` if no
-    /// directory is usable.
+    /// Returns space in a data directory for spooling a body that the gateway must receive in full
+    /// before storing it. Returns `None` if no directory is usable.
     fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
         None
     }
@@ -87,10 +90,11 @@ pub trait LocalVolumes: Send + Sync {
 
 /// The disk space of one spool file, claimed as it grows.
 pub trait SpoolSpace: Send {
-    /// Where the file is to be created.
+    /// The directory in which to create the spool file.
     fn dir(&self) -> &Path;
 
-    /// Counts `bytes` that are about to be written, unless they do not fit. It may block on the disk.
+    /// Claims space for `bytes` that are about to be written, and fails if they do not fit. May
+    /// block on the disk.
     fn take(&mut self, bytes: u64) -> Result<(), Problem>;
 
     /// Resolves once the directory's disk is known to have stalled.
@@ -100,10 +104,10 @@ pub trait SpoolSpace: Send {
     }
 }
 
-/// A needle that is neither compressed nor a manifest.
+/// The full contents of a needle that is neither compressed nor a chunk manifest.
 #[derive(Clone, Debug)]
 pub struct WholeNeedle {
-    /// Its name-value pairs, as a JSON object.
+    /// The needle's name-value pairs, as a JSON object.
     pub pairs: Bytes,
     pub data: Bytes,
 }
@@ -112,7 +116,7 @@ pub struct WholeNeedle {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerPorts {
     pub public: String,
-    /// The cluster port. Lookups at masters of feature level 1 do not return it.
+    /// The `host:port` of the cluster port. Lookups at masters of feature level 1 do not return it.
     pub cluster: Option<String>,
 }
 
@@ -121,18 +125,19 @@ pub struct ServerPorts {
 pub struct GatewayClient {
     public: PeerClient,
     cluster: PeerClient,
-    /// Cluster ports that have the gateway routes. Others are asked before every request: they may have been
-    /// upgraded, and the upgrade finalized, since the last one.
+    /// The cluster ports that are known to have the gateway routes. Any other port is queried
+    /// before every request, because its server may have been upgraded, and the upgrade finalized,
+    /// since the last request.
     upgraded: Arc<Mutex<HashSet<String>>>,
 }
 
 impl GatewayClient {
-    /// From the clients for public ports and for cluster ports.
+    /// Creates a gateway client from the HTTP clients for public ports and for cluster ports.
     pub fn new(public: PeerClient, cluster: PeerClient) -> Self {
         Self { public, cluster, upgraded: Arc::default() }
     }
 
-    /// The server's response, whatever its status. The request is sent at most once.
+    /// Sends a request at most once, and returns the server's response, whatever its status.
     pub async fn send(
         &self,
         server: &ServerPorts,
@@ -194,7 +199,7 @@ impl GatewayClient {
     }
 }
 
-/// An error for a request that certainly had no effect.
+/// Creates the error for a request that certainly had no effect.
 fn not_delivered(address: &str, cause: impl ToString) -> PeerError {
     PeerError::Unreachable {
         url: address.to_owned(),

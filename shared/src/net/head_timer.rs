@@ -13,12 +13,12 @@ use std::{
 use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 
-/// For one timeout at a time.
+/// A reusable timer for one connection's request heads. It supports one timeout at a time.
 #[derive(Clone)]
 pub(super) struct HeadTimer(Arc<Mutex<Pin<Box<tokio::time::Sleep>>>>);
 
 impl HeadTimer {
-    /// For timeouts of `limit` or longer.
+    /// Creates a timer for timeouts of `limit` or longer.
     pub(super) fn new(limit: Duration) -> Self {
         Self(Arc::new(Mutex::new(Box::pin(tokio::time::sleep(limit)))))
     }

@@ -1,7 +1,7 @@
 //! Incoming request bodies: the minimum transfer rate, and draining the body of a rejected request.
 //!
-//! Only time spent waiting for the client counts against it, not time in which the server was not
-//! reading. Content and size limits are enforced by the caller.
+//! Only time spent waiting for the client counts against the minimum rate, not time in which the
+//! server was not reading. Content and size limits are enforced by the caller.
 
 use std::{
     pin::{Pin, pin},
@@ -20,22 +20,22 @@ use crate::{
     wire::{Code, Problem},
 };
 
-/// The minimum average rate: several uploads that share a 2G link still reach it. What a slow upload holds
-/// is bounded by a budget, which evicts it when others need the space.
+/// The minimum average upload rate, which several uploads that share a 2G link still reach. A
+/// memory budget bounds what a slow upload holds, and evicts the upload when others need the space.
 const MIN_BYTES_A_SECOND: u32 = 1 << 10;
-/// How far an upload may fall behind that rate, to tolerate a stalled pipe or mobile network. It is
-/// bounded because a stalled upload holds resources.
+/// How far an upload may fall behind the minimum rate, to tolerate a stalled pipe or mobile
+/// network. It is bounded because a stalled upload holds resources.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The allowance for a multipart body's other parts and headers, in addition to the needle.
 const FORM_BYTES: u64 = 1 << 20;
 /// How long to drain the body of a rejected request, so that the client gets to read the response.
 const DISCARD: Duration = Duration::from_secs(10);
 
-/// The chunks of a request's body.
+/// A request's body, as a stream of chunks.
 #[derive(Debug)]
 pub struct Incoming {
     body: Body,
-    /// The client sent `Expect`, and has not received `100 Continue` yet.
+    /// Whether the client sent `Expect`, and has not received `100 Continue` yet.
     awaits_continue: bool,
 }
 
@@ -113,7 +113,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// `patience` is both the initial credit and the cap.
+    /// Creates a rate check whose time credit starts at `patience`, and never exceeds it.
     pub fn with_patience(patience: Duration) -> Self {
         Self { left: patience, patience }
     }
@@ -137,7 +137,8 @@ impl Pace {
         self.left = self.left.saturating_add(earned).min(self.patience);
     }
 
-    /// The next chunk, or `None` at the end of the body.
+    /// Waits for the body's next chunk, and enforces the minimum rate. Returns `None` at the end of
+    /// the body.
     pub async fn next_chunk(
         &mut self,
         body: &mut (impl Stream<Item = Result<Bytes, axum::Error>> + Unpin),

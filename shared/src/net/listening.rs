@@ -12,11 +12,12 @@ pub struct Listening {
     pub bind: String,
     /// The host name or address that is advertised to other servers and clients.
     pub advertise: String,
-    /// For mutual TLS on the cluster port. Without it, that port is unauthenticated and binds to loopback.
+    /// The credentials for mutual TLS on the cluster port. Without them, that port is
+    /// unauthenticated and binds to loopback.
     pub identity: Option<ClusterIdentity>,
     /// The keys of the JWTs that authorize access to needles.
     pub tokens: TokenKeys,
-    /// TLS on the public port, if enabled.
+    /// The TLS configuration of the public port, if TLS is enabled.
     pub tls: Option<PublicTls>,
 }
 
@@ -32,7 +33,7 @@ impl Listening {
         )
     }
 
-    /// [`Self::access`], including the `--s3-only` setting.
+    /// Like [`Self::access`], but the summary also includes the `--s3-only` setting.
     pub fn access_with(&self, s3_only: bool) -> String {
         self.access() + if s3_only { " s3-only" } else { "" }
     }

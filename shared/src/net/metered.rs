@@ -1,11 +1,11 @@
-//! A listener's request metrics, for callers in its own process.
+//! Request metrics for callers in the same process, which bypass the listener.
 
 use axum::{extract::Request, response::Response};
 
 use super::{metrics::RequestMetrics, server::Answer};
 use crate::clock::Clock;
 
-/// Routes whose requests are counted as those of a listener are.
+/// Wraps a request handler, and records its requests in the metrics as a listener would.
 #[derive(Clone, Debug)]
 pub struct Metered<A> {
     routes: A,

@@ -16,7 +16,7 @@ use prometheus_client::{
     registry::{Metric, Registry},
 };
 
-/// The process' metrics, all named `dulse_…`. Cheap to clone.
+/// A registry of the process's metrics, all named `dulse_…`. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
@@ -36,8 +36,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// A registry whose series all have this label, for one of several instances of a role. It is
-    /// exported with the others until its last clone is dropped.
+    /// Creates a registry whose series all have this label, for one of several instances of a role.
+    /// It is exported with the others until its last clone is dropped.
     pub fn labelled(&self, label: &'static str, value: &str) -> Self {
         let labels = [(label.into(), value.to_owned().into())].into_iter();
         let registry = Arc::new(Mutex::new(Registry::with_prefix_and_labels("dulse", labels)));
@@ -71,7 +71,7 @@ impl Metrics {
         self.register(|registry| registry.register_collector(Box::new(Computed(encode))));
     }
 
-    /// All metrics as text.
+    /// Encodes the metrics of all registries in the Prometheus text format.
     pub fn encode(&self) -> String {
         let all: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
         let encode_one = |registry: &Arc<Mutex<Registry>>| {
@@ -108,7 +108,8 @@ impl<F: Fn(&mut DescriptorEncoder) -> fmt::Result + Send + Sync + 'static> Colle
     }
 }
 
-/// The format allows one description of a family, followed by all of its samples.
+/// Merges the metric families that occur in several registries, because the format allows only one
+/// description of a family, followed by all of its samples.
 fn merge_families(text: &str) -> String {
     let mut families: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut family = "";
@@ -123,7 +124,7 @@ fn merge_families(text: &str) -> String {
     families.into_values().flatten().chain(["# EOF"]).flat_map(|line| [line, "\n"]).collect()
 }
 
-/// A gauge without labels.
+/// Encodes a gauge without labels.
 #[doc(hidden)]
 pub fn encode_gauge(
     encoder: &mut DescriptorEncoder,
@@ -134,7 +135,7 @@ pub fn encode_gauge(
     encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
 }
 
-/// A gauge for each value of a label.
+/// Encodes a gauge with one sample for each value of `label`.
 pub fn encode_family<N: EncodeGaugeValue>(
     encoder: &mut DescriptorEncoder,
     name: &str,

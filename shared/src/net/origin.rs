@@ -8,8 +8,9 @@ use super::address::is_loopback;
 use crate::wire::{Code, Problem};
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Scripting tools whose default `User-Agent` starts like a browser's. This is an allowlist,
-/// because mail clients and link previewers look the same and fetch untrusted URLs.
+/// Scripting tools whose default `User-Agent` starts like a browser's, but that are not treated as
+/// browsers. This is an allowlist, because mail clients and link previewers look the same and fetch
+/// untrusted URLs.
 const SCRIPTING_TOOLS: [&str; 4] = ["PowerShell/", "WinHttp", "Indy Library", "Google-Apps-Script"];
 
 /// Rejects requests that a web page or an email link may have triggered. The admin pages do not use these routes.
@@ -47,7 +48,8 @@ fn is_of_page(headers: &HeaderMap) -> bool {
         || text(headers, &header::USER_AGENT).is_some_and(is_browser)
 }
 
-/// A browser always names its platform, in parentheses. A bare `Mozilla/5.0` comes from Qt or a script.
+/// Whether a `User-Agent` is a browser's. A browser always names its platform in parentheses, while
+/// a bare `Mozilla/5.0` comes from Qt or a script.
 fn is_browser(user_agent: &str) -> bool {
     user_agent.starts_with("Mozilla/")
         && user_agent.contains('(')

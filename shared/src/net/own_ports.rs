@@ -11,10 +11,11 @@ use parking_lot::RwLock;
 
 use super::address::bare;
 
-/// By `name:port`.
+/// The socket addresses of this process's listeners, by advertised `name:port`.
 static OWN_PORTS: RwLock<BTreeMap<String, SocketAddr>> = RwLock::new(BTreeMap::new());
 
-/// Records a listener. An advertised IP address needs no lookup, and is left alone.
+/// Records a listener under its advertised name. Does nothing if that is an IP address, which needs
+/// no DNS lookup.
 pub(super) fn register(advertised: &str, mut bound: SocketAddr) {
     if bare(advertised).parse::<IpAddr>().is_ok() {
         return;
@@ -27,7 +28,7 @@ pub(super) fn register(advertised: &str, mut bound: SocketAddr) {
     OWN_PORTS.write().insert(format!("{advertised}:{}", bound.port()), bound);
 }
 
-/// Where `name:port` listens, if it is a port of this process.
+/// Returns the socket address of `name:port`, if that is one of this process's own listeners.
 pub(super) fn find(address: &str) -> Option<SocketAddr> {
     OWN_PORTS.read().get(address).copied()
 }

@@ -1,8 +1,9 @@
-//! A response body on its way into a socket.
+//! Bounds the memory of the response bodies that are being written to sockets.
 //!
-//! A connection reads ahead of a slow client. When more responses are streamed than [`Pool::Responses`] has
-//! memory for, each produces its next piece only once the previous one is written and dropped. Nothing else may
-//! wait for a buffer to be dropped: any other consumer may keep one piece while it asks for the next.
+//! A connection reads ahead of a slow client. When more responses are streamed than
+//! [`Pool::Responses`] has memory for, each produces its next piece only once the previous one is
+//! written and dropped. No other code may wait for a buffer to be dropped, because any other
+//! consumer may keep one piece while it asks for the next.
 
 use std::{
     pin::Pin,
@@ -18,17 +19,18 @@ use tokio::sync::oneshot;
 
 use crate::memory::Pool;
 
-/// About what a connection holds of a response while it reads ahead.
+/// The approximate amount of a response that a connection buffers while it reads ahead.
 const READ_AHEAD_BYTES: u64 = 256 << 10;
 
 static STREAMS: AtomicU64 = AtomicU64::new(0);
 
-/// Only for a connection of [`super::server`].
+/// A response body that, when memory is short, yields its next piece only after the previous one is
+/// dropped. Use it only for a connection of [`super::server`].
 pub(super) struct PacedBody {
     body: Body,
-    /// Whether it is counted in [`STREAMS`]. A single-frame body never is.
+    /// Whether this body is counted in [`STREAMS`]. A single-frame body never is.
     is_counted: bool,
-    /// Ends when the previous piece is dropped.
+    /// Resolves when the previous piece of the body is dropped.
     previous: Option<oneshot::Receiver<()>>,
 }
 
@@ -62,7 +64,7 @@ impl HttpBody for PacedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if let Some(previous) = &mut self.previous {
-            // Nothing is ever sent.
+            // Nothing is ever sent on this channel: it resolves when the sender is dropped.
             let _ = ready!(previous.poll_unpin(context));
             self.previous = None;
         }

@@ -21,7 +21,7 @@ const POLICY: HeaderValue = HeaderValue::from_static("default-src 'self'; frame-
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// Path, content type and contents.
+/// The static assets of the web pages, each with its path, content type and contents.
 const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/style.css", CSS, include_str!("../../pages/style.css")),
     ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
@@ -43,14 +43,15 @@ const ASSETS: &[(&str, &str, &str)] = &[
 /// The layout that surrounds every page, and the formatting helpers for templates.
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
-    /// The address of a master; empty on its own pages.
+    /// The address of a master, for links to the cluster's pages; empty on a master's own pages.
     pub cluster: String,
     /// The active tab, one of [`Frame::tabs`].
     pub tab: &'static str,
 }
 
 impl Frame {
-    /// The original tabs. [`Frame::tabs`] has all.
+    /// The four tabs of the first release, with their paths. [`Frame::tabs`] returns all current
+    /// tabs.
     pub const TABS: [(&'static str, &'static str); 4] = [
         ("Cluster", "/ui"),
         ("Volumes", "/ui/volumes"),
@@ -58,7 +59,7 @@ impl Frame {
         ("Files", "/ui/files"),
     ];
 
-    /// The tabs, and the path of each on a master.
+    /// Returns the title of each tab, and its path on a master.
     pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
         let [cluster, volumes, events, _] = Self::TABS;
         let files = ("Files", "/ui/fids");
@@ -66,7 +67,8 @@ impl Frame {
         vec![cluster, files, s3, volumes, ("Collections", "/ui/collections"), events]
     }
 
-    /// The CSS class of a disk's bar. It warns from twice the reserve, as the alert does, or from 85 %.
+    /// The CSS class of a disk's usage bar. The bar shows a warning when free space is below twice
+    /// the reserve, as the alert does, or when the disk is at least 85 % full.
     pub fn disk_shade(&self, dir: &DirReport) -> &'static str {
         if dir.is_low {
             "bad"
@@ -81,12 +83,13 @@ impl Frame {
         self.tab == tab
     }
 
-    /// A size as the command line writes it. Pages use [`Frame::bytes`].
+    /// Formats a size as the command line does. Pages use [`Frame::bytes`].
     pub fn size(&self, bytes: &u64) -> ByteSize {
         ByteSize(*bytes)
     }
 
-    /// A size with three digits and a space, such as `3.91 MB`. `units.js` does the same for scripts.
+    /// Formats a size with three digits and a space, such as `3.91 MB`. `units.js` does the same
+    /// for scripts.
     pub fn bytes(&self, bytes: &u64) -> String {
         let power = (bytes.checked_ilog2().unwrap_or(0) as usize / 10).min(UNITS.len() - 1);
         let value = *bytes as f64 / (1_u64 << (10 * power)) as f64;
@@ -98,7 +101,7 @@ impl Frame {
         format!("{} {}", (value * scale).round() / scale, UNITS[power])
     }
 
-    /// A count with commas between its thousands.
+    /// Formats a count with commas as thousands separators.
     pub fn count(&self, count: &u64) -> String {
         match count / 1_000 {
             0 => count.to_string(),
@@ -120,7 +123,7 @@ impl Frame {
         in_words(*secs)
     }
 
-    /// The age of the Unix time `secs`, where 0 means never.
+    /// Formats how long ago the Unix time `secs` was. A time of 0 gives "never".
     pub fn ago(&self, now_secs: &u64, secs: &u64) -> String {
         match secs {
             0 => "never".to_owned(),
@@ -134,7 +137,7 @@ pub fn asset(path: &str) -> Option<Response> {
     asset_among(ASSETS, path)
 }
 
-/// The same for other assets, each with its path, content type and contents.
+/// Like `asset`, but searches `assets`, whose entries are a path, a content type and the contents.
 #[doc(hidden)]
 pub fn asset_among(assets: &'static [(&str, &str, &str)], path: &str) -> Option<Response> {
     let (_, kind, contents) = assets.iter().find(|(known, ..)| *known == path)?;

@@ -32,7 +32,7 @@ pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
 /// The timeout for the response headers of a streaming download.
 const HEAD_LIMIT: Duration = Duration::from_secs(60);
 
-/// Bounds the memory for a buffered response. No valid response is larger.
+/// The maximum size of a buffered response, which bounds memory. No valid response is larger.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// An HTTP client for other servers. Cheap to clone; clones share the connection pools.
@@ -48,7 +48,7 @@ pub enum PeerError {
     /// A connection failure or a timeout. The request may have taken effect, unless [`CallError::is_connect`].
     #[error("cannot reach {url}: {source}")]
     Unreachable {
-        /// `host:port` of the peer.
+        /// The peer's `host:port`.
         url: String,
         #[source]
         source: CallError,
@@ -56,7 +56,7 @@ pub enum PeerError {
     /// The cluster secrets do not match. The request had no effect.
     #[error("{address} {distrust}")]
     Distrust {
-        /// `host:port` of the peer.
+        /// The peer's `host:port`.
         address: String,
         distrust: Distrust,
     },
@@ -76,7 +76,7 @@ pub enum PeerError {
         "invalid response from {url} ({reason}): check that the address belongs to a dulse server"
     )]
     Unreadable {
-        /// `host:port` of the peer.
+        /// The peer's `host:port`.
         url: String,
         reason: String,
     },
@@ -136,12 +136,13 @@ impl PeerClient {
         Self { http, scheme: if is_secure { "https" } else { "http" } }
     }
 
-    /// The URL with this client's scheme. `path` must be empty or start with a slash.
+    /// Returns the URL of `path` at `address`, with this client's scheme. `path` must be empty or
+    /// start with a slash.
     pub fn url(&self, address: &str, path: impl fmt::Display) -> String {
         format!("{}://{address}{path}", self.scheme)
     }
 
-    /// `GET {path}` from the peer at `address`.
+    /// Sends `GET {path}` to the peer at `address`, and parses the JSON response.
     pub async fn fetch<A: DeserializeOwned>(
         &self,
         address: &str,
@@ -151,7 +152,7 @@ impl PeerClient {
         self.call(address, Request::get(path).body(Body::empty()), limit).await
     }
 
-    /// `POST {path}` to the peer at `address` with a JSON body.
+    /// Sends `POST {path}` with a JSON body to the peer at `address`, and parses the JSON response.
     pub async fn post<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         address: &str,
@@ -165,12 +166,14 @@ impl PeerClient {
         self.call(address, request.body(body.into()), limit).await
     }
 
-    /// `POST {path}` with a streaming body and no timeout. Returns when the peer responds or the connection fails.
+    /// Sends `POST {path}` with a streaming body and no timeout. Returns when the peer responds or
+    /// the connection fails.
     pub async fn stream(&self, address: &str, path: &str, body: Body) -> Result<(), PeerError> {
         self.send(address, Request::post(path).body(body), Duration::MAX).await.map(drop)
     }
 
-    /// `GET {path}` with a streaming response. Only the response headers have a timeout.
+    /// Sends `GET {path}`, and returns the streaming response body. Only the response headers have
+    /// a timeout.
     pub async fn download(&self, address: &str, path: &str) -> Result<Body, PeerError> {
         let request = Request::get(path).body(Body::empty());
         self.send(address, request, HEAD_LIMIT).await.map(Response::into_body)
@@ -201,7 +204,8 @@ impl PeerClient {
         answer.map(|answer| answer.map(Body::new))
     }
 
-    /// Fails unless the status is 2xx or an upgrade. Boxed, so that the future is not compiled again in each caller.
+    /// Sends a request, and fails unless the status is 2xx or an upgrade. The future is boxed, so
+    /// that it is not compiled again in each caller.
     fn accepted<'a>(
         &'a self,
         address: &'a str,
@@ -243,7 +247,8 @@ impl PeerClient {
         response.await.map_err(|error| self.no_response(address, &error))
     }
 
-    /// Not async, so that hyper's client is compiled in this crate alone.
+    /// Starts sending a request. This function is not async, so that hyper's client is compiled
+    /// only in this crate.
     fn start_request(
         &self,
         address: &str,
@@ -301,7 +306,8 @@ fn unreadable(address: &str, error: &dyn Error) -> PeerError {
     PeerError::Unreadable { url: address.to_owned(), reason: error.to_string() }
 }
 
-/// The root cause. The errors that wrap it add length but no information.
+/// Returns the message of an error's root cause. The errors that wrap it add length but no
+/// information.
 fn innermost(error: &(dyn Error + 'static)) -> String {
     causes(error).last().map_or_else(String::new, ToString::to_string)
 }

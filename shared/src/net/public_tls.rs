@@ -31,7 +31,7 @@ pub struct PublicTls {
     pub authorities: Authorities,
 }
 
-/// A certificate or a key that cannot be used.
+/// The error for a certificate file or key file that cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
 pub struct CertificateError {
@@ -48,7 +48,8 @@ fn unusable(path: &Path, reason: &dyn fmt::Display) -> CertificateError {
 struct Certificate {
     chain_file: PathBuf,
     key_file: PathBuf,
-    /// The host name that the certificate must be valid for. None if it is not verified.
+    /// The host name that the certificate must be valid for; `None` if the certificate is not
+    /// verified.
     name: Option<String>,
     current: RwLock<Arc<CertifiedKey>>,
     expires_at_secs: RwLock<Option<u64>>,
@@ -71,7 +72,8 @@ impl PublicTls {
         Self::load(chain_file, key_file, Some(name), authorities)
     }
 
-    /// For ports that no other server calls, so that only clients judge the chain.
+    /// Loads a certificate chain and its key without verifying the chain. Use this for ports that
+    /// no other server calls, where only clients verify it.
     #[doc(hidden)]
     pub fn read_unverified(
         chain_file: PathBuf,
@@ -110,7 +112,8 @@ impl PublicTls {
         Ok(())
     }
 
-    /// When the certificate in use, or an intermediate one, expires, in Unix time.
+    /// The earliest expiry of the certificate in use and its intermediate certificates, in Unix
+    /// time.
     pub fn expires_at_secs(&self) -> Option<u64> {
         *self.certificate.expires_at_secs.read()
     }
@@ -120,7 +123,8 @@ impl PublicTls {
     }
 }
 
-/// A chain may work without an intermediate certificate that has expired, but not without its first.
+/// Returns the earliest expiry in a chain, in Unix time. Ignores intermediate certificates that
+/// have already expired, because a chain may work without them, but never ignores the leaf.
 fn first_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
     let parsed = chain.iter().filter_map(|der| {
         x509_cert::Certificate::from_der(der)
@@ -134,14 +138,15 @@ fn first_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
     ends.enumerate().filter(is_needed).map(|(_, secs)| secs).min()
 }
 
-/// A file that was joined from several may have a byte order mark before each section.
+/// Reads a PEM file, and removes byte order marks and indentation. A file that was concatenated
+/// from several may have a byte order mark before each section.
 fn read_pem(path: &Path) -> Result<Vec<u8>, CertificateError> {
     let bytes = text_file::read_bytes(path).map_err(|error| unusable(path, &error))?;
     let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
     Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
 }
 
-/// All certificates of a file, at least one.
+/// Reads all certificates in a PEM file. Fails if there is none.
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let chain = CertificateDer::pem_slice_iter(&read_pem(path)?).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| unusable(path, &error))?;
@@ -205,7 +210,7 @@ impl Authorities {
     }
 }
 
-/// Covers the usual causes of a verification failure.
+/// The hint for a certificate verification failure, which covers the usual causes.
 const RULES: &str = "the certificate must be unexpired, valid for the server's host name, signed by a CA in \
                      --tls-ca-file, and not a CA itself (CA:FALSE)";
 

@@ -1,12 +1,14 @@
-//! `{host}` in `--public-url`: an address whose host is the one by which a client reached the cluster.
+//! Support for `{host}` in `--public-url`, which stands for the host by which each client reached
+//! the cluster.
 //!
-//! A container has one name on its host and another for its siblings, and no fixed address suits both.
+//! A container has one name on its host and another for its sibling containers, and no fixed
+//! address suits both.
 
 use http::{HeaderMap, header, uri::Authority};
 
-/// Replaced by the host of the request.
+/// The placeholder in a public URL that is replaced by the host of each request.
 pub const HOST_PLACEHOLDER: &str = "{host}";
-/// The longest DNS name.
+/// The maximum length of a DNS name.
 const MAX_HOST_BYTES: usize = 253;
 
 /// The host that a request was addressed to, without the port. `None` unless it is a plain name or address.
@@ -17,7 +19,7 @@ pub fn request_host(headers: &HeaderMap) -> Option<&str> {
     Some(host_of(authority)).filter(|host| is_valid && (1..=MAX_HOST_BYTES).contains(&host.len()))
 }
 
-/// The host of `HOST` or `HOST:PORT`. An IPv6 address keeps its brackets.
+/// Returns the host of `HOST` or `HOST:PORT`. An IPv6 address keeps its brackets.
 pub fn host_of(address: &str) -> &str {
     match address.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => host,
@@ -25,7 +27,7 @@ pub fn host_of(address: &str) -> &str {
     }
 }
 
-/// `address` with another host.
+/// Returns `address` with its host replaced by `host`.
 pub fn with_host(address: &str, host: &str) -> String {
     address.replacen(host_of(address), host, 1)
 }

@@ -1,4 +1,4 @@
-//! Which bytes a `Range` header asks for, by RFC 9110 section 14. Pure.
+//! Which bytes a `Range` header asks for, by RFC 9110 section 14. This module does no I/O.
 //!
 //! A malformed header is ignored, and so are ranges whose total length exceeds the content. The
 //! response is then the full content, which every client must accept.
@@ -7,10 +7,11 @@
 
 use std::ops::Range;
 
-/// A request with more ranges gets the full content. Each range costs a part header, and real clients ask for few.
+/// The maximum number of ranges in a request; one with more gets the full content. Each range costs
+/// a part header, and real clients ask for few.
 const MAX_RANGES: usize = 64;
 
-/// What to send.
+/// Which bytes to send in response to a `Range` header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Selection {
     /// The full content (200).
@@ -58,9 +59,9 @@ pub fn content_range(part: &Range<u64>, len: u64) -> String {
 
 /// One parsed range, before it is clamped to the content.
 enum Spec {
-    /// `first-` or `first-last`, inclusive.
+    /// A range `first-` or `first-last`. Both ends are inclusive.
     From { first: u64, last: Option<u64> },
-    /// `-count`: the last bytes.
+    /// A range `-count`: the last `count` bytes.
     Suffix(u64),
 }
 
@@ -79,7 +80,8 @@ fn parse(spec: &str) -> Option<Spec> {
     Some(Spec::From { first, last })
 }
 
-/// Saturates on overflow: such an offset is past the end of any file anyway.
+/// Parses a decimal number. Saturates on overflow, because such an offset is past the end of any
+/// file anyway.
 fn number(digits: &str) -> Option<u64> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;

@@ -1,11 +1,11 @@
-//! Results for callers that wait on other threads.
+//! Delivers results to callers that wait on other threads.
 //!
-//! Waking a task of another runtime costs a system call. [`send_all`] makes one per runtime, however many
-//! callers wait there.
+//! Waking a task of another runtime costs a system call. [`send_all`] makes one per runtime,
+//! however many callers wait there.
 
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// Where one result goes. If it is dropped, the caller's receiver fails.
+/// The sending end for one caller's result. If it is dropped, the caller's receiver fails.
 #[derive(Debug)]
 pub struct Reply<T> {
     sender: oneshot::Sender<T>,
@@ -13,7 +13,8 @@ pub struct Reply<T> {
 }
 
 impl<T> Reply<T> {
-    /// For a caller that waits on `runtime`, or on none.
+    /// Creates a reply and its receiver, for a caller that waits on `runtime`, or outside any
+    /// runtime if that is `None`.
     pub fn new(runtime: Option<Handle>) -> (Self, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
         (Self { sender, runtime }, receiver)
@@ -22,7 +23,8 @@ impl<T> Reply<T> {
 
 type Addressed<T> = (oneshot::Sender<T>, T);
 
-/// Delivers each result. Those of callers that have left are dropped.
+/// Delivers each result to its caller, with one wakeup per runtime. Results for callers that no
+/// longer wait are dropped.
 pub fn send_all<T: Send + 'static>(results: impl IntoIterator<Item = (Reply<T>, T)>) {
     let own = Handle::try_current().ok().map(|runtime| runtime.id());
     let mut by_runtime: Vec<(Handle, Vec<Addressed<T>>)> = Vec::new();
@@ -37,7 +39,7 @@ pub fn send_all<T: Send + 'static>(results: impl IntoIterator<Item = (Reply<T>, 
         }
     }
     for (runtime, results) in by_runtime {
-        // It waits for nothing, so it needs no tracking.
+        // This task never waits, so shutdown need not track it.
         drop(runtime.spawn(async move {
             for (sender, result) in results {
                 drop(sender.send(result));

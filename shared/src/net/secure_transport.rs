@@ -18,20 +18,24 @@ use super::{
     socket_memory::BudgetedStream, write_limit::WriteLimited,
 };
 
-/// The timeout from accept to the end of the handshake, which normally takes milliseconds between servers.
+/// The timeout of a cluster member's TLS handshake, counted from the accept. Between servers, a
+/// handshake normally takes milliseconds.
 const MEMBER_HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// A client on a mobile link may need several retransmissions, with pauses of 1, 2, 4 and 8 seconds.
+/// The timeout of a public client's TLS handshake. A client on a mobile link may need several
+/// retransmissions, with pauses of 1, 2, 4 and 8 seconds.
 const CLIENT_HANDSHAKE_LIMIT: Duration = Duration::from_secs(20);
 /// The limit on concurrent handshakes. Each buffers up to about 64 KiB of peer data.
 const MAX_HANDSHAKES: usize = 4096;
-/// The first byte of a TLS connection. On a public port, any other gets [`PLAIN_HTTP`] in response.
+/// The first byte of a TLS connection. On a public port, a connection that begins with any other
+/// byte gets [`PLAIN_HTTP`] in response.
 const TLS_HANDSHAKE: [u8; 1] = [0x16];
 const PLAIN_HTTP: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port \
       requires TLS: use https://, or pass --tls-ca-file to dulse\n";
 /// How long a rejected peer has to read the error before the connection is closed.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
-/// The most that is drained meanwhile. A TLS 1.3 client may send a request before it sees the rejection.
+/// The maximum number of bytes to drain from a rejected peer before closing. A TLS 1.3 client may
+/// send a request before it sees the rejection.
 const MAX_DISCARDED_BYTES: u64 = 256 << 10;
 
 /// The TLS acceptor of a cluster port or a public port.
@@ -120,7 +124,8 @@ impl SecureTransport {
     }
 }
 
-/// A lingering close: closing a socket with unread data sends a reset, which can discard the error at the peer.
+/// Closes a connection after draining it. Closing a socket with unread data sends a reset, which
+/// can discard the error at the peer.
 async fn close(mut stream: WriteLimited<BudgetedStream>) -> io::Result<()> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(MAX_DISCARDED_BYTES), &mut tokio::io::sink()).await?;

@@ -39,10 +39,10 @@ use crate::{
 
 /// The limit on concurrent connections per listener. Further ones wait in the listen backlog.
 const MAX_CONNECTIONS: u64 = 20_000;
-/// The connections of one listener may take a quarter of the process' file descriptors, so that some are
-/// left for the other ports and for files.
+/// The divisor that limits one listener's connections to a quarter of the process's file
+/// descriptors, so that some are left for the other ports and for files.
 const DESCRIPTORS_DIVISOR: u64 = 4;
-/// Larger request headers are rejected with 431.
+/// The default size limit of a request's line and headers. Larger requests are rejected with 431.
 const MAX_HEAD_BYTES: usize = 32 << 10;
 /// The cap on a connection's read buffer, and on the response data that it buffers for writing.
 const MAX_BUFFER_BYTES: usize = 128 << 10;
@@ -69,7 +69,7 @@ impl std::fmt::Display for RequestId {
 }
 
 impl RequestId {
-    /// As [`Display`](std::fmt::Display) writes it, without the cost of a formatter.
+    /// Formats the id as [`Display`](std::fmt::Display) does, without the cost of a formatter.
     fn header_value(self) -> Option<HeaderValue> {
         let digit = |place: usize| b"0123456789ABCDEF"[(self.0 >> (60 - 4 * place)) as usize & 15];
         HeaderValue::from_bytes(&std::array::from_fn::<u8, 16, _>(digit)).ok()
@@ -82,7 +82,7 @@ impl RequestId {
 pub struct RequestInfo {
     /// The id that the response will carry.
     pub id: RequestId,
-    /// The other end of the connection.
+    /// The address of the other end of the connection.
     pub peer: Option<SocketAddr>,
 }
 
@@ -90,17 +90,18 @@ pub struct RequestInfo {
 pub trait Answer: Send + Sync + 'static {
     /// Whether to send header names in title case. Some clients match them case-sensitively.
     const HAS_TITLES: bool = true;
-    /// The most headers in a request, if not hyper's 100. Setting it costs an allocation per request.
+    /// The maximum number of headers in a request; `None` for hyper's default of 100. Setting it
+    /// costs an allocation per request.
     const MAX_HEADERS: Option<usize> = None;
     /// The size limit for the request line and headers.
     const MAX_HEAD_BYTES: usize = MAX_HEAD_BYTES;
-    /// Whether requests carry a [`RequestInfo`], which costs allocations too.
+    /// Whether to add a [`RequestInfo`] to each request, which costs allocations.
     const NEEDS_REQUEST_INFO: bool = false;
 
-    /// The response to one request.
+    /// Handles one request, and returns its response.
     ///
-    /// An `async fn` is compiled again in each crate that awaits it. A large handler therefore returns a boxed
-    /// future, which is compiled once.
+    /// An `async fn` is compiled again in each crate that awaits it. A large handler therefore
+    /// returns a boxed future, which is compiled once.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
 }
 
@@ -121,7 +122,7 @@ pub(super) trait Handler: Send + Sync {
     fn handle(&self, request: Request) -> BoxFuture<'_, Response>;
 }
 
-/// The constants of an [`Answer`].
+/// The values of the associated constants of an [`Answer`].
 #[derive(Clone, Copy)]
 pub(super) struct HttpSettings {
     has_titles: bool,
@@ -145,7 +146,7 @@ impl<A: Answer> Handler for A {
     }
 }
 
-/// What all connections of a listener share.
+/// The state that all connections of a listener share.
 struct Shared {
     secure: Option<SecureTransport>,
     handler: Box<dyn Handler>,
@@ -196,8 +197,9 @@ fn max_connections() -> usize {
     usize::try_from(most).unwrap_or(usize::MAX)
 }
 
-/// Acquires the permit first, so that excess connections wait in the listen backlog. The returned
-/// stream is not registered with a runtime, because another thread may serve it.
+/// Accepts a connection. Acquires the permit first, so that excess connections wait in the listen
+/// backlog. The returned stream is not registered with a runtime, because another thread may serve
+/// it.
 async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
@@ -267,7 +269,8 @@ async fn serve_http(
         .max_buf_size(MAX_BUFFER_BYTES.max(shared.settings.max_head_bytes))
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
-    // Boxed, because each move would add another copy of it to this future, for every connection.
+    // Box the connection, because each move of it would enlarge this future by another copy, for
+    // every connection.
     let mut connection = Box::pin(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -336,7 +339,8 @@ fn finish(mut response: Response, id: RequestId, verb: &Method) -> Response {
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for Problem {
-    /// A response without a body: `finish` writes it, because it knows the request's id.
+    /// Returns a response without a body. The server's `finish` writes the body, because it knows
+    /// the request's id.
     fn into_response(self) -> Response {
         let status =
             StatusCode::from_u16(self.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

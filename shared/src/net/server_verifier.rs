@@ -14,19 +14,20 @@ use rustls::{
 const EMPTY_TRUST_STORE: &str = "this machine's trust store is empty: install the package ca-certificates, \
     or name a file of CA certificates in SSL_CERT_FILE";
 
-/// What is checked of the server's certificate.
+/// How strictly a server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Verification {
-    /// Nothing: the connection is only encrypted.
+    /// No verification: the connection is only encrypted.
     None,
-    /// That it is trusted, or chains to a trusted one.
+    /// The certificate must be trusted itself, or chain to a trusted one.
     Chain,
-    /// The chain, and that it matches the server's host name.
+    /// The certificate must have a trusted chain, and match the server's host name.
     ChainAndName,
 }
 
-/// Verifies a chain as rustls does. It also accepts a certificate that is itself trusted, whatever its dates.
+/// A certificate verifier that checks a chain as rustls does, but also accepts a certificate that
+/// is itself trusted, whatever its validity dates.
 #[derive(Debug)]
 pub struct ServerVerifier {
     verification: Verification,
@@ -36,7 +37,8 @@ pub struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Certificates that cannot be parsed are not used as roots.
+    /// Creates a verifier that trusts the certificates in `trusted`. Those that cannot be parsed
+    /// are not used as roots.
     pub fn new(verification: Verification, trusted: Vec<CertificateDer<'static>>) -> Self {
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
         let mut roots = RootCertStore::empty();

@@ -1,8 +1,9 @@
 //! Keeps the kernel's socket buffers within [`Pool::Sockets`].
 //!
-//! The kernel grows the buffers of a busy connection to megabytes, and a cgroup counts them. So each connection
-//! that moves data gets an equal part of the pool, which it checks as it goes. With enough memory that part
-//! exceeds the kernel's own limits, and nothing changes.
+//! The kernel grows the buffers of a busy connection to megabytes, and they count against a
+//! cgroup's limit. So each connection that transfers data gets an equal share of the pool, and
+//! rechecks that share as it goes. With enough memory the share exceeds the kernel's own limits,
+//! and nothing changes.
 
 use std::{
     io::{self, IoSlice},
@@ -20,25 +21,27 @@ use tokio::{
 
 use crate::{memory::Pool, platform};
 
-/// A connection counts once it has moved this much, and checks its part whenever it has again.
+/// The number of transferred bytes after which a connection counts as busy, and between two checks
+/// of its share of the socket memory.
 const STEP_BYTES: usize = 64 << 10;
 const MIN_UNSENT_BYTES: u32 = 16 << 10;
-/// A window of less than two loopback segments stalls.
+/// The smallest receive buffer to set. A TCP window of less than two loopback segments stalls.
 const MIN_RECEIVE_BUFFER_BYTES: u32 = 256 << 10;
-/// More than the kernel gives a socket.
+/// A buffer size that stands for no limit, because it is more than the kernel gives a socket.
 const UNLIMITED_BYTES: u32 = 32 << 20;
 
 static BUSY_CONNECTIONS: AtomicU64 = AtomicU64::new(0);
 
-/// A connection whose buffers stay within its part of the pool.
+/// A TCP connection whose kernel buffers stay within its share of the socket memory pool.
 #[derive(Debug)]
 pub(super) struct BudgetedStream {
     stream: TcpStream,
-    /// The runtime whose thread waits for the socket.
+    /// The runtime with which the socket is registered.
     runtime: runtime::Id,
     is_busy: bool,
     unchecked_bytes: usize,
-    /// The limit on unsent data that its owner wants, and the one that the socket has.
+    /// The limit on unsent data that the stream's owner asked for. `unsent_bytes` is the limit that
+    /// the socket actually has.
     wanted_unsent_bytes: u32,
     unsent_bytes: u32,
 }
@@ -64,8 +67,9 @@ impl BudgetedStream {
         self.fit_unsent(part_bytes());
     }
 
-    /// An upgraded connection may be served by another runtime than the one that accepted it. Each message
-    /// would otherwise wake a thread of both.
+    /// Registers the socket with the current runtime, if that has changed. An upgraded connection
+    /// may be served by a different runtime than the one that accepted it, and each message would
+    /// otherwise wake a thread of both.
     fn move_to_current_runtime(&mut self) -> io::Result<()> {
         let current = Handle::current().id();
         if current != self.runtime {
@@ -75,7 +79,8 @@ impl BudgetedStream {
         Ok(())
     }
 
-    /// Counts moved bytes, and returns the connection's part if a check is due.
+    /// Counts transferred bytes. When a check is due, returns the connection's share of the socket
+    /// memory.
     fn count(&mut self, bytes: usize) -> Option<u32> {
         self.unchecked_bytes += bytes;
         if self.unchecked_bytes < STEP_BYTES {
@@ -104,13 +109,14 @@ impl BudgetedStream {
         }
     }
 
-    /// Setting a size ends the kernel's tuning for good, so only a buffer that has outgrown its part gets one.
+    /// Shrinks the receive buffer if it has outgrown `part_bytes`. Other buffers are left alone,
+    /// because setting a size permanently disables the kernel's autotuning.
     fn fit_receive_buffer(&self, part_bytes: u32) {
         let socket = SockRef::from(&self.stream);
         let max_bytes = part_bytes.max(MIN_RECEIVE_BUFFER_BYTES) as usize;
         if part_bytes < UNLIMITED_BYTES
             && socket.recv_buffer_size().is_ok_and(|bytes| bytes > max_bytes)
-            // Linux doubles it.
+            // Linux doubles the requested size.
             && let Err(error) = socket.set_recv_buffer_size(max_bytes / 2)
         {
             tracing::debug!("cannot set SO_RCVBUF: {error}");
@@ -118,7 +124,8 @@ impl BudgetedStream {
     }
 }
 
-/// The bytes for each direction of a connection. It is a power of two, so that it seldom changes.
+/// Returns each busy connection's share of the socket memory, per direction. It is a power of two,
+/// so that it seldom changes.
 fn part_bytes() -> u32 {
     let connections = BUSY_CONNECTIONS.load(Ordering::Relaxed).max(1);
     let bytes = (Pool::Sockets.bytes() / 2 / connections).clamp(1, UNLIMITED_BYTES.into());

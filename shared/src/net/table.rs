@@ -8,15 +8,15 @@ use http::Uri;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-/// The page size.
+/// The number of rows on a page.
 const ROWS: usize = 100;
 
 /// A sortable column.
 #[derive(Debug)]
 pub struct Column<R: 'static> {
-    /// The heading, which is also its value for the `sort` parameter.
+    /// The column's heading, which is also its value for the `sort` parameter.
     pub title: &'static str,
-    /// Numeric columns sort in descending order first.
+    /// Whether the column is numeric. Numeric columns sort in descending order first.
     pub is_number: bool,
     /// Compares two rows in ascending order.
     pub compare: fn(&R, &R) -> Ordering,
@@ -40,9 +40,9 @@ impl<R> Column<R> {
 struct TableQuery {
     /// The filter: a row must contain all of these words.
     q: String,
-    /// A column title. A leading minus reverses the order.
+    /// The title of the column to sort by. A leading minus reverses the order.
     sort: String,
-    /// Starts at 1.
+    /// The page number, starting at 1.
     page: usize,
 }
 
@@ -51,9 +51,9 @@ struct TableQuery {
 pub struct Head {
     pub title: &'static str,
     pub is_number: bool,
-    /// Sorts by this column, or reverses the order if it is already the sort column.
+    /// The link that sorts by this column, or reverses the order if it is already the sort column.
     pub link: String,
-    /// `ascending` or `descending`, if this is the sort column.
+    /// The sort direction, `ascending` or `descending`, if this is the sort column.
     pub sorted: Option<&'static str>,
 }
 
@@ -96,7 +96,7 @@ impl<R> Table<R> {
         Self { columns, asked, all, found, shown }
     }
 
-    /// The filter.
+    /// The words of the current filter.
     pub fn words(&self) -> &str {
         &self.asked.q
     }

@@ -19,13 +19,15 @@ use tracing_subscriber::{
 
 use crate::clock::{BootTime, Clock};
 
-/// The filter without `RUST_LOG`. Noisy dependencies are restricted to warnings or errors.
+/// The log filter to use when `RUST_LOG` is not set. Noisy dependencies are restricted to warnings
+/// or errors.
 ///
 /// openraft warns about conditions that it handles itself, such as a late vote.
 const DEFAULT_FILTER: &str = "info,openraft=error,hyper=warn,async_nats=warn";
 /// How long duplicates of a message are suppressed.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Distinct warnings and errors per interval: enough for one about each server of a large cluster.
+/// The maximum number of distinct warnings and errors to log per minute: enough for one about each
+/// server of a large cluster.
 const MAX_REMEMBERED: usize = 1_024;
 
 /// Starts logging, as text or as JSON lines. Later calls have no effect.
@@ -41,7 +43,8 @@ pub fn init(is_json: bool) {
     drop(started.try_init());
 }
 
-/// When each warning or error was last logged, by its hash.
+/// A log layer that suppresses repeated warnings and errors. It holds the time at which each was
+/// last logged, by its hash.
 #[derive(Debug, Default)]
 struct OnceAMinute(Mutex<HashMap<u64, BootTime>>);
 

@@ -15,7 +15,8 @@ use crate::{
     wire::{Code, Problem},
 };
 
-/// Short, because a client uploads immediately after a fid is assigned.
+/// How long a write token is valid. It is short, because a client uploads immediately after a fid
+/// is assigned.
 const WRITE_VALIDITY: Duration = Duration::from_secs(10);
 const READ_VALIDITY: Duration = Duration::from_secs(60);
 const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
@@ -23,9 +24,9 @@ const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 /// The keys with which masters sign tokens and volume servers verify them. Without a key, no token is required.
 #[derive(Clone, Debug, Default)]
 pub struct TokenKeys {
-    /// For uploads and deletes.
+    /// The key for the tokens of uploads and deletes.
     pub write: Option<TokenKey>,
-    /// For reads.
+    /// The key for the tokens of reads.
     pub read: Option<TokenKey>,
 }
 
@@ -75,7 +76,7 @@ impl TokenKeys {
 }
 
 impl TokenKey {
-    /// Allows keys to be compared without revealing them.
+    /// Returns a short hash that lets servers compare keys without revealing them.
     pub(super) fn fingerprint(&self) -> String {
         BASE64.encode(&hmac::sign(&self.key, b"fingerprint").as_ref()[..6])
     }
@@ -84,13 +85,13 @@ impl TokenKey {
     pub fn sign(&self, claim: impl Into<Claim>, now_secs: u64) -> String {
         let claims =
             Claims { claim: claim.into(), exp: now_secs + self.validity.as_secs(), nbf: 0 };
-        // Two numbers and a fid: they always serialize.
+        // The claims have only numbers, a flag and a fid, so they always serialize.
         let claims = serde_json::to_vec(&claims).unwrap_or_default();
         let signed = format!("{}.{}", BASE64.encode(HEAD), BASE64.encode(claims));
         format!("{signed}.{}", BASE64.encode(hmac::sign(&self.key, signed.as_bytes())))
     }
 
-    /// [`Self::sign`], as an `Authorization` header.
+    /// Like [`Self::sign`], but returns the token as an `Authorization` header.
     pub fn header(
         &self,
         claim: impl Into<Claim>,

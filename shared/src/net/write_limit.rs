@@ -22,15 +22,16 @@ use tokio::{
 
 use super::socket_memory::BudgetedStream;
 
-/// Makes a slow reader's progress visible: the kernel wakes a writer once half of this is sent. By default it
-/// waits for a third of its buffer, 1.3 MB.
+/// The limit on unsent data in the kernel, which makes a slow reader's progress visible: the kernel
+/// wakes a writer once half of this is sent. By default it waits for a third of its buffer, 1.3 MB.
 const MAX_UNSENT_BYTES: u32 = 256 << 10;
-/// The limit for a peer with the maximum time credit, which covers the longer wait. Frequent
-/// wakeups cost a fast download a third of its CPU time.
+/// The limit on unsent data for a peer that has earned the maximum time credit, which covers the
+/// longer wait between wakeups. Frequent wakeups cost a fast download a third of its CPU time.
 const FAST_PEER_UNSENT_BYTES: u32 = 3 << 20;
-/// The bytes that earn one timeout period of credit: 8.5 KiB/s for a timeout of a minute.
+/// The number of written bytes that earn a peer one more timeout period of credit: 8.5 KiB/s for a
+/// timeout of a minute.
 const BYTES_PER_LIMIT: f64 = (512 << 10) as f64;
-/// The cap on the credit, in timeout periods.
+/// The cap on a peer's time credit, in timeout periods.
 const MAX_EARNED_LIMITS: u32 = 5;
 
 /// A connection whose writes fail with [`io::ErrorKind::TimedOut`] after blocking for `limit` or
@@ -39,11 +40,11 @@ const MAX_EARNED_LIMITS: u32 = 5;
 pub(super) struct WriteLimited<I> {
     io: I,
     limit: Duration,
-    /// How long a slow reader may still need for the bytes written so far.
+    /// The peer's time credit: how long a slow reader may still need for the bytes written so far.
     earned: Duration,
     /// When the pending write began to block, and its timeout.
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
-    /// Called once, when the credit reaches its cap.
+    /// A callback that runs once, when the peer's time credit reaches its cap.
     on_fast_peer: Option<fn(&mut I)>,
 }
 

@@ -1,4 +1,4 @@
-//! What Linux tells about itself and its file systems.
+//! Information about a Linux system and its file systems.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,8 @@ use super::Space;
 /// The monotonic clock that keeps running while the machine sleeps.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 
-/// The same for all processes that share a kernel, and so a clock, containers included.
+/// Returns the kernel's boot id. It is the same for all processes that share a kernel, and thus a
+/// clock, including those in containers.
 pub fn boot_id() -> Option<String> {
     kernel_value("random/boot_id")
 }
@@ -28,7 +29,8 @@ pub fn host_name() -> Option<String> {
     kernel_value("hostname")
 }
 
-/// Whether the mount table has `path`. A container's volumes often share one device, so nothing else shows them.
+/// Whether `path` is a mount point in the mount table. A container's volumes often share one
+/// device, so nothing else reveals them.
 pub fn is_bind_mount(path: &Path) -> bool {
     let (Ok(path), Ok(table)) = (path.canonicalize(), fs::read_to_string("/proc/self/mounts"))
     else {
@@ -38,8 +40,9 @@ pub fn is_bind_mount(path: &Path) -> bool {
     points.any(|point| Path::new(&point.replace("\\040", " ")) == path)
 }
 
-/// The mount points of the btrfs file system that holds the canonical `path`; none for other file systems. `stat`
-/// gives each subvolume its own device number, although they share their disks and space.
+/// Returns the mount points of the btrfs file system that holds the canonical `path`, or none for
+/// other file systems. `stat` gives each subvolume its own device number, although subvolumes share
+/// their disks and space.
 pub fn subvolume_mounts(path: &Path) -> Vec<PathBuf> {
     subvolume_mounts_in(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default(), path)
 }
@@ -65,7 +68,7 @@ pub(crate) fn memory_bytes() -> Option<u64> {
     total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
-/// The highest limit of open files that the process may give itself. `None` is no limit.
+/// The highest open file limit that the process may set for itself. `None` means unlimited.
 pub fn max_open_files() -> Option<u64> {
     getrlimit(Resource::Nofile).maximum
 }
@@ -75,12 +78,12 @@ pub fn path_of(file: &File) -> io::Result<PathBuf> {
     Ok(format!("/proc/self/fd/{}", file.as_raw_fd()).into())
 }
 
-/// The space of the file system that holds `path`.
+/// The size and free space of the file system that holds `path`.
 pub fn space_at(path: &Path) -> io::Result<Space> {
     Ok(space(&statvfs(path)?))
 }
 
-/// The space of the file system that holds `file`.
+/// The size and free space of the file system that holds `file`.
 pub fn space_of(file: &File) -> io::Result<Space> {
     Ok(space(&fstatvfs(file)?))
 }

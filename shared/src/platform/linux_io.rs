@@ -6,7 +6,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use rustix::fs::{Advice, fadvise};
 use socket2::SockRef;
 
-/// Evicts the clean pages of `len` bytes at `offset`. Without a length, it evicts up to the end.
+/// Evicts the clean pages of `len` bytes at `offset` from the page cache. Without a length, evicts
+/// up to the end of the file.
 pub fn evict(file: &File, offset: u64, len: Option<NonZeroU64>) -> io::Result<()> {
     Ok(fadvise(file, offset, len, Advice::DontNeed)?)
 }
@@ -16,7 +17,7 @@ pub(crate) fn limit_unsent(socket: &SockRef<'_>, bytes: u32) -> io::Result<()> {
     socket.set_tcp_notsent_lowat(bytes)
 }
 
-/// Ends a connection whose sent data stays unacknowledged for `limit`.
+/// Makes the connector's connections fail when sent data stays unacknowledged for `limit`.
 pub(crate) fn limit_unacknowledged(connector: &mut HttpConnector, limit: Duration) {
     connector.set_tcp_user_timeout(Some(limit));
 }

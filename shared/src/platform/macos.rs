@@ -1,4 +1,4 @@
-//! What macOS tells about itself and its file systems.
+//! Information about a macOS system and its file systems.
 
 use std::{
     ffi::OsString,
@@ -18,26 +18,28 @@ use rustix::{
 
 use super::Space;
 
-/// The monotonic clock that keeps running while the machine sleeps. Linux's clock of this name stops.
+/// The monotonic clock that keeps running while the machine sleeps. On Linux, the clock of the same
+/// name stops during sleep.
 pub(crate) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
-/// From `<sys/syslimits.h>`.
+/// The open file limit to assume if the kernel's cannot be read, from `<sys/syslimits.h>`.
 const OPEN_MAX: u64 = 10_240;
-/// From `<sys/mount.h>`.
+/// The flag of a read-only mount, from `<sys/mount.h>`.
 const MNT_RDONLY: u32 = 1;
 
-/// The same for all processes that share a kernel, and so a clock.
+/// Returns the kernel's boot id. It is the same for all processes that share a kernel, and thus a
+/// clock.
 pub fn boot_id() -> Option<String> {
     static ID: LazyLock<Option<String>> = LazyLock::new(|| sysctl("kern.bootsessionuuid"));
     ID.clone()
 }
 
-/// There are none.
+/// Always `false`, because macOS has no bind mounts.
 pub fn is_bind_mount(_path: &Path) -> bool {
     false
 }
 
-/// macOS has no btrfs.
+/// Always empty, because macOS has no btrfs subvolumes.
 pub fn subvolume_mounts(_path: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
@@ -51,7 +53,7 @@ pub(crate) fn memory_bytes() -> Option<u64> {
     sysctl("hw.memsize")?.parse().ok()
 }
 
-/// The highest limit of open files that the process may give itself. The hard limit is usually
+/// The highest open file limit that the process may set for itself. The hard limit is usually
 /// infinite, which the kernel does not grant.
 pub fn max_open_files() -> Option<u64> {
     let granted = sysctl("kern.maxfilesperproc").and_then(|text| text.parse().ok());
@@ -65,17 +67,18 @@ pub fn path_of(file: &File) -> io::Result<PathBuf> {
     Ok(OsString::from_vec(getpath(file)?.into_bytes()).into())
 }
 
-/// The space of the file system that holds `path`.
+/// The size and free space of the file system that holds `path`.
 pub fn space_at(path: &Path) -> io::Result<Space> {
     Ok(space(&statfs(path)?))
 }
 
-/// The space of the file system that holds `file`.
+/// The size and free space of the file system that holds `file`.
 pub fn space_of(file: &File) -> io::Result<Space> {
     Ok(space(&fstatfs(file)?))
 }
 
-/// `statvfs` counts blocks in 32 bits here, and so wraps around on a large disk.
+/// Converts the result of `statfs`. On macOS, `statvfs` is unusable: it counts blocks in 32 bits,
+/// which wrap around on a large disk.
 fn space(stat: &StatFs) -> Space {
     Space {
         total_bytes: stat.f_blocks.saturating_mul(stat.f_bsize.into()),
@@ -85,8 +88,8 @@ fn space(stat: &StatFs) -> Space {
     }
 }
 
-/// Runs the system's program, because the library call needs unsafe code. Each value is read only
-/// at a start.
+/// Reads a kernel value by running the `sysctl` program, because the library call needs unsafe
+/// code. Each value is read only at startup.
 fn sysctl(name: &str) -> Option<String> {
     let output = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

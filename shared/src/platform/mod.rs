@@ -1,8 +1,9 @@
 //! What differs between Linux and macOS, behind one set of names.
 //!
-//! - `linux`, `macos`: what each system tells about itself and its file systems.
-//! - `linux_io`, `portable_io`: control over the page cache and sockets, and doing without it. The feature
-//!   `portable-io` selects the latter on Linux too, so that it can be tested there.
+//! - `linux`, `macos`: information about the system and its file systems.
+//! - `linux_io`: control over the page cache and sockets.
+//! - `portable_io`: the same functions as no-ops. The feature `portable-io` selects them on Linux
+//!   too, for tests.
 //!
 //! Syncs need nothing here: on macOS, `File::sync_all` and `File::sync_data` are `F_FULLFSYNC`.
 

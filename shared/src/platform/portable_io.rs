@@ -10,11 +10,11 @@ pub fn evict(_file: &File, _offset: u64, _len: Option<NonZeroU64>) -> io::Result
     Ok(())
 }
 
-/// The size of the send buffer stays the only limit.
+/// Does nothing, so the size of the send buffer stays the only limit on unsent data.
 pub(crate) fn limit_unsent(_socket: &SockRef<'_>, _bytes: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// A connection whose sent data stays unacknowledged ends with its request's timeout, or when the
-/// kernel stops retransmitting.
+/// Does nothing. A connection whose sent data stays unacknowledged ends with its request's timeout,
+/// or when the kernel stops retransmitting.
 pub(crate) fn limit_unacknowledged(_connector: &mut HttpConnector, _limit: Duration) {}

@@ -20,27 +20,32 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// The blocking threads for disk I/O, divided among the connection threads. Further work is queued.
+/// The maximum number of blocking threads for disk I/O, divided among the connection threads.
+/// Further work is queued.
 const MAX_BLOCKING_THREADS: usize = 512;
-/// The minimum per connection thread, even if the total then exceeds the maximum.
+/// The minimum number of blocking threads per connection thread, even if the total then exceeds
+/// `MAX_BLOCKING_THREADS`.
 const MIN_BLOCKING_THREADS: usize = 8;
 /// How long a stopping thread waits for its blocking tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// After this many consecutive requests, a connection counts as its thread's only busy one.
+/// The number of consecutive requests after which a connection counts as its thread's only busy
+/// one.
 const ALONE_AFTER: u32 = 16;
 
 thread_local! {
     /// The connection of this thread's latest request, and its count of consecutive requests.
     /// `None` on threads that are not connection threads.
     static LAST: Cell<Option<(u64, u32)>> = const { Cell::new(None) };
-    /// Each task of this thread that other threads wait for has a clone.
+    /// Counts this thread's tasks that other threads wait for: each such task holds a clone.
     static SHARED_WORK: Arc<()> = Arc::default();
-    /// The flag of this thread's `ConnectionThread`.
+    /// The flag that shows that this connection thread is blocked on disk I/O. Its
+    /// `ConnectionThread` shares it.
     static IS_BLOCKED: OnceCell<Arc<AtomicBool>> = const { OnceCell::new() };
 }
 
-/// For as long as this is held, the calling thread runs a task that other threads wait for.
+/// Marks the calling thread as running a task that other threads wait for, until the returned guard
+/// is dropped. Meanwhile `is_alone` is false.
 pub(crate) fn begin_shared_work() -> Arc<()> {
     SHARED_WORK.with(Arc::clone)
 }
@@ -59,7 +64,8 @@ pub fn is_alone() -> bool {
         && SHARED_WORK.with(Arc::strong_count) == 1
 }
 
-/// Runs disk I/O on a thread that [`is_alone`]. New connections go to the others meanwhile: the disk may hang.
+/// Runs blocking disk I/O inline, on a thread for which [`is_alone`] holds. Meanwhile new
+/// connections go to other threads, because the disk may hang.
 #[doc(hidden)]
 pub fn block_alone<T>(io: impl FnOnce() -> T) -> T {
     IS_BLOCKED.with(|flag| {
@@ -71,7 +77,8 @@ pub fn block_alone<T>(io: impl FnOnce() -> T) -> T {
     })
 }
 
-/// The thread pool. It stops on [`ConnectionThreads::end`], or when the last clone is dropped.
+/// The pool of threads that serve connections. It stops on [`ConnectionThreads::end`], or when the
+/// last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ConnectionThreads {
     all: Arc<All>,

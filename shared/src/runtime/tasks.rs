@@ -20,7 +20,7 @@ use tokio_util::{
 
 use super::connection_threads::ConnectionThreads;
 
-/// The tasks of a process. Cheap to clone; all clones are the same set.
+/// A set of tasks that shut down together. Cheap to clone; all clones are the same set.
 #[derive(Clone, Debug, Default)]
 pub struct Tasks {
     stopping: CancellationToken,
@@ -33,22 +33,23 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// An empty set that runs everything on the caller's runtime.
+    /// Creates an empty set that runs everything on the caller's runtime.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty set that serves connections on `connections`, and runs background tasks on `background`.
+    /// Creates an empty set that serves connections on `connections`, and runs background tasks on
+    /// `background`.
     pub fn placed(connections: ConnectionThreads, background: Handle) -> Self {
         Self { connections: Some(connections), background: Some(background), ..Self::default() }
     }
 
-    /// A handle to the same set that runs background tasks and connections on `runtime`.
+    /// Returns a handle to the same set that runs background tasks and connections on `runtime`.
     pub fn on(&self, runtime: Handle) -> Self {
         Self { connections: None, background: Some(runtime), ..self.clone() }
     }
 
-    /// A new, empty set on the same threads, with its own shutdown and failure state.
+    /// Creates an empty set on the same threads, with its own shutdown and failure state.
     pub fn independent(&self) -> Self {
         let connections = self.connections.clone();
         let background = self.background.clone();

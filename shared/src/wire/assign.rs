@@ -7,9 +7,9 @@ use crate::id::{Fid, NeedleKey};
 /// An assigned fid, and the server to upload it to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AssignResponse {
-    /// The first fid; `fid_1` … `fid_{count−1}` follow.
+    /// The first assigned fid. Any others are `fid_1` … `fid_{count−1}`.
     pub fid: Fid,
-    /// `host:port` of a volume server that holds the volume.
+    /// The `host:port` of a volume server that holds the fid's volume.
     pub url: String,
     /// The server's address for external clients.
     #[serde(rename = "publicUrl")]

@@ -24,45 +24,50 @@ pub struct Inventory {
 pub struct ClusterSettings {
     pub feature_level: FeatureLevel,
     pub next_ids: NextIds,
-    /// The replication of the collections that have their own.
+    /// The replication of each collection that does not follow the default.
     pub replication: BTreeMap<Collection, ReplicaPlacement>,
 }
 
-/// The response to `POST /admin/intent` on the leader, from feature level 4 on: what a restored cluster converges
-/// to besides the [`ClusterSettings`]. The request lists the volumes that only the backup has.
+/// The desired replication and erasure codes that a restored cluster converges to, in addition to
+/// the [`ClusterSettings`]. It is the response to `POST /admin/intent` on the leader, from feature
+/// level 4 on. The request lists the volumes that only the backup has.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct ClusterIntent {
     pub default_replication: Option<ReplicaPlacement>,
-    /// The erasure codes that volumes have, or wait to return to.
+    /// The erasure code that each volume has, or is waiting to return to.
     pub codes: BTreeMap<VolumeId, ErasureCode>,
-    /// Those of the listed volumes that an operator has deleted. One that was given up with its server is not.
+    /// The volumes in the request that an operator has deleted. A volume that was given up together
+    /// with its lost server does not count.
     pub deleted: BTreeSet<VolumeId>,
 }
 
-/// `POST /admin/restore-settings` on the leader takes a list of these, before the volumes arrive. The cluster need not
-/// have the servers for them yet. Raft stores them, so their serialized form is fixed.
+/// A replication setting to restore. `POST /admin/restore-settings` on the leader takes a list of
+/// these before the volumes arrive, even if the cluster lacks the servers to satisfy them yet. Raft
+/// stores them, so their serialized form is fixed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RestoredSetting {
     Default(ReplicaPlacement),
     Collection(Collection, ReplicaPlacement),
-    /// It takes the place of the replication in the volume's superblock.
+    /// One volume's replication and erasure code. The replication overrides the one in the volume's
+    /// superblock.
     Volume(VolumeId, ReplicaPlacement, Option<ErasureCode>),
 }
 
 impl RestoredSetting {
-    /// The most in one request, which becomes one Raft command.
+    /// The maximum number of settings in one request, which becomes one Raft command.
     pub const MAX_PER_REQUEST: usize = 1_024;
 }
 
-/// The lowest unused ids. After `POST /admin/reserve-ids` on the leader, no lower one is handed out.
+/// The lowest unused needle key and volume id. After `POST /admin/reserve-ids` on the leader, no
+/// lower one is assigned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NextIds {
     pub needle_key: u64,
-    /// 0 if none is left.
+    /// The lowest unused volume id; 0 if none is left.
     pub volume_id: u32,
 }
 
@@ -87,9 +92,9 @@ impl From<&VolumeConfig> for VolumeSpec {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RestoreVolume {
     pub volume: VolumeSpec,
-    /// The size of its files.
+    /// The total size of the volume's files.
     pub bytes: u64,
-    /// Whether to give up replicas on unreachable servers.
+    /// Whether to give up the volume's replicas on unreachable servers.
     pub may_lose: bool,
 }
 
@@ -97,9 +102,9 @@ pub struct RestoreVolume {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum RestoreTarget {
-    /// This server has a replica, and nothing changed.
+    /// The server at `url` already has a replica, so nothing changed.
     Present { url: String },
-    /// The volume belongs to this server now, which expects a [`VolumeUpload`].
+    /// The volume is now assigned to the server at `url`, which expects a [`VolumeUpload`].
     Assigned { url: String, cluster_url: String, cluster: ClusterId, config: VolumeConfig },
 }
 
@@ -109,7 +114,7 @@ pub enum RestoreTarget {
 pub struct VolumeUpload {
     pub cluster: ClusterId,
     pub config: VolumeConfig,
-    /// `.dat`, `.idx` and `.vif`, in this order.
+    /// The length and checksum of the `.dat`, `.idx` and `.vif` files, in this order.
     pub files: [FileDigest; 3],
 }
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A row as it was read.
+/// A catalog row's value and revision, as they were read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// Changes with every write of the row. In a condition, 0 means that the row is absent.
+    /// A number that changes with every write of the row. In a commit's condition, 0 means that the
+    /// row is absent.
     pub revision: u64,
     pub value: Arc<str>,
 }
@@ -45,14 +46,15 @@ pub struct Scan {
     pub to: String,
     /// The maximum number of items to return.
     pub limit: usize,
-    /// Groups keys into common prefixes, if set.
+    /// How to group keys into common prefixes; `None` returns every row.
     pub fold: Option<Fold>,
     /// Whether to return only the first line of each value.
     #[serde(default)]
     pub only_heads: bool,
 }
 
-/// Rolls keys up into common prefixes, like the delimiter of an S3 listing. The search for it stops at a NUL.
+/// A rule that rolls keys up into common prefixes, like the delimiter of an S3 listing. The search
+/// for the delimiter stops at a NUL.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fold {
     /// The byte offset in the key at which the search for the delimiter starts.
@@ -63,7 +65,7 @@ pub struct Fold {
 /// One page of a scan's results.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Page {
-    /// In key order.
+    /// The rows and common prefixes, in key order.
     pub items: Vec<Item>,
     /// The key at which to continue; `None` on the last page.
     pub next: Option<String>,
@@ -76,7 +78,7 @@ pub struct Page {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Item {
     Row(Arc<str>, Row),
-    /// Includes the delimiter.
+    /// A common prefix, including the delimiter.
     Prefix(String),
 }
 

@@ -1,27 +1,31 @@
-//! How volume servers witness the S3 catalog's progress below feature level 3, which has lineages instead.
+//! The S3 catalog position that volume servers record to detect a rollback of the masters. From
+//! feature level 3 on, lineages replace it.
 
 use serde::{Deserialize, Serialize};
 
-/// The catalog row that exists from a rollback or a salvage until the next rebuild. A leader lets a
-/// caller `get` it only after it has compared its state with the volume servers' record of it.
+/// The key of the catalog row that marks the catalog as outdated, from a rollback or a salvage
+/// until the next rebuild. A leader lets a caller `get` this row only after comparing its own state
+/// with the volume servers' record of it.
 pub const OUTDATED_KEY: &str = "m";
 
-/// How far the catalog has advanced. A volume server returns the latest in the query of each heartbeat.
+/// How far the S3 catalog has advanced. A volume server sends the latest position that it has
+/// received back with each heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogPosition {
-    /// A random id of the leader's term. Terms themselves repeat after a rollback.
+    /// A random id of the leader's Raft term, because term numbers repeat after a rollback.
     pub tenure: u64,
-    /// The last log entry that changed the catalog.
+    /// The index of the last Raft log entry that changed the catalog.
     pub index: u64,
 }
 
-/// A heartbeat's response with the position beside its fields. Older builds ignore the position.
+/// A heartbeat response with the catalog position added beside its fields. Older builds ignore the
+/// position.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WithPosition<T> {
-    /// The response.
+    /// The heartbeat response itself.
     #[serde(flatten)]
     pub message: T,
-    /// Sent by the leader to servers that have S3 volumes.
+    /// The catalog position, which the leader sends to servers that have S3 volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catalog_position: Option<CatalogPosition>,
 }

@@ -35,45 +35,49 @@ impl Default for DiskType {
 pub struct VolumeConfig {
     pub id: VolumeId,
     pub collection: Collection,
-    /// Its replication: how many replicas, and how far apart.
+    /// The volume's replication: how many replicas it has, and how far apart.
     pub placement: ReplicaPlacement,
     /// The TTL of needles that do not specify their own.
     pub ttl: Ttl,
     pub disk: DiskType,
-    /// Whether it is excluded from new assignments. Reads, overwrites and deletes still work.
+    /// Whether the volume is excluded from new fid assignments. Reads, overwrites and deletes still
+    /// work.
     pub closed: bool,
-    /// Starts at 1.
+    /// The version of this configuration, starting at 1.
     pub epoch: Epoch,
-    /// The servers with its replicas; never empty. While it is writable, the first is the primary.
+    /// The servers with the volume's replicas; never empty. While the volume is writable, the first
+    /// is the primary.
     #[serde(deserialize_with = "exact")]
     pub members: Vec<Member>,
     pub state: VolumeState,
-    /// The last epoch that was opened, for writes or read-only.
+    /// The last epoch in which the volume was opened, either for writes or read-only.
     pub last_writable: Option<LastWritable>,
-    /// Its shards, unless it is simply replicated.
+    /// The volume's erasure coding state; `None` if it is only replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coding: Option<Box<Coding>>,
 }
 
-/// Drops spare capacity. A deserialized `Vec` allocates at least four elements, and a master holds
-/// a configuration for every volume.
+/// Deserializes a `Vec` without spare capacity. A deserialized `Vec` otherwise allocates at least
+/// four elements, and a master holds a configuration for every volume.
 fn exact<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     Vec::deserialize(from).map(|list: Vec<T>| list.into_boxed_slice().into_vec())
 }
 
 impl VolumeConfig {
-    /// How many members it needs. The log of a coded volume survives as many losses as its shards.
+    /// The number of members that the volume needs. An erasure-coded volume needs enough for its
+    /// log to survive as many losses as its shards do.
     pub fn log_copies(&self) -> usize {
         let code = self.coding.as_deref().and_then(Coding::established_code);
         self.placement.copies().max(code.map_or(0, |code| code.parity_shards() + 1))
     }
 
-    /// Whether its members are stubs, which are cheap to copy.
+    /// Whether the volume's replicas are stubs: small files that refer to erasure-coded shards, and
+    /// are cheap to copy.
     pub fn has_stubs(&self) -> bool {
         self.coding.as_deref().and_then(Coding::established_code).is_some()
     }
 
-    /// Whether one of its shards is assigned to the server.
+    /// Whether one of the volume's shards is assigned to `server`.
     pub fn has_shard_on(&self, server: ServerId) -> bool {
         let mut generations = self.coding.iter().flat_map(|coding| &coding.generations);
         generations.any(|generation| generation.holders.contains(&server))
@@ -85,12 +89,14 @@ impl VolumeConfig {
         self.state == VolumeState::Writable && is_alone
     }
 
-    /// Like [`Self::is_written_alone`], but the server has restarted since the epoch began, so it needs a new one.
+    /// Whether the volume needs a new epoch, because [`Self::is_written_alone`] holds but the
+    /// server has restarted since the epoch began.
     pub fn is_to_be_renewed(&self, server: ServerId, run: Incarnation) -> bool {
         self.is_written_alone(server) && self.members.iter().any(|member| member.run != run)
     }
 
-    /// Whether it needs the replication protocol: it has several replicas, or its only one is being moved.
+    /// Whether the volume needs the replication protocol: it has several replicas, or its only one
+    /// is being moved.
     pub fn is_shared(&self) -> bool {
         self.placement.copies() > 1 || self.members.len() > 1 || self.state != VolumeState::Writable
     }
@@ -99,7 +105,8 @@ impl VolumeConfig {
         self.members.iter().any(|member| member.server == server)
     }
 
-    /// The servers that may have served it last: the members, and those of the last writable epoch.
+    /// The servers that may have served the volume last: its members, and the members of its last
+    /// writable epoch.
     pub fn holders(&self) -> impl Iterator<Item = Member> + '_ {
         let last = self.last_writable.iter().flat_map(|last| &last.members);
         self.members.iter().chain(last).copied()
@@ -111,11 +118,12 @@ impl VolumeConfig {
     }
 }
 
-/// A server that holds a volume.
+/// A server that is assigned one of a volume's replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
     pub server: ServerId,
-    /// The run of the server that the epoch includes. After a restart, it needs a new epoch.
+    /// The run of the server process that the epoch includes. After the server restarts, the volume
+    /// needs a new epoch.
     #[serde(default)]
     pub run: Incarnation,
 }
@@ -129,9 +137,9 @@ pub enum VolumeState {
     ReadOnly {
         reason: ReadOnlyReason,
     },
-    /// Read-only while a lagging or new replica catches up.
+    /// The volume is read-only while a lagging or new replica catches up.
     Repairing {
-        /// The server of that replica.
+        /// The server of the replica that is catching up.
         target: ServerId,
     },
 }
@@ -146,7 +154,7 @@ pub enum ReadOnlyReason {
     Resolving,
 }
 
-/// The last epoch of a volume that was writable.
+/// The last epoch in which a volume was writable, and its members at that time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct LastWritable {
     pub epoch: Epoch,

@@ -1,7 +1,7 @@
-//! What the masters agree on about an erasure-coded volume.
+//! The replicated state of an erasure-coded volume.
 //!
-//! It is part of the volume's configuration, so every change begins an epoch, reaches the members' sidecars
-//! and is fenced like any other.
+//! This state is part of the volume's configuration, so every change to it begins an epoch, reaches
+//! the members' sidecars, and is fenced like any other change.
 
 use std::{fmt, str::FromStr};
 
@@ -11,12 +11,13 @@ use super::Member;
 use crate::id::ServerId;
 
 crate::random_id! {
-    /// Names one encoding of a volume. Every attempt draws a new one.
+    /// Identifies a shard generation, which is one encoding of a volume. Every attempt to encode
+    /// gets a new random id.
     GenerationId(u64)
 }
 
 impl GenerationId {
-    /// As it seeds the checksums of pages.
+    /// The id as a number, which seeds the checksums of the shards' pages.
     pub const fn as_u64(self) -> u64 {
         self.0
     }
@@ -37,29 +38,32 @@ pub struct ErasureCode {
 pub struct ParseCodeError(String);
 
 impl ErasureCode {
-    /// Encoding holds a few blocks of every shard in memory.
+    /// The maximum number of data shards. It bounds memory, because encoding holds a few blocks of
+    /// every shard.
     pub const MAX_DATA_SHARDS: u8 = 16;
-    /// The log has one replica more, and at most five are supported.
+    /// The maximum number of parity shards. A coded volume's log needs one more replica than this,
+    /// and at most five replicas are supported.
     pub const MAX_PARITY_SHARDS: u8 = 4;
 
-    /// `None` outside the limits.
+    /// Creates a code, or returns `None` unless it has 2 to 16 data shards and 1 to 4 parity
+    /// shards.
     pub const fn new(data: u8, parity: u8) -> Option<Self> {
         let is_data_valid = data >= 2 && data <= Self::MAX_DATA_SHARDS;
         let is_parity_valid = parity >= 1 && parity <= Self::MAX_PARITY_SHARDS;
         if is_data_valid && is_parity_valid { Some(Self { data, parity }) } else { None }
     }
 
-    /// Any this many shards determine the others.
+    /// The number of data shards. Any set of this many shards can reconstruct the others.
     pub const fn data_shards(self) -> usize {
         self.data as usize
     }
 
-    /// This many shards may be lost.
+    /// The number of parity shards, which is how many shards may be lost.
     pub const fn parity_shards(self) -> usize {
         self.parity as usize
     }
 
-    /// Data and parity shards.
+    /// The number of data and parity shards together.
     pub const fn total_shards(self) -> usize {
         self.data_shards() + self.parity_shards()
     }
@@ -84,14 +88,15 @@ impl FromStr for ErasureCode {
 
 crate::json_text!(ErasureCode);
 
-/// Which code full volumes get without an operator.
+/// Which erasure code full volumes get automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErasurePolicy {
-    /// The widest one that the failure domains allow.
+    /// Use the widest code that the failure domains allow.
     Auto,
-    /// None. Coded volumes stay coded, and are still repaired and vacuumed.
+    /// Encode no volumes automatically. Coded volumes stay coded, and are still repaired and
+    /// vacuumed.
     Off,
-    /// This one.
+    /// Use the given code.
     Code(ErasureCode),
 }
 
@@ -119,28 +124,29 @@ impl FromStr for ErasurePolicy {
 
 crate::json_text!(ErasurePolicy);
 
-/// One encoding of a volume, and where its shards are.
+/// A shard generation: one encoding of a volume, and the servers that hold its shards.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Generation {
     pub id: GenerationId,
     pub code: ErasureCode,
-    /// The only server process that may encode it, so that a shard's name identifies one content.
+    /// The only server process that may encode this shard generation, so that a shard's name
+    /// identifies exactly one content.
     pub encoder: Member,
     /// The server of each shard, by shard number.
     pub holders: Vec<ServerId>,
 }
 
-/// How far a volume is between replicas and shards.
+/// The stage of a volume's conversion between full replicas and erasure-coded shards.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CodingStage {
-    /// The last generation is being written and verified. No member may use it.
+    /// The newest shard generation is being written and verified. No member may use it yet.
     Encoding,
-    /// The last generation is committed, and the members switch to it.
+    /// The newest shard generation is committed, and the members are switching to it.
     Switching,
-    /// All members use the only generation.
+    /// There is one shard generation, and all members use it.
     Coded,
-    /// The members become full replicas again.
+    /// The members are becoming full replicas again.
     Decoding,
 }
 
@@ -156,17 +162,17 @@ impl CodingStage {
     }
 }
 
-/// The coding state of a volume. While it has one, it refuses all uploads, so every generation holds every
-/// needle that is still live.
+/// The erasure coding state of a volume. A volume with such a state refuses all uploads, so every
+/// shard generation holds every needle that is still live.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Coding {
     pub stage: CodingStage,
-    /// One, or an old and a new one.
+    /// The volume's shard generations: one, or an old one followed by a new one.
     pub generations: Vec<Generation>,
 }
 
 impl Coding {
-    /// The generations that members may use.
+    /// The shard generations that are committed, and that members may therefore use.
     pub fn committed(&self) -> &[Generation] {
         match (self.stage, self.generations.split_last()) {
             (CodingStage::Encoding, Some((_, older))) => older,
@@ -174,22 +180,24 @@ impl Coding {
         }
     }
 
-    /// The generation that members switch to.
+    /// The newest committed shard generation, which members use or switch to.
     pub fn active(&self) -> Option<&Generation> {
         self.committed().last()
     }
 
-    /// The generation that is being encoded.
+    /// The shard generation that is being encoded, if any.
     pub fn pending(&self) -> Option<&Generation> {
         self.generations.last().filter(|_| self.stage == CodingStage::Encoding)
     }
 
-    /// A generation by its id, committed or not.
+    /// Finds a shard generation by its id, whether it is committed or not.
     pub fn generation(&self, id: GenerationId) -> Option<&Generation> {
         self.generations.iter().find(|generation| generation.id == id)
     }
 
-    /// The code that all members have used. The log then needs one replica more than its parity shards.
+    /// The code of the shard generation that all members have switched to; `None` during a first
+    /// encoding or a decoding. The volume's log then needs one more replica than the code has
+    /// parity shards.
     pub fn established_code(&self) -> Option<ErasureCode> {
         let established = match (self.stage, self.generations.as_slice()) {
             (CodingStage::Coded, [only]) => only,
@@ -200,21 +208,24 @@ impl Coding {
     }
 }
 
-/// What a member has to do with its replica.
+/// The conversion that a member must apply to its replica to match the volume's erasure coding
+/// state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Conversion {
-    /// Nothing.
+    /// The replica needs no conversion.
     None,
-    /// Become a stub of this generation.
+    /// The replica must become a stub that refers to this shard generation.
     Switch(GenerationId),
-    /// Become a full replica.
+    /// The stub must become a full replica.
     Decode,
-    /// Its shards were retired and there are no others, so it does not count as a replica.
+    /// The stub's shards were retired and the volume has no others, so the stub does not count as a
+    /// replica.
     Stranded,
 }
 
 impl Conversion {
-    /// For a stub of the generation `base`, or for a full replica if `base` is `None`.
+    /// Returns the conversion that `coding` requires of a stub of the shard generation `base`, or
+    /// of a full replica if `base` is `None`.
     pub fn of(coding: Option<&Coding>, base: Option<GenerationId>) -> Self {
         let Some((coding, active)) = coding.and_then(|coding| Some((coding, coding.active()?)))
         else {

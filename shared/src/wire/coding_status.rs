@@ -5,38 +5,43 @@ use serde::{Deserialize, Serialize};
 use super::{CodingStage, CodingTask, ErasureCode, ErasurePolicy};
 use crate::id::{Collection, VolumeId};
 
-/// Begins to encode or decode a volume. [`CodingStatus`] shows the progress.
+/// An operator's request to start encoding or decoding a volume. [`CodingStatus`] shows the
+/// progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub enum ChangeCoding {
-    /// With this code, or the one that the policy or else `auto` chooses.
+    /// Encodes the volume with `code`. Without one, the cluster's policy chooses the code, or else
+    /// `auto` does.
     Encode { volume: VolumeId, code: Option<ErasureCode> },
-    /// The volume then stays replicated until an operator encodes it.
+    /// Decodes the volume, which then stays replicated until an operator encodes it.
     Decode { volume: VolumeId },
 }
 
 impl ChangeCoding {
-    /// `POST` on the leader's cluster port. Returns the [`CodingStatus`]. A `null` body changes nothing.
+    /// The route for this request: `POST` on the leader's cluster port. Returns the
+    /// [`CodingStatus`]. A `null` body changes nothing.
     pub const ROUTE: &str = "/admin/coding";
 }
 
-/// `GET /cluster/erasure-coding` on a master's public port.
+/// The cluster's erasure coding status: the response to `GET /cluster/erasure-coding` on a master's
+/// public port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CodingStatus {
-    /// The policy in force.
+    /// The erasure coding policy in force.
     pub policy: ErasurePolicy,
-    /// Machines, or volume servers if all run on one machine.
+    /// The number of failure domains: machines, or volume servers if all run on one machine.
     pub failure_domains: usize,
-    /// The bytes that replicas of the coded volumes would take, less their shards and stubs.
+    /// The space that erasure coding saves: what full replicas of the coded volumes would take,
+    /// less their shards and stubs.
     pub saved_bytes: i64,
-    /// The further simultaneous domain losses that every volume survives, replicated ones included. `None`
-    /// without volumes.
+    /// How many more failure domains can be lost at once without losing any volume, including
+    /// replicated ones. `None` if there are no volumes.
     pub tolerated_failures: Option<usize>,
-    /// The further master losses after which the cluster stays available.
+    /// How many more masters can be lost while the cluster stays available.
     pub tolerated_master_failures: usize,
     pub coded_volumes: usize,
-    /// Empty in `/cluster/health`.
+    /// The volumes that are coded, or are being encoded or decoded. Empty in `/cluster/health`.
     pub volumes: Vec<CodedVolume>,
     /// The last failed attempt of each volume that has not succeeded since. Only the leader knows them.
     pub failures: Vec<CodingFailure>,
@@ -58,33 +63,35 @@ impl CodingStatus {
     }
 }
 
-/// A volume that is coded, or is being encoded or decoded.
+/// The status of a volume that is erasure-coded, or is being encoded or decoded.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodedVolume {
     pub id: VolumeId,
     pub collection: Collection,
     pub stage: CodingStage,
-    /// The code of the newest generation.
+    /// The erasure code of the newest shard generation.
     pub code: ErasureCode,
-    /// The shards of the newest committed generation. Empty during the first encoding.
+    /// The shards of the newest committed shard generation. Empty during the first encoding.
     pub shards: Vec<ShardStatus>,
-    /// Replicas of the log that are reachable, and how many there should be.
+    /// The number of reachable replicas of the volume's log. `wanted_log_replicas` is how many
+    /// there should be.
     pub log_replicas: usize,
     pub wanted_log_replicas: usize,
-    /// The further simultaneous domain losses that it survives. `None` if it cannot be read now.
+    /// How many more failure domains can be lost at once without losing this volume. `None` if the
+    /// volume cannot be read now.
     pub tolerated_failures: Option<usize>,
     /// The size of one full replica.
     pub logical_bytes: u64,
-    /// The size of its shards and replicas, without their indexes.
+    /// The total size of the volume's shards and replicas, without their indexes.
     pub stored_bytes: u64,
-    /// The job that runs, if any.
+    /// The progress of the running coding job, if there is one.
     pub progress: Option<CodingProgress>,
 }
 
 /// One shard of a [`CodedVolume`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ShardStatus {
-    /// The holder's `host:port`, or its id if its address is unknown.
+    /// The `host:port` of the shard's server, or the server's id if its address is unknown.
     pub server: String,
     pub state: ShardState,
 }
@@ -94,11 +101,11 @@ pub struct ShardStatus {
 #[serde(rename_all = "snake_case")]
 pub enum ShardState {
     Intact,
-    /// Some of its pages are corrupt.
+    /// Some of the shard's pages are corrupt.
     Corrupt,
-    /// Its holder runs and does not have it.
+    /// The shard's server is running, but does not have the shard.
     Missing,
-    /// Its holder does not respond.
+    /// The shard's server does not respond.
     Unreachable,
 }
 

@@ -7,18 +7,19 @@ use serde::{Deserialize, Serialize};
 use super::{DiskType, Epoch, Generation, GenerationId, Incarnation, Neighbour};
 use crate::id::{ClusterId, ServerId, VolumeId};
 
-/// Requests a [`CodingReport`]. Masters poll, so that they never delete anything based on a stale heartbeat.
+/// A master's request for a [`CodingReport`]. Masters poll, so that they never delete anything
+/// based on a stale heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodingPoll {
     pub cluster: ClusterId,
-    /// All volume servers, or none if they are unchanged since the last poll.
+    /// The addresses of all volume servers; empty if they are unchanged since the last poll.
     pub servers: Vec<Neighbour>,
-    /// Whether the report is to list the replicas.
+    /// Whether the report should list the server's replicas.
     pub with_replicas: bool,
 }
 
 impl CodingPoll {
-    /// `POST`.
+    /// The route for this request: `POST` on a volume server's cluster port.
     pub const ROUTE: &str = "/coding/poll";
 }
 
@@ -32,7 +33,7 @@ pub struct CodingReport {
     pub jobs: Vec<CodingJob>,
 }
 
-/// Identifies a shard, and its content forever.
+/// Identifies a shard. One id always stands for the same content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ShardId {
     pub volume: VolumeId,
@@ -40,53 +41,57 @@ pub struct ShardId {
     pub number: u8,
 }
 
-/// A shard that is durable and was verified from the disk.
+/// A server's report of a shard that is durable and was verified by reading it from disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ShardReport {
     pub id: ShardId,
-    /// The epoch in which it was ordered. Only a decision of a later epoch deletes it.
+    /// The volume's epoch in which the shard was assigned to this server. Only a decision from a
+    /// later epoch may delete the shard.
     pub assigned_in: Epoch,
     pub size_bytes: u64,
-    /// Whether a read or scrub has found a corrupt page since it was written.
+    /// Whether a read or scrub has found a corrupt page since the shard was written.
     pub is_corrupt: bool,
-    /// Pages that could not be reconstructed when it was written.
+    /// The number of pages that could not be reconstructed when the shard was written.
     pub lost_pages: u32,
 }
 
 impl ShardReport {
-    /// Whether all its pages are believed to be intact.
+    /// Whether all of the shard's pages are believed to be intact.
     pub fn is_intact(&self) -> bool {
         !self.is_corrupt && self.lost_pages == 0
     }
 }
 
-/// Whether a replica is a stub, and of which generation.
+/// A server's report of whether a replica is a stub, and of which shard generation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ReplicaReport {
     pub volume: VolumeId,
-    /// The accepted epoch, read before `base`: the replica converts only as that epoch or a later one says.
+    /// The epoch that the replica has accepted. It is read before `base`, so the replica converts
+    /// only as this epoch or a later one requires.
     pub epoch: Epoch,
-    /// `None` for a full replica.
+    /// The shard generation that the stub refers to; `None` for a full replica.
     pub base: Option<GenerationId>,
-    /// Whether its files are durable and have no known corruption.
+    /// Whether the replica's files are durable and have no known corruption.
     pub is_sound: bool,
-    /// Whether a vacuum waits for a new generation.
+    /// Whether a vacuum of the volume is waiting for a new shard generation.
     pub wants_vacuum: bool,
 }
 
-/// Work that the leader orders from one server.
+/// An erasure coding task that one server performs, usually at the leader's request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(tag = "task", rename_all = "snake_case")]
 pub enum CodingTask {
-    /// Streams the live needles to the holders.
+    /// Streams the live needles to the servers that will hold the shards.
     Encode,
     /// Reads all shards, and checks parity, records and checksums.
     Verify,
     /// Copies or reconstructs a shard to this server.
     Rebuild { number: u8, epoch: Epoch },
-    /// Replaces the replica by a stub. Members begin it by themselves.
+    /// Replaces the full replica by a stub. Members start this task without a request from the
+    /// leader.
     Switch,
-    /// Replaces the stub by a full replica. Members begin it by themselves.
+    /// Replaces the stub by a full replica. Members start this task without a request from the
+    /// leader.
     Decode,
 }
 
@@ -102,7 +107,8 @@ impl fmt::Display for CodingTask {
     }
 }
 
-/// Starts a task, unless the server has started it before.
+/// The leader's request to start an erasure coding task. It has no effect if the server has started
+/// the task before.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CodingOrder {
     pub cluster: ClusterId,
@@ -113,11 +119,11 @@ pub struct CodingOrder {
 }
 
 impl CodingOrder {
-    /// `POST`.
+    /// The route for this request: `POST` on a volume server's cluster port.
     pub const ROUTE: &str = "/coding/order";
 }
 
-/// A task that runs or has ended recently.
+/// An erasure coding task that is running or has ended recently.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct CodingJob {
     pub volume: VolumeId,
@@ -134,15 +140,15 @@ pub enum CodingJobState {
     Failed { error: String },
 }
 
-/// Moves shards to the trash.
+/// The leader's request to move shards to the trash.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiscardShards {
     pub cluster: ClusterId,
-    /// Each with the epoch in which it was found to be unneeded.
+    /// The shards to discard, each with the volume's epoch in which it was found to be unneeded.
     pub shards: Vec<(ShardId, Epoch)>,
 }
 
 impl DiscardShards {
-    /// `POST`.
+    /// The route for this request: `POST` on a volume server's cluster port.
     pub const ROUTE: &str = "/coding/discard";
 }

@@ -9,32 +9,33 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// It accepts all writes.
+    /// The volume accepts all writes.
     #[default]
     Writable,
-    /// Its disk is low on space, so it gets no new assignments.
+    /// The volume's disk is low on space, so the volume gets no new fid assignments.
     LowSpace,
-    /// Some needles fail verification. Uploads and deletes are still accepted, because they repair that.
+    /// Some needles fail verification. Uploads and deletes are still accepted, because they repair
+    /// the corruption.
     Corrupt,
     /// The remaining disk space is reserved for deletes.
     NoRoom,
-    /// The size limit is reached.
+    /// The volume has reached its size limit.
     Full,
-    /// The server has restarted, and no epoch includes this run yet.
+    /// The server has restarted, and no epoch of the volume includes the new process yet.
     Starting,
     /// Another member is not acknowledging writes, so the masters must start a new epoch.
     Stuck,
-    /// The masters made it read-only.
+    /// The masters made the volume read-only.
     Sealed,
-    /// It uses an older record format, which is read-only.
+    /// The volume uses an older record format, which is read-only.
     OldFormat,
-    /// Its file is missing data.
+    /// The volume's file is missing data.
     Damaged,
-    /// The TTL of all its needles has expired.
+    /// The TTL of all the volume's needles has expired.
     Expired,
-    /// A write, a sync or the disk under it failed.
+    /// A write, a sync or the volume's disk has failed.
     Failed,
-    /// The cluster has deleted it.
+    /// The cluster has deleted the volume.
     Deleted,
 }
 
@@ -55,7 +56,7 @@ impl Condition {
         Self::Deleted,
     ];
 
-    /// Whether masters assign new needles to it.
+    /// Whether masters assign new fids to a volume in this condition.
     pub fn is_assigned(self) -> bool {
         self == Self::Writable
     }
@@ -64,7 +65,8 @@ impl Condition {
         self < Self::NoRoom
     }
 
-    /// Whether it accepts uploads already in progress. A full volume does, so that large ones need not be resent.
+    /// Whether a volume in this condition accepts uploads that are already in progress. A full
+    /// volume does, so that large uploads need not be resent.
     pub fn takes_begun_uploads(self) -> bool {
         self.takes_uploads() || self == Self::Full
     }
@@ -73,7 +75,7 @@ impl Condition {
         self < Self::Starting
     }
 
-    /// The code in JSON and metrics.
+    /// The condition's name in JSON and metrics.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Writable => "writable",

@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 /// The response of `/cluster/events`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EventList {
-    /// Oldest first: all that the master retains, or those after `since`.
+    /// The events, oldest first: all that the master retains, or those after `since`.
     pub events: Vec<ClusterEvent>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterEvent {
-    /// When the master recorded it, in Unix milliseconds. Unique within one master.
+    /// When the master recorded the event, in Unix milliseconds. Unique within one master.
     pub at_ms: u64,
     pub kind: EventKind,
-    /// `host:port` of the affected server.
+    /// The `host:port` of the affected server.
     pub server: String,
     /// A human-readable message.
     pub text: String,

@@ -2,42 +2,44 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The queue of one target. It is shown without authentication, so it has no URL, bucket or key.
+/// The queue status of one S3 event target or replication target. It is shown without
+/// authentication, so it has no URL, bucket or key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct EventTargetStatus {
-    /// The name that the operator gave it.
+    /// The name that the operator gave the target.
     pub name: String,
-    /// Whether it replicates a bucket. It then counts versions, its queue is never full, and it drops only
-    /// what cannot be copied.
+    /// Whether the target replicates a bucket. If so, the counters count object versions, the queue
+    /// is never full, and only versions that cannot be copied are dropped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replication: bool,
-    /// `active`, `failing`, `paused`, or `scanning` until a replicated bucket's versions are all queued. The masters
-    /// show `unknown` once no gateway measures it.
+    /// The target's state: `active`, `failing`, `paused`, or `scanning` until all versions of a
+    /// replicated bucket are queued. The masters show `unknown` once no gateway measures the
+    /// target.
     pub state: String,
     /// Events that await delivery.
     pub backlog: u64,
     /// The backlog at which the queue is full.
     pub max_backlog: u64,
-    /// The age of the oldest of them.
+    /// The age of the oldest event that awaits delivery.
     pub lag_secs: u64,
     /// Events that the target has acknowledged.
     pub delivered: u64,
-    /// Attempts at delivery that failed.
+    /// The number of failed delivery attempts.
     pub failures: u64,
-    /// Events that found the queue full, since the target was last resumed.
+    /// The number of events dropped because the queue was full, since the target was last resumed.
     pub dropped: u64,
     /// The time since a scan last finished comparing the replicated bucket with its destination.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_scan_age_secs: Option<u64>,
-    /// The keys that the latest scan was not allowed to read at the destination.
+    /// The number of keys that the latest scan was not allowed to read at the destination.
     #[serde(skip_serializing_if = "is_zero")]
     pub unreadable: u64,
 }
 
 impl EventTargetStatus {
-    /// [`Self::last_scan_age_secs`] for a table.
+    /// Formats [`Self::last_scan_age_secs`] for a status table.
     pub fn last_scan(&self) -> String {
         match self.last_scan_age_secs {
             _ if !self.is_replication => "-".to_owned(),

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Code, Problem};
 
-/// New formats and rules start at a level, so that mixed versions cannot diverge. It never decreases.
+/// A number that says which formats and rules a cluster uses. Each new format or rule starts at a
+/// level, so that servers of mixed versions cannot diverge. A cluster's level never decreases.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -14,45 +15,54 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The level of a cluster or server that states none.
     pub const INITIAL: Self = Self(1);
-    /// Checksummed and versioned catalog rows, fenced garbage collection, and private S3 needles.
+    /// The level that adds checksummed and versioned catalog rows, fenced garbage collection, and
+    /// private S3 needles.
     pub const PROTECTED_S3: Self = Self(2);
-    /// Erasure-coded volumes.
+    /// The level that adds erasure-coded volumes.
     pub const ERASURE_CODING: Self = Self(2);
-    /// S3 policies, users, ACL grants, usage counters and quotas.
+    /// The level that adds S3 policies, users, ACL grants, usage counters and quotas.
     pub const ACCESS_CONTROL: Self = Self(2);
-    /// Masters, replication and codes converge without an operator.
+    /// The level from which the set of masters, replication and erasure codes converge to their
+    /// desired state without an operator.
     pub const CONVERGENCE: Self = Self(3);
-    /// Large needles carry checksums of their blocks.
+    /// The level from which large needles carry checksums of their blocks.
     pub const BLOCK_CHECKSUMS: Self = Self(3);
-    /// The masters keep a roster of volume servers, and replication can be lowered.
+    /// The level from which the masters keep a roster of volume servers, and replication can be
+    /// lowered.
     pub const ROSTER: Self = Self(4);
-    /// Replication records its scans, and backups record what a restore converges to.
+    /// The level from which S3 replication records its scans, and backups record the desired state
+    /// that a restore converges to.
     pub const VERIFIED_COPIES: Self = Self(4);
-    /// S3 has groups, roles, managed policies and identity providers.
+    /// The level that adds S3 groups, roles, managed policies and identity providers.
     pub const IDENTITIES: Self = Self(4);
-    /// Each volume has a mark, by which a replica is known to be stale.
+    /// The level from which each volume has a mark: an acknowledged log position by which stale
+    /// replicas are detected.
     pub const MARKS: Self = Self(5);
-    /// A primary sends the data of a large upload to the other replicas while it arrives.
+    /// The level from which a primary streams a large upload to the other replicas while it is
+    /// still arriving.
     pub const SEND_AHEAD: Self = Self(5);
-    /// S3 tells the successive holders of a name apart, and roles map their providers' groups.
+    /// The level from which S3 distinguishes successive principals with the same name, and roles
+    /// map their identity providers' groups.
     pub const BOUND_PRINCIPALS: Self = Self(5);
-    /// The catalog logs which keys change, and a database has schema 3.
+    /// The level from which the catalog logs which keys change, and a catalog database has schema
+    /// 3.
     pub const CHANGE_LOG: Self = Self(5);
-    /// All S3 gateways share the background work.
+    /// The level from which all S3 gateways share the background work.
     pub const SHARED_WORK: Self = Self(5);
-    /// Masters keep their graphs in a file.
+    /// The level from which masters save their graphs to a file.
     pub const SAVED_GRAPHS: Self = Self(5);
-    /// Backups keep generations, and have named destinations.
+    /// The level from which backups keep generations, and have named destinations.
     pub const GENERATIONS: Self = Self(6);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::GENERATIONS;
 
-    /// Whether this is the level that stored formats omit.
+    /// Whether this is the initial level, which stored formats omit.
     pub fn is_initial(&self) -> bool {
         *self == Self::INITIAL
     }
 
-    /// Refuses `who`, which supports levels up to `supported`, if it is too old for a cluster at this level.
+    /// Fails if `who`, which supports levels up to `supported`, is too old for a cluster at this
+    /// level.
     pub fn admit(self, who: impl fmt::Display, supported: Self) -> Result<(), Problem> {
         if supported >= self {
             return Ok(());
@@ -90,27 +100,27 @@ pub struct WithLevel<T> {
 /// The feature levels of one master or volume server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ServerLevels {
-    /// The level that it enforces.
+    /// The feature level that the server enforces.
     pub active: FeatureLevel,
-    /// The highest level that its build supports.
+    /// The highest feature level that the server's build supports.
     pub supported: FeatureLevel,
 }
 
 impl ServerLevels {
-    /// `GET` on any cluster port.
+    /// The route that returns a server's levels: `GET` on any cluster port.
     pub const ROUTE: &str = "/feature-level";
 }
 
 /// The result of finalizing an upgrade.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FinalizedUpgrade {
-    /// The cluster's level before.
+    /// The cluster's feature level before the request.
     pub previous_level: FeatureLevel,
-    /// Its level now.
+    /// The cluster's feature level now.
     pub feature_level: FeatureLevel,
 }
 
 impl FinalizedUpgrade {
-    /// `POST` on the leader's cluster port.
+    /// The route that finalizes an upgrade: `POST` on the leader's cluster port.
     pub const ROUTE: &str = "/admin/finalize-upgrade";
 }

@@ -18,7 +18,7 @@ pub enum Severity {
 
 macro_rules! finding_codes {
     ($($variant:ident = $code:literal, $severity:ident, $remedy:literal;)*) => {
-        /// A kind of finding or notice.
+        /// A kind of health finding or notice.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum FindingCode {
@@ -26,24 +26,25 @@ macro_rules! finding_codes {
         }
 
         impl FindingCode {
-            /// All codes of this version.
+            /// All finding codes that this version knows.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The identifier in JSON and in metrics.
+            /// The code's identifier in JSON and in metrics.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $code,)*
                 }
             }
 
-            /// Its severity in the worst case.
+            /// The worst severity that a finding with this code can have.
             pub const fn severity(self) -> Severity {
                 match self {
                     $(Self::$variant => Severity::$severity,)*
                 }
             }
 
-            /// What to do in general. Commands are in backticks, with their placeholders in capitals.
+            /// The general remedy for findings with this code. Commands are in backticks, with
+            /// their placeholders in capitals.
             pub const fn remedy(self) -> &'static str {
                 match self {
                     $(Self::$variant => $remedy,)*
@@ -54,17 +55,18 @@ macro_rules! finding_codes {
 }
 
 impl FindingCode {
-    /// `None` for a code of a later version.
+    /// Parses a code's identifier. Returns `None` for an unknown code, such as one from a later
+    /// version.
     pub fn parse(code: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|known| known.as_str() == code)
     }
 
-    /// The form in which a volume server reports it.
+    /// Creates the warning by which a volume server reports this code, with the message `sentence`.
     pub fn warning(self, sentence: impl Into<String>) -> Warning {
         Warning { code: self.as_str().to_owned(), sentence: sentence.into() }
     }
 
-    /// The commands that its remedy names, placeholders included.
+    /// The `dulse` commands that this code's remedy names, including their placeholders.
     pub fn commands(self) -> impl Iterator<Item = &'static str> {
         self.remedy().split('`').skip(1).step_by(2).filter(|text| text.starts_with("dulse "))
     }

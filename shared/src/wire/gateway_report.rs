@@ -1,57 +1,61 @@
 //! What an S3 gateway reports to every master once a second, and the response.
 //!
-//! Only gateways know the S3 keys, and a master may be unable to connect to one. So the signatures that
-//! a master needs verified travel in its response, and the verdicts in the next report. The lines that commands
-//! add to the access log travel the same way.
+//! Only gateways know the S3 keys, and a master may be unable to connect to a gateway. So a master
+//! puts the signatures that it needs verified in its response, and gets the results in the next
+//! report. The lines that commands add to the access log travel the same way.
 
 use serde::{Deserialize, Serialize};
 
 use crate::traffic::Traffic;
 
-/// The state of one gateway.
+/// An S3 gateway's periodic report of its state to a master.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct GatewayReport {
-    /// Random for each start. Several gateways may have one address.
+    /// A random id of the gateway process, new on each start. It is needed because several gateways
+    /// may have one address.
     pub run: u64,
-    /// Its advertised `host:port`.
+    /// The gateway's advertised `host:port`.
     pub address: String,
     pub version: String,
-    /// In Unix time. `None` without TLS.
+    /// When the gateway's TLS certificate expires, in Unix time. `None` without TLS.
     pub certificate_expires_at_secs: Option<u64>,
-    /// S3 requests since its start.
+    /// The counters of S3 requests since the gateway started.
     pub traffic: Traffic,
-    /// Those of them that were refused through the client's fault.
+    /// The number of S3 requests that failed with a client error since the gateway started.
     pub client_errors: u64,
-    /// How long ago it measured and published the status of S3's background work, if it ever did.
+    /// How long ago this gateway last measured and published the status of S3's background work;
+    /// `None` if it never has.
     pub status_age_secs: Option<u64>,
-    /// What it counted at that time.
+    /// The bucket and object counts from this gateway's last measurement.
     pub totals: Option<S3Totals>,
-    /// This is its last report.
+    /// Whether the gateway is stopping, so that this is its last report.
     pub is_stopping: bool,
-    /// By [`SignatureCheck::id`], whether an administrator made the signature.
+    /// The results of signature checks: each [`SignatureCheck::id`], and whether an administrator
+    /// made the signature.
     pub verdicts: Vec<(u64, bool)>,
-    /// Whether it writes an access log, and so takes the lines of commands.
+    /// Whether the gateway writes an access log, and so accepts the log lines of commands.
     pub has_access_log: bool,
-    /// The ids of the [`GatewayOrders::log_lines`] that it has taken.
+    /// The ids of the [`GatewayOrders::log_lines`] that the gateway has accepted.
     pub logged: Vec<u64>,
 }
 
 impl GatewayReport {
-    /// `POST` on a master's cluster port, which returns [`GatewayOrders`].
+    /// The route for this report: `POST` on a master's cluster port. Returns [`GatewayOrders`].
     pub const ROUTE: &str = "/s3-gateways";
 }
 
-/// What all buckets hold. It is shown without authentication, so it names none.
+/// The number of buckets and objects in S3. It is shown without authentication, so it names no
+/// bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct S3Totals {
     pub buckets: u64,
-    /// Current versions.
+    /// The number of current object versions.
     pub objects: u64,
-    /// Some buckets were not counted, so there may be more.
+    /// Whether some buckets were not counted, so that the totals may be too low.
     pub is_partial: bool,
 }
 
@@ -67,7 +71,7 @@ pub struct GatewayOrders {
     pub log_lines: Vec<(u64, String)>,
 }
 
-/// The signature of an action on the admin pages.
+/// The signature of an action on the admin pages, which a master asks a gateway to verify.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SignatureCheck {
@@ -75,13 +79,13 @@ pub struct SignatureCheck {
     pub access_key: String,
     pub string_to_sign: String,
     pub signature: String,
-    /// Of temporary credentials.
+    /// The session token, if the action was signed with temporary credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_token: Option<String>,
 }
 
 impl SignatureCheck {
-    /// With a random id.
+    /// Creates a check with a random id and no session token.
     pub fn new(access_key: String, string_to_sign: String, signature: String) -> Self {
         Self { id: rand::random(), access_key, string_to_sign, signature, session_token: None }
     }

@@ -10,7 +10,7 @@ use crate::{
     traffic::Traffic,
 };
 
-/// `POST /heartbeat` on a master's cluster port.
+/// A volume server's periodic report: `POST /heartbeat` on a master's cluster port.
 ///
 /// Reports are numbered. A full report (`since` = 0) lists every volume. An incremental one lists
 /// the changes since the report `since`, which the master has acknowledged.
@@ -18,22 +18,24 @@ use crate::{
 pub struct Heartbeat {
     pub server: ServerId,
     pub incarnation: Incarnation,
-    /// The cluster that its directories belong to; `None` on the first start.
+    /// The cluster that the server's directories belong to; `None` on the first start.
     pub cluster: Option<ClusterId>,
     pub version: String,
-    /// `host:port` of its public listener, for the cluster.
+    /// The `host:port` of the server's public listener, as used within the cluster.
     pub url: String,
-    /// Its address for external clients.
+    /// The server's address for external clients.
     pub public_url: String,
-    /// `host:port` of its cluster listener.
+    /// The `host:port` of the server's cluster listener.
     pub cluster_url: String,
     pub data_center: String,
     pub rack: String,
     /// The sequence number of this report, starting at 1.
     pub seq: u64,
-    /// The base of an incremental report; 0 for a full one.
+    /// The sequence number of the report that this incremental report builds on; 0 for a full
+    /// report.
     pub since: u64,
-    /// A summary of its client access settings, which must match the master's. Older servers omit it.
+    /// A summary of the server's client access settings, which must match the master's. Older
+    /// servers omit it.
     #[serde(default)]
     pub access: String,
     pub dirs: Vec<DirReport>,
@@ -41,17 +43,19 @@ pub struct Heartbeat {
     pub volumes: Vec<VolumeReport>,
     /// The volumes that were removed since the base report.
     pub gone: Vec<VolumeId>,
-    /// Volume files that belong to no cluster and await admission. Never incremental.
+    /// Volume files that belong to no cluster and await admission. Every report has the full list.
     pub foreign: Vec<ForeignVolume>,
-    /// Volumes whose files exist but cannot be served, up to [`MAX_UNSERVED`]. Never incremental.
+    /// Volumes whose files exist but cannot be served, up to [`MAX_UNSERVED`]. Every report has the
+    /// full list.
     #[serde(default)]
     pub unserved: Vec<UnservedVolume>,
-    /// Early warnings about its clock and disks.
+    /// Early warnings about the server's clock and disks.
     #[serde(default)]
     pub warnings: Vec<Warning>,
-    /// Its highest needle key below [`HeartbeatAnswer::keys_below`], so that the master assigns only higher ones.
+    /// The server's highest needle key below [`HeartbeatAnswer::keys_below`], so that the master
+    /// assigns only higher ones.
     pub max_key: u64,
-    /// The server is shutting down and must get no new assignments.
+    /// Whether the server is shutting down, and so must get no new fid assignments.
     pub stopping: bool,
     /// Cumulative request counters.
     #[serde(default)]
@@ -61,18 +65,19 @@ pub struct Heartbeat {
 /// A data directory and its capacity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DirReport {
-    /// Its path on the server.
+    /// The directory's path on the server.
     pub dir: String,
     pub disk: DiskType,
-    /// The volume limit: configured, or derived from the disk's size.
+    /// The maximum number of volumes in the directory: configured, or derived from the disk's size.
     pub max_volumes: u32,
-    /// Volumes it holds, foreign ones included.
+    /// The number of volumes in the directory, including foreign ones.
     pub volumes: u32,
-    /// Size of its file system.
+    /// The size of the directory's file system.
     pub total_bytes: u64,
-    /// Free bytes of its file system.
+    /// The free space of the directory's file system.
     pub free_bytes: u64,
-    /// The reserve. With less free space, no volumes are created and no fids are assigned.
+    /// The directory's reserve. With less free space than this, no volumes are created and no fids
+    /// are assigned.
     #[serde(default)]
     pub min_free_bytes: u64,
     /// Whether free space is below the reserve, or the directory is unusable.
@@ -82,7 +87,7 @@ pub struct DirReport {
     pub trouble: Option<String>,
 }
 
-/// One volume of a server.
+/// A server's report on its replica of one volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VolumeReport {
     pub id: VolumeId,
@@ -90,16 +95,17 @@ pub struct VolumeReport {
     pub placement: ReplicaPlacement,
     pub ttl: Ttl,
     pub disk: DiskType,
-    /// Identifies its file system among those of the same server.
+    /// Identifies the volume's file system among those of the same server.
     #[serde(default)]
     pub device: u64,
     /// The epoch of the configuration that the server is using.
     pub epoch: Epoch,
-    /// Length of the volume file in bytes. That of a coded volume holds no needle data.
+    /// The length of the volume file in bytes. The file of an erasure-coded volume holds no needle
+    /// data.
     pub size_bytes: u64,
     /// Needles that are neither deleted nor overwritten.
     pub live_needles: u64,
-    /// The total size of their records.
+    /// The total size of the live needles' records.
     pub live_bytes: u64,
     /// Needles that were overwritten or deleted since the last compaction.
     pub garbage_needles: u64,
@@ -125,17 +131,18 @@ pub struct VolumeReport {
 }
 
 impl VolumeReport {
-    /// Whether no needle was ever written to it.
+    /// Whether no needle was ever written to the volume.
     pub fn was_never_written(&self) -> bool {
         (self.log_end, self.live_needles, self.garbage_needles) == (LogIndex::default(), 0, 0)
     }
 
-    /// The length that the volume file has as a full replica.
+    /// The length that the volume file would have as a full replica, even if the volume is
+    /// erasure-coded.
     pub fn logical_bytes(&self) -> u64 {
         self.size_bytes.max(self.live_bytes.saturating_add(self.garbage_bytes))
     }
 
-    /// Bytes of the volume file that belong to no needle: its superblock.
+    /// The bytes of the volume file that belong to no needle, which are those of its superblock.
     pub fn overhead_bytes(&self) -> u64 {
         self.size_bytes.saturating_sub(self.live_bytes).saturating_sub(self.garbage_bytes)
     }
@@ -153,7 +160,7 @@ pub struct Warning {
 /// A volume whose files a server has but cannot serve. Its id must not be reused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnservedVolume {
-    /// The id in the files' names.
+    /// The volume id in the files' names.
     pub id: VolumeId,
     /// The collection in the files' names.
     pub collection: Collection,
@@ -161,7 +168,8 @@ pub struct UnservedVolume {
     pub reason: String,
 }
 
-/// Bounds the size of a report. Further unserved volumes are likely to have the same cause.
+/// The maximum number of unserved volumes in a heartbeat, which bounds its size. Further ones are
+/// likely to have the same cause.
 pub const MAX_UNSERVED: usize = 1_000;
 const MAX_SENTENCE_CHARS: usize = 400;
 
@@ -176,17 +184,18 @@ pub fn bounded_sentence(text: &str) -> String {
 /// A volume file that no cluster has claimed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ForeignVolume {
-    /// The id in its file name.
+    /// The volume id in the file's name.
     pub id: VolumeId,
-    /// The collection in its file name.
+    /// The collection in the file's name.
     pub collection: Collection,
-    /// From its superblock.
+    /// The replication in the volume's superblock.
     pub placement: ReplicaPlacement,
-    /// From its superblock.
+    /// The TTL in the volume's superblock.
     pub ttl: Ttl,
     pub disk: DiskType,
     pub live_needles: u64,
-    /// Whether dulse wrote its records. If so, it may be a volume of this cluster that lost its sidecar.
+    /// Whether dulse wrote the volume's records. If so, it may be a volume of this cluster that
+    /// lost its sidecar.
     #[serde(default)]
     pub is_own: bool,
 }
@@ -200,7 +209,8 @@ pub struct HeartbeatAnswer {
     pub acknowledged: u64,
     /// The size at which a volume is full, in bytes.
     pub volume_size_limit_bytes: u64,
-    /// Configurations newer than those reported, including those of newly admitted volumes.
+    /// The volume configurations that are newer than those that the server reported, including
+    /// those of newly admitted volumes.
     pub configs: Vec<VolumeConfig>,
     pub refused: Vec<RefusedVolume>,
     /// Reported volumes that the cluster has deleted, so that the server discards their files.
@@ -215,7 +225,8 @@ pub struct HeartbeatAnswer {
     /// All masters, including this one.
     #[serde(default)]
     pub masters: Vec<MasterReport>,
-    /// The master ignores needle keys at or above this, because it cannot have assigned them.
+    /// The bound on needle keys that the master may have assigned. It ignores reported keys at or
+    /// above this.
     #[serde(default)]
     pub keys_below: Option<u64>,
     /// Whether the server may serve reads of replicated volumes for [`LEASE`], counted from when it
@@ -227,7 +238,7 @@ pub struct HeartbeatAnswer {
 /// The duration of the read lease. A server uses nine tenths of it, to allow for clock drift.
 pub const LEASE: Duration = Duration::from_secs(3);
 
-/// A foreign volume that was not admitted.
+/// A foreign volume file that the masters did not admit to the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RefusedVolume {
     pub id: VolumeId,
@@ -236,7 +247,7 @@ pub struct RefusedVolume {
 }
 
 impl DirReport {
-    /// The part of its file system that is in use, in percent.
+    /// The percentage of the directory's file system that is in use.
     pub fn used_percent(&self) -> u64 {
         let used = self.total_bytes.saturating_sub(self.free_bytes);
         used.saturating_mul(100).checked_div(self.total_bytes).unwrap_or(0)

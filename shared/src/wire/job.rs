@@ -9,7 +9,7 @@ use crate::id::{Collection, VolumeId};
 pub enum JobPhase {
     /// No job is queued or running.
     Idle,
-    /// Queued.
+    /// A job is queued.
     Waiting,
     Running,
 }
@@ -30,9 +30,9 @@ pub struct JobProgress {
     pub volume: VolumeId,
     pub done_bytes: u64,
     pub total_bytes: u64,
-    /// In Unix time.
+    /// When the job started, in Unix time.
     pub started_at_secs: u64,
-    /// Whether an operator requested it.
+    /// Whether an operator requested the job.
     pub is_asked_for: bool,
 }
 
@@ -58,12 +58,12 @@ pub struct VolumeJob {
 /// The response to a request that starts or polls jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JobReport<W> {
-    /// Sorted by volume id.
+    /// The job status of each volume, sorted by volume id.
     pub volumes: Vec<W>,
 }
 
 impl JobKind {
-    /// The name for display.
+    /// The job's name for display.
     pub const fn as_word(self) -> &'static str {
         match self {
             Self::Scrub => "scrub",

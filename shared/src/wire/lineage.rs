@@ -1,7 +1,8 @@
-//! The record by which stores notice a rollback or a clone, and the one comparison of two records.
+//! The lineage: the history by which the masters, the catalog database and the volume servers
+//! detect a rollback or a clone. This file has the only comparison of two lineages.
 //!
-//! A position alone repeats after a rollback. So every epoch has a random token, and two histories that
-//! forked differ in each later one.
+//! A position alone repeats after a rollback. So every lineage epoch has a random token, and two
+//! histories that forked differ in each later token.
 
 use std::{cmp::Ordering, fmt, iter::successors, str::FromStr};
 
@@ -13,49 +14,53 @@ use crate::{
     id::{ClusterId, ServerId},
 };
 
-/// A record keeps this many of its latest epochs, and as many of the latest multiples of 2, 4, 8 and so on.
+/// How densely a lineage samples its history. It keeps the tokens of this many of its latest
+/// epochs, and of as many of the latest multiples of 2, 4, 8 and so on.
 const DENSITY: u64 = 8;
-/// Nine years at a million epochs per second. It keeps the text of a record below 4,000 bytes.
+/// The highest lineage epoch, which lasts nine years at a million epochs per second. It keeps the
+/// text form of a lineage below 4,000 bytes.
 const MAX_EPOCH: u64 = 1 << 48;
 const TOKEN_DIGITS: usize = 16;
 
-/// The history of a store: a count of epochs, and the tokens of a sample that thins out with age.
+/// The history of a store, for detecting rollbacks: a count of lineage epochs, and the random
+/// tokens of a sample of them that thins out with age.
 ///
-/// As text it is the epoch, a colon, and the tokens in hexadecimal, newest first. The default is the record
-/// without epochs, from which all others descend.
+/// The text form is the lineage epoch, a colon, and the tokens in hexadecimal, newest first. The
+/// default is the lineage without epochs, from which all others descend.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
     epoch: u64,
-    /// Those of the first epochs that [`sampled_epochs`] yields.
+    /// The tokens of the sampled lineage epochs, newest first, in the order of [`sampled_epochs`].
+    /// Older ones may be omitted.
     tokens: Vec<u64>,
 }
 
-/// How one record relates to another.
+/// How one lineage relates to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Relation {
-    /// Both have the same history.
+    /// Both lineages have the same history.
     Same,
-    /// The other continues this one.
+    /// The other lineage continues this one.
     Ancestor,
-    /// This one continues the other.
+    /// This lineage continues the other.
     Descendant,
-    /// Each has epochs that the other lacks.
+    /// Each lineage has epochs that the other lacks.
     Diverged,
 }
 
 impl Lineage {
-    /// A token for a new epoch. A process that resumes from a memory snapshot would repeat the output of its
-    /// own generator, so this asks the kernel and mixes in the time.
+    /// Generates the token for a new lineage epoch. Asks the kernel and mixes in the time, because
+    /// a process that resumes from a memory snapshot would repeat the output of its own generator.
     pub fn random_token() -> u64 {
         SysRng.try_next_u64().unwrap_or_else(|_| rand::random()) ^ Clock::System.wall_ns()
     }
 
-    /// The number of epochs so far.
+    /// The number of lineage epochs so far.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// This history, and one more epoch.
+    /// Returns this lineage extended by one epoch, which has the given token.
     #[must_use]
     pub fn advanced(&self, token: u64) -> Self {
         let epoch = self.epoch + 1;
@@ -63,16 +68,17 @@ impl Lineage {
         Self { epoch, tokens: [token].into_iter().chain(kept.map(|(_, token)| token)).collect() }
     }
 
-    /// The same record with only its latest token.
+    /// Returns a copy of this lineage that keeps only its latest token.
     #[must_use]
     pub fn head(&self) -> Self {
         Self { epoch: self.epoch, tokens: self.tokens.iter().copied().take(1).collect() }
     }
 
-    /// What this record is to `other`.
+    /// Returns how this lineage relates to `other`.
     ///
-    /// Records of one history are never [`Relation::Diverged`], however far apart. A fork is found at least
-    /// while the longer branch has at most four times the epochs of the shorter, or at most eight.
+    /// Lineages of one history are never [`Relation::Diverged`], however far apart. A fork is
+    /// always detected while the longer branch has at most four times as many epochs as the
+    /// shorter, or at most eight epochs.
     pub fn compare(&self, other: &Self) -> Relation {
         let newest_common = self.samples().find_map(|(epoch, token)| {
             other.samples().find(|(theirs, _)| *theirs == epoch).map(|(_, theirs)| (token, theirs))
@@ -87,7 +93,7 @@ impl Lineage {
         }
     }
 
-    /// Whether this history contains all of `other`.
+    /// Whether this lineage is the same as `other`, or continues it.
     pub fn includes(&self, other: &Self) -> bool {
         matches!(self.compare(other), Relation::Same | Relation::Descendant)
     }
@@ -101,7 +107,7 @@ fn is_sampled(epoch: u64, latest: u64) -> bool {
     (latest - epoch) >> epoch.trailing_zeros() < DENSITY
 }
 
-/// The epochs whose tokens a record keeps, newest first.
+/// Returns the epochs whose tokens a lineage at epoch `latest` keeps, newest first.
 fn sampled_epochs(latest: u64) -> impl Iterator<Item = u64> {
     let previous = move |epoch: &u64| {
         let mut candidate = epoch.checked_sub(1)?;
@@ -146,19 +152,21 @@ impl FromStr for Lineage {
 
 crate::json_text!(Lineage);
 
-/// The leader asks a volume server to store the masters' record. The response is a [`LineageReply`].
+/// The leader's request that a volume server store the masters' lineage. The response is a
+/// [`LineageReply`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LineageOffer {
-    /// The masters' cluster.
+    /// The id of the masters' cluster.
     pub cluster: ClusterId,
-    /// The intended recipient.
+    /// The volume server that the request is meant for.
     pub server: ServerId,
-    /// The masters' record.
+    /// The masters' current lineage.
     pub lineage: Lineage,
-    /// The latest record that the masters know this server to have stored.
+    /// The latest lineage that the masters know this server to have stored.
     pub confirmed: Lineage,
-    /// A record that the server may give up, because the masters have recorded the rollback that it shows.
+    /// A conflicting lineage that the server may overwrite, because the masters have recorded the
+    /// rollback that it proves.
     pub replaces: Option<Lineage>,
 }
 
@@ -166,26 +174,28 @@ pub struct LineageOffer {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LineageReply {
-    /// The record is on its disk.
+    /// The server has stored the lineage on its disk.
     Stored,
-    /// It found no rollback, but cannot write the record.
+    /// The server found no rollback, but cannot write the lineage to disk.
     Unwritable,
-    /// The masters lack epochs of this record, which the server keeps.
+    /// The masters were rolled back: they lack epochs of this lineage, which the server keeps.
     MastersRolledBack(Lineage),
-    /// The server has lost epochs that it had stored, and keeps this record.
+    /// The server was rolled back: it has lost epochs that it had stored, and keeps this lineage.
     ServerRolledBack(Lineage),
 }
 
 impl LineageOffer {
-    /// `POST` on a volume server's cluster port, from feature level 3.
+    /// The route for this request: `POST` on a volume server's cluster port, from feature level 3
+    /// on.
     pub const ROUTE: &str = "/admin/lineage";
 
-    /// An offer that replaces no conflicting record.
+    /// Creates an offer that replaces no conflicting lineage.
     pub fn new(cluster: ClusterId, server: ServerId, lineage: Lineage, confirmed: Lineage) -> Self {
         Self { cluster, server, lineage, confirmed, replaces: None }
     }
 
-    /// The reply of a server that must keep `held`, because it is the evidence of a rollback.
+    /// Returns the refusal if the server must keep its lineage `held`, because that is evidence of
+    /// a rollback. Returns `None` if it may store the offered one.
     pub fn refusal(&self, held: &Lineage) -> Option<LineageReply> {
         if self.replaces.as_ref() == Some(held) {
             None

@@ -8,16 +8,16 @@ pub struct LookupResponse {
     /// The volume id, as a string.
     #[serde(rename = "volumeId")]
     pub volume_id: String,
-    /// Live members, shuffled; never empty.
+    /// The volume's live members, in random order; never empty.
     pub locations: Vec<Location>,
 }
 
 /// A volume server that holds the volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Location {
-    /// `host:port` of its public listener.
+    /// The `host:port` of the server's public listener.
     pub url: String,
-    /// Its address for external clients.
+    /// The server's address for external clients.
     #[serde(rename = "publicUrl")]
     pub public_url: String,
 }
@@ -28,17 +28,18 @@ pub struct PeerLookup {
     /// The volume id, as a string.
     #[serde(rename = "volumeId")]
     pub volume_id: String,
-    /// Live members, shuffled; never empty.
+    /// The volume's live members, in random order; never empty.
     pub locations: Vec<PeerLocation>,
 }
 
-/// A volume server that holds the volume, for other servers.
+/// The addresses of a volume server that holds the volume, including the cluster port that other
+/// servers need.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PeerLocation {
-    /// Its public port.
+    /// The addresses of the server's public port.
     #[serde(flatten)]
     pub public: Location,
-    /// `host:port` of its cluster port. Masters of feature level 1 omit it.
+    /// The `host:port` of the server's cluster port. Masters of feature level 1 omit it.
     #[serde(rename = "clusterUrl", default)]
     pub cluster_url: Option<String>,
 }

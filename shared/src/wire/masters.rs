@@ -6,17 +6,18 @@ use crate::address::ServerAddress;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MasterReport {
-    /// `host:port` or `host:port.clusterport`.
+    /// The master's address: `host:port` or `host:port.clusterport`.
     pub address: String,
-    /// Its Raft node id, which is tied to its data directory. A master that loses it returns as a new node.
+    /// The master's Raft node id, which is tied to its data directory. A master that loses its
+    /// directory returns as a new node.
     pub node: String,
     pub role: MasterRole,
     /// Whether this is the responding master.
     pub is_this_one: bool,
-    /// Its replication lag in log entries. Only the leader reports it.
+    /// The master's replication lag, in Raft log entries. Only the leader reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries_behind: Option<u64>,
-    /// Milliseconds since it last responded to the leader. Only the leader reports it.
+    /// The milliseconds since the master last responded to the leader. Only the leader reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms: Option<u64>,
 }
@@ -33,7 +34,8 @@ pub enum MasterRole {
     Learner,
 }
 
-/// `POST /admin/masters` on a master's cluster port. Returns [`Masters`].
+/// A request to change the masters: `POST /admin/masters` on a master's cluster port. Returns
+/// [`Masters`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeMasters {
@@ -45,7 +47,7 @@ pub enum ChangeMasters {
     Transfer(Option<ServerAddress>),
 }
 
-/// `GET /admin/masters` on a master's cluster port.
+/// The list of masters: the response to `GET /admin/masters` on a master's cluster port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Masters {
     pub masters: Vec<MasterReport>,

@@ -5,56 +5,61 @@ use serde::{Deserialize, Serialize};
 use super::Epoch;
 use crate::id::{ClusterId, LogIndex, VolumeId};
 
-/// The *ending* of a record or file is the CRC32C of this many last bytes. That is the shortest record, and
-/// includes any record's checksum and timestamp.
+/// The number of final bytes of a record or file that its *ending*, a CRC32C, covers. This is the
+/// size of the shortest record, and includes any record's checksum and timestamp.
 pub const ENDING_BYTES: usize = 32;
 
 /// A backup's position in a volume's log. It is valid on every replica, and stored in backups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TailCursor {
-    /// The index of the next record.
+    /// The log index of the next record to copy.
     pub next: LogIndex,
-    /// The epoch of the last record. None in an empty, restored or imported volume.
+    /// The epoch of the last record; `None` in an empty, restored or imported volume.
     pub epoch: Option<Epoch>,
-    /// The ending of the last record, unless it was compacted. Masters that are rolled back reuse epochs.
+    /// The CRC32C of the last record's final bytes, unless that record was compacted away. The
+    /// epoch alone is ambiguous, because masters that are rolled back reuse epochs.
     pub ending: Option<u32>,
-    /// The digest of the live needles. None if the copy's index may be incomplete.
+    /// The digest of the live needles; `None` if the index of the backup's copy may be incomplete.
     pub digest: Option<u64>,
 }
 
-/// The copy of a volume that a backup has.
+/// Describes the copy of a volume that a backup already has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KnownCopy {
     pub cursor: TailCursor,
-    /// The length and ending of its `.dat`, by which a volume that was restored from it is recognized.
+    /// The length of the copy's `.dat` file and the CRC32C of its final bytes. They identify a
+    /// volume that was restored from this copy.
     pub file: Option<(u64, u32)>,
 }
 
-/// `POST /replica/tail` on a volume server.
+/// A backup's request for the records that its copy of a volume lacks: `POST /replica/tail` on a
+/// volume server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TailRequest {
     pub cluster: ClusterId,
     pub volume: VolumeId,
     pub copy: Option<KnownCopy>,
-    /// Asks for the volume's files instead of its new records.
+    /// Whether to send the volume's complete files instead of its new records.
     pub whole: bool,
 }
 
-/// Begins the response, as JSON after its length in four big-endian bytes. Only committed records follow.
+/// The header of the response to a `TailRequest`, sent as JSON after its length in four big-endian
+/// bytes. Only committed records follow it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum TailHeader {
-    /// This many bytes of records follow, up to `cursor`.
+    /// The new records follow. They take `bytes` bytes, and end at `cursor`.
     Records { bytes: u64, cursor: TailCursor, volume_bytes: u64 },
-    /// `.dat` and `.idx` follow, as the snapshot header describes them.
+    /// The whole `.dat` and `.idx` files follow, as the `snapshot` header describes them.
     Whole { snapshot: String, cursor: TailCursor },
-    /// The volume descends from the copy, but its log no longer reaches back to it.
+    /// The volume descends from the backup's copy, but compaction has removed the log records that
+    /// follow the copy.
     Compacted,
-    /// The volume has lost records that the copy has.
+    /// The volume has lost records that the backup's copy has.
     Diverged,
 }
 
-/// `POST /admin/mirror` on the leader.
+/// A mirror's report of an event to the masters: `POST /admin/mirror` on the leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorReport {
     pub name: String,
@@ -64,7 +69,8 @@ pub struct MirrorReport {
 impl MirrorReport {
     const MAX_NAME_BYTES: usize = 200;
 
-    /// A name appears unescaped in metric labels and in suggested commands.
+    /// Whether a mirror's name may contain `character`. The set is narrow, because names appear
+    /// unescaped in metric labels and in suggested commands.
     pub fn is_name_character(character: char) -> bool {
         character.is_ascii_alphanumeric() || "._-:/".contains(character)
     }
@@ -81,11 +87,12 @@ impl MirrorReport {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MirrorEvent {
-    /// A round begins. Only this event adds a mirror to the status.
+    /// A mirror round has begun. Only this event adds a mirror to the status.
     Started {
         max_age_secs: u64,
     },
-    /// A duration instead of a time, so that the two sites' clocks need not agree.
+    /// A mirror round has completed. It reports its duration instead of a timestamp, so that the
+    /// two sites' clocks need not agree.
     Completed {
         round_ms: u64,
     },
@@ -95,15 +102,17 @@ pub enum MirrorEvent {
     Forgotten,
 }
 
-/// A mirror in `/cluster/health`.
+/// The status of a mirror in `/cluster/health`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorStatus {
     pub name: String,
-    /// `copying` until its first complete round, then `current` or `late`; or `failing`.
+    /// The mirror's state: `copying` until its first complete round, then `current` or `late`; or
+    /// `failing`.
     pub state: String,
-    /// Since its last complete round began, or else its first one.
+    /// The time since the mirror's last complete round began. If no round has completed, the time
+    /// since its first round began.
     pub age_secs: u64,
     pub max_age_secs: u64,
-    /// Why its last round was not complete.
+    /// Why the mirror's last round did not complete.
     pub error: Option<String>,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// Determines the HTTP status.
+    /// The error code, which determines the HTTP status.
     pub code: Code,
     /// What failed, on what, and what to do next.
     pub message: String,
@@ -77,7 +77,7 @@ pub enum Code {
     NoWritableVolume,
     /// The masters have no leader; nothing was stored (503).
     NoLeader,
-    /// A limit is reached; nothing was stored (503).
+    /// A resource limit of the server is reached; nothing was stored (503).
     Overloaded,
     /// The write may or may not take effect (503).
     WriteUnknown,

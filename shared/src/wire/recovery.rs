@@ -5,19 +5,20 @@ use serde::{Deserialize, Serialize};
 use super::{Incarnation, RunToken, Timeline, VolumeConfig};
 use crate::id::{ClusterId, ServerId};
 
-/// `GET /admin/volumes` on a volume server's cluster port: its volumes, according to their sidecars.
+/// A volume server's volumes, according to their sidecars: the response to `GET /admin/volumes` on
+/// its cluster port.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HeldVolumes {
     pub server: ServerId,
-    /// The cluster that its directories belong to; `None` until it has joined one.
+    /// The cluster that the server's directories belong to; `None` until it has joined one.
     pub cluster: Option<ClusterId>,
     /// The configuration in each volume's sidecar.
     pub volumes: Vec<VolumeConfig>,
     /// The highest volume id in any file name, including foreign files and the trash; 0 if there is none.
     pub max_volume_id: u32,
-    /// Its highest needle key below [`GRANTED_BELOW`].
+    /// The server's highest needle key below [`GRANTED_BELOW`].
     pub max_key: u64,
-    /// `host:port` of the masters of its cluster that it can currently reach.
+    /// The `host:port` of each master of the server's cluster that it can currently reach.
     pub masters: Vec<String>,
     /// A message for each item that is unreadable or belongs to another server.
     pub left_out: Vec<String>,
@@ -30,19 +31,20 @@ pub struct HeldVolumes {
 pub struct WithSettings<T> {
     #[serde(flatten)]
     pub message: T,
-    /// Whether full volumes are coded without `--erasure-coding`, if the sender knows.
+    /// Whether full volumes are erasure-coded when `--erasure-coding` is not given; `None` if the
+    /// sender does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub codes_by_default: Option<bool>,
-    /// The timeline that the sender has stored.
+    /// The timeline (branch of the masters' history) that the sender has stored.
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub timeline: Timeline,
-    /// The recipient's token in the roster, from feature level 4 on.
+    /// The identity token that the masters' roster has for the recipient, from feature level 4 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_token: Option<RunToken>,
-    /// Why the sender cannot call the recipient, although it can call other servers.
+    /// Why the sender cannot connect to the recipient, although it can connect to other servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<String>,
-    /// The process of the volume server that sends [`HeldVolumes`].
+    /// The run of the volume server process that sends [`HeldVolumes`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<Incarnation>,
 }
@@ -66,16 +68,17 @@ impl<T> WithSettings<T> {
     }
 }
 
-/// Keys at or above this were chosen by clients, not assigned. At a million assignments per second,
-/// a cluster would need nine years to reach it.
+/// The bound on the needle keys that masters assign. Keys at or above it were chosen by clients. At
+/// a million assignments per second, a cluster would need nine years to reach it.
 pub const GRANTED_BELOW: u64 = 1 << 48;
 
-/// `POST /admin/recover` on a master's cluster port. Returns a [`RecoveryReport`].
+/// A request to rebuild the cluster state from volume servers: `POST /admin/recover` on a master's
+/// cluster port. Returns a [`RecoveryReport`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StartRecovery {
-    /// The volume servers, `host:port` or `host:port.clusterport`.
+    /// The volume servers to recover from, each `host:port` or `host:port.clusterport`.
     pub from: Vec<String>,
-    /// Report the result without changing anything.
+    /// Whether to only report the result, without changing anything.
     pub dry_run: bool,
 }
 
@@ -105,7 +108,7 @@ pub struct RecoveryReport {
 pub struct RecoveryOutcome {
     #[serde(flatten)]
     pub report: RecoveryReport,
-    /// Messages about the outcome for the cluster's settings.
+    /// Messages that tell the operator how the recovery affected the cluster's settings.
     #[serde(default)]
     pub notices: Vec<String>,
 }
@@ -119,10 +122,10 @@ impl RecoveryOutcome {
 /// A volume server that the recovery queried.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RecoveredServer {
-    /// The address at which it was queried.
+    /// The address at which the server was queried.
     pub address: String,
     pub server: ServerId,
-    /// The number of volumes that it holds.
+    /// The number of volumes that the server holds.
     pub volumes: u64,
 }
 
@@ -130,6 +133,6 @@ pub struct RecoveredServer {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct AbsentServer {
     pub server: ServerId,
-    /// `host:port` of its public listener, if it is connected.
+    /// The `host:port` of the server's public listener, if the server is connected.
     pub url: Option<String>,
 }

@@ -12,7 +12,7 @@ use crate::id::{
     Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default, Serialize, Deserialize,
 )]
 pub struct LogTip {
-    /// The epoch of its last record.
+    /// The epoch of the log's last record.
     pub epoch: Epoch,
     /// The index of the next record.
     pub end: LogIndex,
@@ -25,7 +25,7 @@ pub struct LogReport {
     pub run: Incarnation,
     /// The latest epoch that the replica has accepted. It rejects all older ones.
     pub epoch: Epoch,
-    /// `None` until both the log and the epoch are durable.
+    /// The end of the replica's log; `None` until both the log and the epoch are durable.
     pub tip: Option<LogTip>,
 }
 
@@ -35,9 +35,9 @@ pub struct LogReport {
 pub struct Configure {
     /// The caller's cluster.
     pub cluster: ClusterId,
-    /// The other servers that the configurations name.
+    /// The addresses of the other servers that the configurations name.
     pub servers: Vec<Neighbour>,
-    /// The configurations of its volumes.
+    /// The configurations of the receiving server's volumes.
     pub volumes: Vec<VolumeConfig>,
 }
 
@@ -45,7 +45,7 @@ pub struct Configure {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Neighbour {
     pub server: ServerId,
-    /// `host:port` of its public port, and of its cluster port.
+    /// The `host:port` of the server's public port.
     pub url: String,
     pub cluster_url: String,
 }
@@ -70,7 +70,7 @@ pub struct Discard {
 /// `GET /replica/needles` on a volume server's cluster port: one page of a replica's live needles.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyNeedles {
-    /// In key order, each with the length of its body.
+    /// The key and body length of each needle, in key order.
     pub needles: Vec<(NeedleKey, u32)>,
     /// The first key of the next page; `None` on the last page.
     pub next: Option<NeedleKey>,
@@ -81,7 +81,7 @@ pub struct CopyNeedles {
 /// needles with their metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DescribedNeedles {
-    /// In key order, each with its data length and its name-value pairs as JSON.
+    /// Each needle's fid, data length, and name-value pairs as JSON, in key order.
     pub needles: Vec<(Fid, u64, String)>,
     /// The first key of the next page; `None` on the last page.
     pub next: Option<NeedleKey>,
@@ -120,7 +120,7 @@ pub struct CopiesChanged {
     /// The number of volumes still to be processed. Repeat the request to poll the progress.
     #[serde(default)]
     pub left: usize,
-    /// Nothing was changed, because the request needs confirmation with `is_sure`.
+    /// Whether the request needs confirmation with `is_sure`, in which case nothing was changed.
     #[serde(default)]
     pub is_asked: bool,
 }

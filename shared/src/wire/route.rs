@@ -1,9 +1,10 @@
 //! The paths on cluster ports that more than one crate names. A path that takes one type only is that type's
 //! `ROUTE`.
 
-// Of a master.
+// Routes of a master.
 pub const CHANGE_REPLICAS: &str = "/admin/copies";
-/// For gateways: whether an upload to `volumeId` should start again under a new fid, because a disk has stalled.
+/// The route at which a gateway asks whether an upload to `volumeId` should restart under a new
+/// fid, because a disk has stalled.
 #[doc(hidden)]
 pub const DETOUR: &str = "/dir/detour";
 pub const INTENT: &str = "/admin/intent";
@@ -16,7 +17,7 @@ pub const RESTORE_SETTINGS: &str = "/admin/restore-settings";
 pub const RESTORE_VOLUME: &str = "/admin/restore-volume";
 pub const VOLUME_SERVERS: &str = "/volume-servers";
 
-// Of a volume server.
+// Routes of a volume server.
 pub const IDENTITY: &str = "/admin/identity";
 pub const SCRUB: &str = "/admin/scrub";
 pub const VACUUM: &str = "/admin/vacuum";

@@ -2,23 +2,24 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Garbage collection, quarantine and the trusted clock, as the holder of the GC lease last saw them.
+/// The status of S3's garbage collection, quarantine and trusted clock, as last seen by the gateway
+/// that holds the GC lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct S3Status {
     /// Garbage entries that are past their grace period and not yet deleted.
     pub gc_backlog: u64,
-    /// How long the oldest of them has been due.
+    /// How long the oldest garbage entry has been due for deletion.
     pub gc_backlog_age_secs: u64,
-    /// Needles in quarantine.
+    /// The number of needles in quarantine.
     pub quarantined_needles: u64,
-    /// Their total size.
+    /// The total size of the needles in quarantine.
     pub quarantined_bytes: u64,
-    /// What needs an operator: the code of a health finding, and its message.
+    /// The health findings that need an operator, each as its code and its message.
     pub findings: Vec<(String, String)>,
 }
 
 impl S3Status {
-    /// The catalog row that holds it as JSON.
+    /// The key of the catalog row that holds this status as JSON.
     pub const KEY: &str = "s";
 }

@@ -9,7 +9,7 @@ use crate::id::{NeedleKey, VolumeId};
 /// for them. If a scrub of a volume is already queued or running, no second one is started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StartScrub {
-    /// `None` for all volumes of the server.
+    /// The volume to scrub; `None` for all volumes of the server.
     pub volume: Option<VolumeId>,
 }
 
@@ -25,7 +25,7 @@ pub struct VolumeScrub {
     pub completed_at_secs: u64,
     /// The findings of the last scrub, up to a limit.
     pub findings: Vec<ScrubFinding>,
-    /// The number of findings beyond that limit.
+    /// The number of further findings that are not listed in `findings`.
     pub more_findings: u64,
 }
 
@@ -34,7 +34,8 @@ pub struct VolumeScrub {
 pub struct ScrubFinding {
     /// The offset of the corrupt record.
     pub offset: u64,
-    /// The needle that it makes unreadable; `None` if it affects no live needle.
+    /// The key of the needle that the corruption makes unreadable; `None` if no live needle is
+    /// affected.
     pub key: Option<NeedleKey>,
     /// The needle's fid, if the record's header still matches it.
     pub fid: Option<String>,

@@ -1,26 +1,30 @@
-//! Which masters direct a cluster, once one of them has continued without its quorum.
+//! Timelines, which decide which masters control a cluster after one master has continued without
+//! its quorum.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The low bits are random, so that two recoveries in the same second differ.
+/// The number of random low bits in a timeline, so that two recoveries in the same second get
+/// different timelines.
 const RANDOM_BITS: u32 = 20;
 
-/// A branch of the masters' history. Each `dulse cluster recover --survivor` begins a higher one, which
-/// supersedes all lower ones: volume servers ignore their masters, and those stop.
+/// A branch of the masters' history. Each `dulse cluster recover --survivor` begins a higher
+/// timeline, which supersedes all lower ones: volume servers ignore the masters of a lower
+/// timeline, and those masters stop.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timeline(u64);
 
 impl Timeline {
-    /// Whether the cluster was never recovered from a survivor.
+    /// Whether this is the first timeline, which means that the cluster was never recovered from a
+    /// surviving master.
     pub fn is_initial(&self) -> bool {
         *self == Self::default()
     }
 
-    /// A timeline above this one. It follows the clock, so that it is also above those that began on other
-    /// masters after this one had stopped.
+    /// Returns a timeline above this one. It is based on the clock, so that it is also above
+    /// timelines that began on other masters after this master had stopped.
     #[must_use]
     pub fn successor(self, unix_secs: u32, random: u32) -> Self {
         let by_clock = u64::from(unix_secs) << RANDOM_BITS;

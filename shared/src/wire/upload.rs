@@ -13,13 +13,13 @@ pub struct UploadResponse {
     /// The file's name; empty when it has none.
     #[serde(default)]
     pub name: String,
-    /// Its length in bytes, before compression.
+    /// The file's length in bytes, before compression.
     #[serde(default)]
     pub size: u64,
     /// CRC-32C of the stored bytes, 8 hex digits.
     #[serde(default, rename = "eTag")]
     pub etag: String,
-    /// Its content type, if stored.
+    /// The file's content type; empty if none was stored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mime: String,
     /// Base64 MD5 of the bytes, if the client sent it.
@@ -36,10 +36,10 @@ pub struct SubmitResponse {
     pub fid: String,
     #[serde(rename = "fileName")]
     pub file_name: String,
-    /// `host:port/fid`, without a scheme.
+    /// The file's URL as `host:port/fid`, without a scheme.
     #[serde(rename = "fileUrl")]
     pub file_url: String,
-    /// Its length in bytes, before compression.
+    /// The file's length in bytes, before compression.
     pub size: u64,
 }
 
@@ -50,11 +50,12 @@ pub struct DeleteResponse {
     pub size: u64,
 }
 
-/// Marks the response for a chunked file, whose ETag is not a checksum of its content.
+/// The header that marks the response for a chunked file, whose ETag is not a checksum of its
+/// content.
 pub const FILE_STORE: HeaderName = HeaderName::from_static("x-file-store");
 
-/// On an upload that `/submit` relays: the client's query, which the fields of its form must not
-/// contradict.
+/// The header that carries the client's query string on an upload that `/submit` relays. The fields
+/// of the upload's form must not contradict that query.
 #[doc(hidden)]
 pub const SUBMIT_QUERY: HeaderName = HeaderName::from_static("dulse-submit-query");
 
@@ -107,10 +108,10 @@ impl ChunkList {
 pub struct Chunk {
     #[serde(alias = "Fid")]
     pub fid: Fid,
-    /// Its byte offset in the file.
+    /// The chunk's byte offset in the file.
     #[serde(default, alias = "Offset")]
     pub offset: u64,
-    /// Its length in bytes.
+    /// The chunk's length in bytes.
     #[serde(alias = "Size")]
     pub size: u64,
 }

@@ -9,7 +9,7 @@ use crate::id::VolumeId;
 /// [`VacuumReport`] for those that qualify: writable, and with more garbage than the threshold.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct StartVacuum {
-    /// `None` for all volumes of the server.
+    /// The volume to vacuum; `None` for all volumes of the server.
     pub volume: Option<VolumeId>,
     /// The garbage ratio, from 0 to 1, above which a volume is compacted. `None` uses the server's setting.
     pub garbage_threshold: Option<f64>,
@@ -29,11 +29,11 @@ pub struct VolumeVacuum {
 /// The result of a vacuum.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VacuumOutcome {
-    /// In Unix time.
+    /// When the vacuum ended, in Unix time.
     pub ended_at_secs: u64,
-    /// Length of the volume file before, in bytes.
+    /// The length of the volume file before the vacuum, in bytes.
     pub before_bytes: u64,
-    /// Length of the volume file after, in bytes.
+    /// The length of the volume file after the vacuum, in bytes.
     pub after_bytes: u64,
     /// Needles that were deleted because they had expired.
     pub expired: u64,

@@ -11,7 +11,8 @@ use crate::id::ServerId;
 pub struct Watch {
     pub server: ServerId,
     pub incarnation: Incarnation,
-    /// The version in this master's previous response. Without it, the master responds immediately.
+    /// The cluster state version from this master's previous response. Without it, the master
+    /// responds immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
 }
@@ -19,7 +20,7 @@ pub struct Watch {
 /// The response to a [`Watch`]. The server then sends a heartbeat to fetch the changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WatchAnswer {
-    /// Increases with every change to the cluster state.
+    /// The version of the cluster state, which increases with every change.
     pub version: u64,
 }
 

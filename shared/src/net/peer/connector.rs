@@ -42,18 +42,18 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// `TCP_USER_TIMEOUT` for public ports, which may apply backpressure to an upload for a minute.
 const PUBLIC_USER_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The most that is encrypted for one write to a member. rustls's default of 64 KiB wakes the receiver
-/// of a large needle four times as often.
+/// The maximum number of bytes that are encrypted for one write to a cluster member. With rustls's
+/// default of 64 KiB, the receiver of a large needle wakes four times as often.
 const MEMBER_WRITE_BYTES: usize = 256 << 10;
 
 /// How the peer is authenticated.
 #[derive(Clone)]
 enum Expected {
-    /// Not at all: plain TCP.
+    /// No authentication: plain TCP.
     Any,
-    /// By mutual TLS, as a member of the cluster.
+    /// Mutual TLS, which proves that the peer is a member of the cluster.
     Member(TlsConnector, ServerName<'static>),
-    /// By a certificate for the requested host name.
+    /// TLS with a certificate for the requested host name.
     Named(TlsConnector),
 }
 

@@ -17,9 +17,11 @@ use hyper::body::{Frame, SizeHint};
 use tokio::time::{error::Elapsed, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// A body up to this size is not worth the round trip. S3 gateways can resend it.
+/// The largest body that is sent without waiting for `100 Continue`. It is not worth the round
+/// trip, and S3 gateways can resend it.
 const UNHELD_BYTES: u64 = 64 << 10;
-/// A peer decides from the request's head alone, so one that takes this long is frozen.
+/// How long to wait for `100 Continue`. A peer decides from the request head alone, so one that
+/// takes this long is frozen.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn hold_back_body(mut request: Request<Body>) -> Request<Body> {
@@ -40,8 +42,8 @@ pub(super) fn hold_back_body(mut request: Request<Body>) -> Request<Body> {
     request.map(|body| Body::new(HeldBack { body, released: Some(released) }))
 }
 
-/// After a refusal it stays pending until the peer closes the connection. An error would abort the
-/// response.
+/// A request body that yields nothing until the peer sends `100 Continue`. After a refusal it stays
+/// pending until the peer closes the connection, because an error would abort the response.
 struct HeldBack {
     body: Body,
     released: Option<BoxFuture<'static, Result<(), Elapsed>>>,

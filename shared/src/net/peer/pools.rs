@@ -17,16 +17,18 @@ use tokio::runtime::{Handle, Id};
 use super::connector::Connector;
 use crate::memory::Pool;
 
-/// Shorter than the server's idle timeout, so that the client closes a pooled connection first.
+/// How long a pooled connection may be idle. It is shorter than the server's idle timeout, so that
+/// the client closes the connection first.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
-/// More than a server has runtimes. It bounds the pools of a program that starts a runtime for each call.
+/// The maximum number of connection pools, which is more than a server has runtimes. It bounds the
+/// memory of a program that starts a runtime for each call.
 const MAX_POOLS: usize = 1_024;
 
 type HttpClient = Client<Connector, Body>;
 
 pub(super) struct Pools {
     connector: Connector,
-    /// The oldest first.
+    /// The HTTP client of each runtime, oldest first.
     clients: RwLock<Vec<(Option<Id>, HttpClient)>>,
 }
 
@@ -62,7 +64,8 @@ impl fmt::Debug for Pools {
     }
 }
 
-/// What a connection buffers in each direction: 128 KiB under a small memory limit, and at most 320 KiB.
+/// The size of a connection's buffer in each direction: 128 KiB under a small memory limit, and at
+/// most 320 KiB.
 fn buffer_bytes() -> usize {
     (Pool::Responses.bytes() as usize / 128).max(128 << 10)
 }
