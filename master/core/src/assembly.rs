@@ -46,16 +46,17 @@ use crate::{
     http::{HttpState, Relay, Serving, cluster_routes},
 };
 
-/// How often heartbeat timeouts are checked, and so the most by which one is detected late. A timeout also takes
-/// four ticks.
+/// The interval between checks for heartbeat timeouts, and so the most by which one is detected
+/// late. A server also times out only after four ticks.
 const TICK: Duration = Duration::from_millis(500);
 /// How often the leader checks for interrupted creations and expired volumes.
 const UNFINISHED_TICK: Duration = Duration::from_secs(1);
-/// The pause between two rebuilds for applied entries. It batches changes, and delays a follower's
-/// lookups by as much.
+/// The pause between two rebuilds of the layouts for applied Raft entries. It batches changes, and
+/// delays a follower's lookups by the same time.
 const APPLIED_PAUSE: Duration = Duration::from_millis(20);
 
-/// Assembles what the routes share, and starts the loops of replication, erasure coding and convergence.
+/// Builds the state that the HTTP routes share, and starts the loops for replication, erasure
+/// coding and convergence.
 pub fn serving(
     config: MasterConfig,
     options: MasterOptions,
@@ -157,8 +158,8 @@ pub fn spawn_loops(http: &HttpState, raft: &Raft, tasks: &Tasks) {
     });
 }
 
-/// Every master serves lookups from its own layouts, so they are rebuilt as soon as an entry is
-/// applied.
+/// Rebuilds the layouts whenever a Raft entry is applied, because every master serves lookups from
+/// its own layouts.
 async fn follow_applied(cluster: Arc<Cluster>, raft: Raft) {
     let mut seen = raft.applied.index();
     loop {
@@ -168,8 +169,9 @@ async fn follow_applied(cluster: Arc<Cluster>, raft: Raft) {
     }
 }
 
-/// Starts to serve both ports. Raft's threads serve the cluster port and must stay responsive, so
-/// its other routes run in the background. Returns those routes.
+/// Starts serving the public port and the cluster port, and returns the cluster port's routes other
+/// than Raft's. Those run in the background, because Raft's threads serve that port and must stay
+/// responsive.
 pub fn serve(
     http: HttpState,
     (public, public_routes): (Port, Router),

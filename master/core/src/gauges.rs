@@ -20,7 +20,7 @@ use crate::{
     volume_layout::VolumeStatus,
 };
 
-/// Adds them to the process' metrics.
+/// Adds the master's gauges to the process's metrics.
 pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>, assessor: Arc<Assessor>) {
     let build: Family<[(&str, &str); 2], Gauge> = Family::default();
     build.get_or_create(&[("role", "master"), ("version", env!("CARGO_PKG_VERSION"))]).set(1);
@@ -105,7 +105,8 @@ fn encode_mirrors(
     )
 }
 
-/// The count of each finding code. One that is no longer found stays, with a zero.
+/// The number of findings for each code. A code that no longer occurs keeps its entry, with a count
+/// of zero.
 type CodeCounts = Mutex<BTreeMap<String, u64>>;
 
 fn recount(counts: &CodeCounts, findings: &[Finding]) -> BTreeMap<String, u64> {

@@ -16,10 +16,10 @@ use dulse_shared::{
 
 use crate::volume_layout::{LayoutKey, ServerLocation};
 
-/// The limit that tests run with.
+/// The volume size limit in tests, in bytes.
 pub const LIMIT: u64 = 1_000_000;
 
-/// Where server `n` is reached.
+/// The addresses and location of test server `n`.
 pub fn place(n: u128) -> Arc<ServerLocation> {
     Arc::new(ServerLocation {
         server: server(n),
@@ -31,7 +31,7 @@ pub fn place(n: u128) -> Arc<ServerLocation> {
     })
 }
 
-/// The layout of an assign without parameters.
+/// The layout of an assignment without parameters.
 pub fn plain_layout() -> LayoutKey {
     LayoutKey {
         collection: Collection::default(),

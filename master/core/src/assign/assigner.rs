@@ -43,32 +43,35 @@ use crate::{
 
 /// The longest wait for a writable volume.
 const GROWTH_LIMIT: Duration = Duration::from_secs(10);
-/// The limit while a disk is stalled. A gateway waits 30 seconds for a response.
+/// The longest wait for a writable volume while a disk is stalled. It is below the 30 seconds that
+/// a gateway waits for a response.
 const STALLED_LIMIT: Duration = Duration::from_secs(25);
 /// How long to wait for volumes whose members have restarted, before new ones are created.
 const RETURN_LIMIT: Duration = Duration::from_secs(2);
 /// On average, one assignment in this many checks whether the layout should spread to another
 /// server.
 const SPREAD_EVERY: u32 = 100;
-/// From this size on, an assignment's time on the network matters.
+/// The assignment size from which network transfer time matters for the choice of a primary.
 const LARGE_BYTES: u64 = 4 << 20;
-/// Locality adds volumes up to this many with one primary, and only while every server has `SPARE_SLOTS`.
+/// The most writable volumes with one primary that are created to keep uploads local. They are
+/// created only while every server has `SPARE_SLOTS` free volume slots.
 const MAX_LOCAL_VOLUMES: usize = 4;
 const SPARE_SLOTS: u64 = 32;
 /// The poll interval while an assignment waits for volume servers to report.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Followers forward it to the leader, so its serialized names are fixed.
+/// A request for fids. Followers forward it to the leader, so its serialized field names must not
+/// change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AssignRequest {
     /// The number of fids, from 1 to [`MAX_GRANT`].
     pub count: u64,
     pub key: LayoutKey,
-    /// The client named no replication, so the leader chooses it: a follower that has just started may not have
-    /// applied the recorded default yet.
+    /// Whether the client left the replication to the default. The leader then chooses it, because
+    /// a follower that has just started may not have applied the recorded default yet.
     #[serde(default)]
     pub(crate) follows_default: bool,
-    /// Where the primary must be.
+    /// Restricts the location of the volume's primary.
     #[serde(rename = "wish")]
     pub location: LocationFilter,
     /// The expected size of each needle, or 0 if it is unknown.
@@ -76,8 +79,9 @@ pub struct AssignRequest {
     pub(crate) data_bytes: u64,
     /// How many volumes to create if the layout must grow. By default the plan decides.
     pub(crate) volumes_to_grow: Option<usize>,
-    /// For locality: the volume server in the uploading process, which it prefers as the primary.
-    /// Older leaders do not balance the disks, so they must ignore it. Their followers send `near`.
+    /// The address of the volume server in the uploading process, which is preferred as the
+    /// primary. Older leaders do not balance the disks, so it is sent as `local`, which they
+    /// ignore. Older followers send it as `near`.
     #[serde(rename = "local", alias = "near", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
 }
@@ -88,7 +92,7 @@ impl AssignRequest {
     }
 }
 
-/// `count` consecutive fids, from `fid` on.
+/// The result of an assignment: `count` consecutive fids, starting at `fid`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Assignment {
     pub fid: Fid,
@@ -103,7 +107,8 @@ pub struct Assigner {
     pub keys: KeyRange,
     /// The bytes that were recently assigned to each volume.
     expected: ExpectedBytes,
-    /// Counts the assignments that name a local server, and S3's batches. The others are random.
+    /// Each server's share of the bytes in S3 batches and in assignments that prefer a local
+    /// server. Other assignments are random, and are not counted.
     shares: parking_lot::Mutex<FairShares>,
     newcomers: Newcomers,
     /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
@@ -199,9 +204,12 @@ impl Assigner {
         &self.provisioner
     }
 
-    /// For a request that names a local server: picks a volume whose primary is that server, as far as the disks
-    /// then fill evenly. `newcomers` come first. S3's batches are evened out without a local server too, because
-    /// they are too few and too large for chance.
+    /// Picks a volume whose primary is the request's local server, as long as the disks still fill
+    /// evenly. The servers in `newcomers` take precedence. Returns `None` if the caller should pick
+    /// at random.
+    ///
+    /// S3 batches are balanced here even without a local server, because they are too few and too
+    /// large to even out by chance.
     fn pick_near(
         &self,
         request: &AssignRequest,
@@ -220,7 +228,8 @@ impl Assigner {
         let bytes = request.data_bytes.saturating_mul(request.count);
         let ahead = self.shares.lock().ahead(&servers, bytes);
         let stopping = self.servers_about_to_stop();
-        // Every volume may have a replica on some server that is ahead.
+        // Exclude fewer and fewer servers, because every volume may have a replica on one that is
+        // ahead.
         let picked = fewer_and_fewer(ahead.len()).find_map(|count| {
             let spared = [&stopping[..], &ahead[..count]].concat();
             let mut locations = newcomers.iter().chain(&local).chain([&request.location]);
@@ -246,8 +255,9 @@ impl Assigner {
         Some(picked)
     }
 
-    /// Data that returns from a remote primary to the `local` server crosses that one's link twice. Another volume
-    /// with a local primary lets later requests balance the disks by the other replicas.
+    /// Creates another volume whose primary is the `local` server, so that later requests can
+    /// balance the disks through the other replicas. With a remote primary and a local replica, the
+    /// data crosses the local server's link twice.
     fn add_partner(&self, request: &AssignRequest, local: &LocationFilter) {
         let key = &request.key;
         let layouts = self.cluster.layouts();
@@ -264,8 +274,9 @@ impl Assigner {
         }
     }
 
-    /// Selects the volumes whose primary is the server at `url`, unless that should get no more data. If S3 has no
-    /// such volume, one is created for later requests.
+    /// Returns a filter for the volumes whose primary is the server at `url`, or `None` if that
+    /// server should not be preferred. If an S3 layout has no such volume, starts creating one for
+    /// later requests.
     fn local_filter(&self, request: &AssignRequest, url: &str) -> Option<LocationFilter> {
         let key = &request.key;
         if !self.cluster.read(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
@@ -275,7 +286,8 @@ impl Assigner {
             LocationFilter { data_node: Some(url.to_owned()), ..request.location.clone() };
         let layouts = self.cluster.layouts();
         let layout = layouts.layouts.get(key)?;
-        // A layout without writable volumes grows anyway, and returning ones need no replacement.
+        // A layout without writable volumes grows anyway, and volumes that are about to return need
+        // no replacement.
         if key.collection.is_s3()
             && layout.writable.counts(&location).volumes == 0
             && layout.returning == 0
@@ -286,7 +298,8 @@ impl Assigner {
         Some(location)
     }
 
-    /// Picks a volume of a server that is about to stop only if there is no other.
+    /// Picks a writable volume for the request. A volume on a server that is about to stop is
+    /// picked only if there is no other.
     fn pick(
         &self,
         request: &AssignRequest,
@@ -296,14 +309,15 @@ impl Assigner {
         pick(&self.servers_about_to_stop()).or_else(|| pick(&[]))
     }
 
-    /// The volume servers of the process that has the turn to restart.
+    /// The volume servers of the process that is next to stop in a rolling restart.
     fn servers_about_to_stop(&self) -> Vec<ServerId> {
         let mut turns = self.cluster.stop_turns.lock();
         turns.open(&self.cluster).map(|turn| turn.servers.clone()).unwrap_or_default()
     }
 
-    /// `location` may be narrower than the request's, which alone decides about growth. The volume has no
-    /// replica on a `spared` server, or on a stalled disk.
+    /// Picks a volume that matches `location` and has no replica on a `spared` server or a stalled
+    /// disk. `location` may be narrower than the request's filter, but only the request's filter
+    /// decides whether the layout grows.
     fn pick_at(
         &self,
         request: &AssignRequest,
@@ -335,7 +349,7 @@ impl Assigner {
         Some((volume.id, place.clone()))
     }
 
-    /// The last resort: the upload will wait for the disk.
+    /// Picks a volume on a stalled disk, as a last resort. The upload will wait for that disk.
     fn pick_stalled(&self, request: &AssignRequest) -> Option<(VolumeId, Arc<ServerLocation>)> {
         let layouts = self.cluster.layouts();
         let turn = Turn::at(self.cluster.clock.boot());
@@ -367,8 +381,8 @@ impl Assigner {
         }
     }
 
-    /// Records the bytes that the picked volume is about to receive. If too few volumes then have
-    /// space, the layout grows.
+    /// Records the bytes that the picked volume is about to receive, and grows the layout if too
+    /// few volumes then have space.
     fn expect(
         &self,
         request: &AssignRequest,
@@ -424,7 +438,7 @@ impl Assigner {
         avoid: &[VolumeId],
     ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
         let mut layouts = self.cluster.watch_layouts();
-        // The replication of the layout that has grown. The default may have changed since.
+        // The replication setting of the layout that was grown. The default may have changed since.
         let mut grown = None;
         let begun = self.cluster.clock.boot();
         let demand = request.demand(request.volumes_to_grow);
@@ -461,13 +475,13 @@ impl Assigner {
     }
 }
 
-/// From `count` down to 0: by halves while it is large, and then by ones.
+/// Counts down from `count` to 0, by halving while above 8 and then in steps of one.
 fn fewer_and_fewer(count: usize) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(count), |&n| if n > 8 { Some(n / 2) } else { n.checked_sub(1) })
 }
 
-/// Waits for a growth to end, and returns whether it created volumes. Its task disappears only when the process
-/// stops.
+/// Waits for a layout's growth to end, and returns whether it created volumes. The growth task
+/// vanishes without a result only when the process stops.
 async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<bool, Problem> {
     let is_over = |progress: &Progress| *progress != Progress::Running;
     match progress.wait_for(is_over).await.as_deref() {

@@ -1,19 +1,22 @@
-//! Keeps assignments that prefer a local server from filling the disks unevenly. Pure.
+//! Keeps assignments that prefer a local server from filling the disks unevenly. Does no I/O.
 //!
-//! Each server's fair share of the assigned bytes is its share of the free space. A server that has received more
-//! is *ahead*, and is spared until the others have caught up. So a load that is spread over the servers stays
-//! local, and one that arrives at a single server is spread from there.
+//! Each server's fair share of the assigned bytes is its share of the free space. A server that has
+//! received more is *ahead*, and is avoided until the others have caught up. Uploads that arrive
+//! evenly at all servers therefore stay local, while uploads that arrive at a single server are
+//! spread over the others.
 
 use std::collections::HashMap;
 
 use dulse_shared::id::ServerId;
 
-/// A server may be ahead by this fraction of what it has been assigned, or by most of one assignment.
+/// The fraction by which a server may exceed its fair share before it is avoided. An excess of
+/// three quarters of one assignment is also tolerated.
 const TOLERANCE: f64 = 0.02;
 const MAX_TOLERATED_BYTES: f64 = (512 << 20) as f64;
-/// Where replication leaves no choice of servers, their shares cannot be met. More than this is forgotten.
+/// The cap on a server's recorded excess or deficit. Without it they would grow forever where
+/// replication leaves no choice of servers.
 const MAX_EXCESS_BYTES: f64 = 2.0 * MAX_TOLERATED_BYTES;
-/// A server that is this far behind probably has no writable volume.
+/// The deficit against its fair share at which a server is assumed to have no writable volume.
 const STARVED_BYTES: f64 = (64 << 20) as f64;
 
 /// The servers that take writes, each with its free bytes.
@@ -25,12 +28,13 @@ pub(super) struct FairShares(HashMap<ServerId, Account>);
 #[derive(Default)]
 struct Account {
     fair_bytes: f64,
-    /// What it was assigned beyond `fair_bytes`.
+    /// The bytes assigned to the server beyond `fair_bytes`. Negative if it has received less.
     excess_bytes: f64,
 }
 
 impl FairShares {
-    /// The servers that should not get an assignment of `bytes`, the one that is furthest ahead first.
+    /// Returns the servers that are too far above their fair share to get an assignment of `bytes`,
+    /// largest excess first.
     pub(super) fn ahead(&self, servers: &FreeSpace, bytes: u64) -> Vec<ServerId> {
         let excess_of = |server: &ServerId| {
             let account = self.0.get(server)?;
@@ -52,7 +56,8 @@ impl FairShares {
     /// Records that each of `holders` is about to store `bytes`.
     pub(super) fn charge(&mut self, servers: &FreeSpace, holders: &[ServerId], bytes: u64) {
         if servers.iter().any(|(server, _)| !self.0.contains_key(server)) {
-            // The tolerance that the others have earned would keep a new server waiting.
+            // Reset the tolerance that the other servers have accumulated, or a new server would
+            // wait for uploads.
             self.0.values_mut().for_each(|account| account.fair_bytes = 0.0);
         }
         let free_bytes: f64 = servers.iter().map(|(_, free)| *free as f64).sum();

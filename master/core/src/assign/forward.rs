@@ -29,13 +29,14 @@ pub(crate) const ASSIGN: &str = "/leader/assign";
 /// `POST` a [`GrowCall`] to the leader's cluster port. Returns [`Grown`].
 pub(crate) const GROW: &str = "/leader/grow";
 
-/// An assignment that waits for a stalled disk takes up to 25 seconds.
+/// The timeout for a forwarded assignment, which can wait up to 25 seconds for a stalled disk.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(27);
 
-/// Enough for a thousand volumes, created a few at a time.
+/// The timeout for a forwarded request to create volumes: enough for a thousand, created a few at a
+/// time.
 const GROW_LIMIT: Duration = Duration::from_secs(120);
 
-/// A forwarded assignment.
+/// An assignment request that a follower forwards to the leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct AssignCall<'a> {
     pub(crate) request: Cow<'a, AssignRequest>,
@@ -50,7 +51,7 @@ pub struct GrowCall {
     #[serde(rename = "wish")]
     pub location: LocationFilter,
     pub volumes: usize,
-    /// As in `AssignRequest`.
+    /// Whether the client left the replication to the default, which the leader then fills in.
     #[serde(default)]
     pub follows_default: bool,
 }
@@ -58,7 +59,7 @@ pub struct GrowCall {
 /// The response to a [`GrowCall`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Grown {
-    /// The number of replicas, over all new volumes.
+    /// The total number of replicas of the new volumes.
     pub count: usize,
 }
 
@@ -73,14 +74,15 @@ pub async fn grow_anywhere(
     at_leader(cluster, peers, GROW, || call.clone(), GROW_LIMIT, || grow(assigner, call)).await
 }
 
-/// Creates volumes. Fails unless this master leads.
+/// Creates volumes. Fails unless this master is the leader.
 pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, Problem> {
     let GrowCall { key, location, volumes, follows_default } = call;
     let count = assigner.provisioner().grow_by(key, location, *volumes, *follows_default).await?;
     Ok(Grown { count })
 }
 
-/// Assigns locally if this master leads, and otherwise through the leader.
+/// Assigns fids locally if this master is the leader, and otherwise forwards the request to the
+/// leader.
 pub(crate) async fn assign_anywhere(
     cluster: &Cluster,
     assigner: &Assigner,
@@ -111,7 +113,8 @@ async fn assign_at(
     }
 }
 
-/// Serves a follower's call. The bodies are JSON, so that they can gain fields.
+/// Serves an assignment that a follower has forwarded. The bodies are JSON, so that they can gain
+/// fields.
 pub(crate) async fn assign_here(assigner: Arc<Assigner>, body: Bytes) -> Result<Bytes, Problem> {
     let AssignCall { request, avoid } = serde_json::from_slice(&body).map_err(invalid)?;
     let assignment = assigner.assign(&request, &avoid).await?;

@@ -1,4 +1,5 @@
-//! Fid assignment. `assigner` serves it on the leader, and `forward` takes a follower's requests there.
+//! Assignment of fids to clients. `assigner` serves requests on the leader, and `forward` sends a
+//! follower's requests there.
 
 mod assigner;
 mod fair_share;

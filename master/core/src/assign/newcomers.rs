@@ -1,4 +1,5 @@
-//! Gives a server that has joined a volume at the next assignment, so that it takes files at once.
+//! Creates a volume on a newly joined server at the next assignment, so that the server takes
+//! uploads at once.
 
 use std::{
     collections::HashSet,
@@ -18,17 +19,20 @@ use crate::{
     volume_layout::{LayoutKey, Layouts},
 };
 
-/// The servers that one assignment creates volumes on.
+/// The maximum number of new servers on which one assignment creates volumes.
 const MAX_AT_ONCE: usize = 4;
-/// That assignment waits this long for them. A creation takes a few syncs.
+/// How long an assignment waits for volumes to be created on new servers. A creation takes a few
+/// syncs.
 const CREATION_WAIT: Duration = Duration::from_secs(1);
 
-/// The layouts that were checked since the last rebuild. A check visits every server.
+/// Finds new servers that need their first volume of a layout. A search visits every server, so
+/// each layout is searched only once per rebuild of the layouts.
 #[derive(Default)]
 pub(super) struct Newcomers(Mutex<(Weak<Layouts>, HashSet<LayoutKey>)>);
 
 impl Newcomers {
-    /// Selects each server that should get its first volume of the request's layout now.
+    /// Returns a location filter for each server that should get its first volume of the request's
+    /// layout now.
     pub(super) fn find(&self, cluster: &Cluster, request: &AssignRequest) -> Vec<LocationFilter> {
         let layouts = cluster.layouts();
         let AssignRequest { key, location, .. } = request;
@@ -55,7 +59,8 @@ impl Newcomers {
     }
 }
 
-/// Creates one volume on each server. After a failure, the assignment just uses an older volume.
+/// Creates one volume on each of `servers`, and waits briefly. Failures are ignored, because the
+/// assignment can use an existing volume.
 pub(super) async fn create_volumes(
     provisioner: &Arc<Provisioner>,
     request: &AssignRequest,

@@ -1,7 +1,7 @@
 //! Steers uploads around stalled disks.
 //!
-//! An upload prefers a volume on disks that work, and then a new one on such disks. Failing both it waits: on a
-//! stalled volume, or else for a new one.
+//! An upload prefers an existing volume on working disks, and then a new volume on such disks. If
+//! neither is possible, it waits on a stalled volume, or else for a new one.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,8 @@ use crate::{
     volume_layout::{LayoutKey, Turn, Wanted},
 };
 
-/// Whether an upload to `volume` should start again under a new fid. Any master can tell, from its own heartbeats.
+/// Whether `volume` is stalled and an alternative on working disks is available, so that an upload
+/// should restart with a new fid. Any master can tell from the heartbeats that it receives.
 pub(crate) fn has_detour(cluster: &Cluster, volume: VolumeId, location: &LocationFilter) -> bool {
     let layouts = cluster.layouts();
     if !layouts.is_stalled(volume) {
@@ -37,7 +38,8 @@ pub(crate) fn has_detour(cluster: &Cluster, volume: VolumeId, location: &Locatio
     has_volume || needed_disk(cluster, &key, location, &HashSet::new()) == Some(DiskStatus::Working)
 }
 
-/// The status of the worst disk that a new volume needs. `None` if no volume can be placed.
+/// The status of the worst disk that a new volume of this layout would have to use. `None` if no
+/// volume can be placed.
 pub(super) fn needed_disk(
     cluster: &Cluster,
     key: &LayoutKey,

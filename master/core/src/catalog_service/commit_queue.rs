@@ -1,6 +1,8 @@
-//! Commits on their way into the Raft log. Those that wait while one entry is replicated share the next.
+//! Batches catalog commits into Raft log entries. Commits that arrive while one entry is being
+//! replicated share the next entry.
 //!
-//! Each is proposed once. Any failure after which it may still be applied is `WriteUnknown`.
+//! Each commit is proposed once. Any failure after which it may still be applied is reported as
+//! `WriteUnknown`.
 
 use std::time::Duration;
 
@@ -18,11 +20,12 @@ use dulse_shared::{
     wire::{Code, Commit, Problem},
 };
 
-/// Keys and values of the largest commit.
+/// The maximum total size of the keys and values in one commit.
 const MAX_COMMIT_BYTES: usize = 128 << 10;
-/// The longest request to the leader, which closes the connection of a longer one.
+/// The maximum size of a request to the leader, which closes the connection if a request is larger.
 pub(super) const MAX_REQUEST_BYTES: usize = 4 * MAX_COMMIT_BYTES;
-/// The weight is JSON bytes, well within a log entry and a request body.
+/// The batching limits. A commit's weight is its size as JSON, and a full batch fits easily in a
+/// log entry and a request body.
 const LIMITS: Limits = Limits {
     queued: 4_096,
     batch_weight: 192 << 10,
@@ -30,10 +33,11 @@ const LIMITS: Limits = Limits {
     // A log entry costs a request and a sync on every master, so it pays to wait for more commits.
     patience: Duration::from_millis(10),
 };
-/// Between two checks of whether the catalog file has caught up.
+/// The interval between checks of whether the catalog file has caught up with the applied commits.
 const CROWDED_PAUSE: Duration = Duration::from_millis(20);
 
-/// Whether a commit's conditions held.
+/// The result of a commit: `Ok(true)` if its conditions held and it was applied, `Ok(false)` if
+/// they did not.
 pub(super) type Held = Result<bool, Problem>;
 
 pub(super) struct CommitQueue(Batcher<Commit, Held>);
@@ -60,7 +64,8 @@ impl CommitQueue {
     }
 }
 
-/// The weight of a commit in a batch, unless it is too large.
+/// Returns a commit's weight in a batch, which is its size as JSON. Fails if the commit is too
+/// large.
 pub(super) fn checked_weight(commit: &Commit) -> Result<usize, Problem> {
     let weight = json_bytes(commit);
     if text_bytes(commit) > MAX_COMMIT_BYTES || weight >= MAX_REQUEST_BYTES {
@@ -73,7 +78,7 @@ pub(super) fn checked_weight(commit: &Commit) -> Result<usize, Problem> {
 }
 
 async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<Held> {
-    // The flushes that would end the wait stop with the process.
+    // Do not wait during shutdown, because the flushes that would end the wait have stopped.
     while raft.catalog.is_crowded() && !tasks.is_stopping() {
         tokio::time::sleep(CROWDED_PAUSE).await;
     }

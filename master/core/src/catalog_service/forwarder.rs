@@ -1,6 +1,7 @@
-//! A follower's reads and commits on their way to the leader.
+//! Forwards a follower's catalog reads and commits to the leader.
 //!
-//! Each is executed at most once. [`Code::NoLeader`] means that a commit has reached no log, and may be repeated.
+//! Each is executed at most once. [`Code::NoLeader`] means that a commit has reached no log, and
+//! may be retried.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,9 +18,9 @@ use crate::cluster::{
     forward::{ask_leader, forwarding_error, successor_leads, while_leading},
 };
 
-/// The leader returns a read within this time.
+/// The timeout for a read that is forwarded to the leader.
 pub(super) const READ_LIMIT: Duration = Duration::from_secs(5);
-/// And a commit, which may wait for others.
+/// The timeout for a commit that is forwarded to the leader, where it may queue behind others.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) struct Forwarder {

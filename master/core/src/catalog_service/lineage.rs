@@ -1,8 +1,9 @@
-//! From feature level 3, the leader anchors the embedded catalog in the volume servers.
+//! Anchors the embedded catalog's lineage in the volume servers, so that a rollback is detected.
+//! Applies from feature level 3.
 //!
-//! It does so for every lookup of the outdated marker, which precedes each deletion, and within a second of
-//! any commit. A lookup relies on nothing that this process remembers, so a leader that resumes from a
-//! memory snapshot is found out like one on an old directory.
+//! The leader anchors it for every lookup of the outdated marker, which precedes each deletion, and
+//! within a second of any commit. A lookup relies on nothing in this process's memory, so a leader
+//! that resumes from a memory snapshot is detected just like one that starts on an old directory.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -34,23 +35,27 @@ use tokio::sync::{Notify, Semaphore};
 use super::{commit_queue::CommitQueue, offer_deadlines::OfferDeadlines};
 use crate::cluster::{Cluster, volume_ids};
 
-/// Between two anchors that nobody waits for. A rollback by less can lose uploads unnoticed.
+/// The interval between background anchors of the lineage. A rollback by less than this can lose
+/// uploads unnoticed.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// While no commit awaits an anchor, and the cluster does not change.
+/// The poll interval while no commit awaits an anchor and the cluster does not change.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// For the last anchor, before a leader stops without a successor.
+/// The timeout for the final anchor before a leader stops without a successor.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
-/// Bounds the memory of a round in a large cluster.
+/// The maximum number of concurrent lineage requests to volume servers, which bounds memory use in
+/// a large cluster.
 const OFFERS_AT_ONCE: usize = 128;
-/// The keys of S3's buckets.
+/// The start and end of the range of catalog keys that holds the S3 buckets.
 const BUCKET_ROWS: (&str, &str) = ("b", "c");
 
-/// The runs of volume servers that were asked about one state of the catalog.
+/// The volume server runs whose stored lineage was already compared with the catalog, in one term
+/// and since one salvage.
 #[derive(Default)]
 struct Asked {
     term: u64,
-    /// A salvage may lose the masters' record.
+    /// The log entry of the catalog's last salvage. A salvage may lose the masters' lineage record,
+    /// so all servers are asked again after one.
     salvage_entry: u64,
     servers: HashSet<(ServerId, Incarnation)>,
 }
@@ -62,11 +67,11 @@ pub(super) struct LineageKeeper {
     queue: CommitQueue,
     rounds: SharedRounds,
     deadlines: OfferDeadlines,
-    /// Counts commits and demands for an anchor.
+    /// A counter that rises with each commit and each request for an anchor.
     demanded: AtomicU64,
-    /// The count that the last anchor covers.
+    /// The value of `demanded` that the last anchor covers.
     anchored: AtomicU64,
-    /// Ends an idle period.
+    /// Wakes the background loop when an anchor is needed.
     wake: Notify,
     asked: Mutex<Asked>,
 }
@@ -105,26 +110,29 @@ impl LineageKeeper {
         self.cluster.feature_level() >= FeatureLevel::CONVERGENCE
     }
 
-    /// Call it after each commit.
+    /// Records that the catalog needs a new anchor. Call it after each commit.
     pub(super) fn note_change(&self) {
         self.demanded.fetch_add(1, Ordering::SeqCst);
         self.wake.notify_one();
     }
 
-    /// Afterwards the marker shows any rollback that a running server knows of, and a later one is detected.
+    /// Anchors the lineage in the volume servers. Afterwards the outdated marker reflects any
+    /// rollback that a running server knows of, and a later rollback is detectable.
     pub(super) async fn anchor(&self) -> Result<(), Problem> {
         self.note_change();
         self.rounds.run(self.round()).await
     }
 
-    /// Lets the marker show what the servers know that have only just reported.
+    /// Checks the lineage against servers that have only just reported, so that the outdated marker
+    /// reflects what they know.
     pub(super) async fn ask_new_servers(&self) {
         if self.has_new_servers() {
             self.try_round().await;
         }
     }
 
-    /// Before a leader stops without a successor.
+    /// Anchors any commits that have no anchor yet, within a time limit. Called before a leader
+    /// stops without a successor.
     pub(super) async fn anchor_last_commits(&self) {
         if self.awaits_anchor() {
             drop(tokio::time::timeout(STOP_LIMIT, self.try_round()).await);
@@ -155,7 +163,8 @@ impl LineageKeeper {
         }
     }
 
-    /// Health reports a missing leader or missing servers by itself, and the next round tries again.
+    /// Runs one round of lineage checks, and only logs a failure. The next round retries, and the
+    /// health check reports a missing leader or server.
     async fn try_round(&self) {
         if let Err(error) = self.rounds.run(self.round()).await {
             tracing::debug!("cannot anchor the S3 catalog: {error}");
@@ -175,7 +184,7 @@ impl LineageKeeper {
         let salvage_entry = self.raft.catalog.salvage_entry();
         let asked = self.asked.lock();
         let is_outdated = (asked.term, asked.salvage_entry) != (term, salvage_entry);
-        // A salvage is logged before it ends.
+        // Skip a damaged catalog, because a salvage is logged before it has finished.
         self.raft.catalog.damage().is_none()
             && self.cluster.read(|_, topology| {
                 let mut runs = topology.alive().map(|server| (server.id, server.incarnation));
@@ -188,7 +197,8 @@ impl LineageKeeper {
         let demanded = self.demanded.load(Ordering::SeqCst);
         let term = log.confirmed_term().ok_or_else(|| log.not_leading(log.leadership().leader))?;
         let must_anchor = demanded > self.anchored.load(Ordering::SeqCst);
-        // The first server to report may be one that missed the last epochs.
+        // Wait for all members, because the first server to report may have missed the last lineage
+        // epochs.
         while must_anchor
             && self.cluster.read(|state, topology| self.cluster.awaits_members(state, topology))
         {
@@ -231,8 +241,8 @@ impl LineageKeeper {
     }
 }
 
-/// This master's own rows, without forwarding, and without counting as a change. A leader that was deposed
-/// may read stale ones, but then cannot commit.
+/// Gives direct access to this master's rows, without forwarding and without requesting an anchor.
+/// A deposed leader may read stale rows, but then cannot commit.
 impl Catalog for LineageKeeper {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
         Box::pin(async { self.raft.catalog.rows(keys).map_err(unreadable) })
@@ -262,12 +272,12 @@ fn unreadable(error: std::io::Error) -> Problem {
     Problem::new(Code::NotReady, format!("cannot read the S3 catalog's lineage: {error}"))
 }
 
-/// The servers of one round.
+/// The volume servers that were alive when a round of lineage checks began.
 struct LiveServers<'a> {
     keeper: &'a LineageKeeper,
-    /// The run and the cluster port of each.
+    /// Each server's run and cluster address.
     by_id: BTreeMap<ServerId, (Incarnation, String)>,
-    /// Whether volume ids were skipped for the rollback that the marker stands for.
+    /// Whether volume ids were already skipped for the rollback that the outdated marker records.
     has_skipped_ids: AtomicBool,
     turns: Semaphore,
 }

@@ -1,7 +1,9 @@
-//! The embedded catalog as a service: any master takes a call, and the leader serves it from [`dulse_master_raft::catalog`].
+//! The embedded catalog as a service: any master accepts a call, and the leader serves it from
+//! [`dulse_master_raft::catalog`].
 //!
-//! - `service`: the calls. `routes`: the same on the cluster port.
-//! - `forwarder`: batches a follower's calls to the leader. `commit_queue`: batches commits into log entries.
+//! - `service`: the calls. `routes`: their routes on the cluster port.
+//! - `forwarder`: batches a follower's calls to the leader. `commit_queue`: batches commits into
+//!   log entries.
 //! - `lineage`: detects a catalog that was rolled back or cloned.
 
 mod commit_queue;

@@ -1,16 +1,18 @@
 //! How long the leader waits for each volume server to store the catalog's lineage.
 //!
-//! Every anchor asks all servers, so one disk that hangs would delay them all. A server that has failed once
-//! gets only a short time, until it responds within that or restarts.
+//! Every anchor asks all servers, so one hanging disk would delay every anchor. A server that has
+//! failed once gets only a short timeout, until it responds in time or restarts.
 
 use std::{collections::HashSet, time::Duration};
 
 use dulse_shared::{id::ServerId, wire::Incarnation};
 use parking_lot::Mutex;
 
-/// A server syncs a small file. Callers wait five seconds for the whole lookup.
+/// The normal timeout for a server to store the lineage, which syncs a small file. Callers wait
+/// five seconds for the whole lookup.
 const FULL_LIMIT: Duration = Duration::from_secs(3);
-/// Enough to report a rollback, which takes no write.
+/// The timeout for a server whose last request failed. It is enough to report a rollback, which
+/// needs no write.
 const SHORT_LIMIT: Duration = Duration::from_millis(250);
 
 pub(super) type Run = (ServerId, Incarnation);
@@ -21,7 +23,8 @@ pub(super) struct OfferDeadlines {
 }
 
 impl OfferDeadlines {
-    /// An anchor needs one of the `live` servers, so all get the full time if all are failing.
+    /// Returns the timeout for a lineage request to `run`. An anchor needs at least one of the
+    /// `live` servers, so if all are failing, each gets the full timeout.
     pub(super) fn limit(&self, run: Run, mut live: impl Iterator<Item = Run>) -> Duration {
         let failing = self.failing.lock();
         let is_dispensable = failing.contains(&run) && live.any(|other| !failing.contains(&other));

@@ -29,7 +29,7 @@ use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
 type Answer<T> = Result<Json<T>, Problem>;
 
 impl CatalogService {
-    /// The routes for followers and gateways.
+    /// Returns the catalog's routes on the cluster port, which followers and gateways call.
     #[doc(hidden)]
     pub fn routes(&self) -> Router {
         Router::new()
@@ -57,7 +57,8 @@ async fn refuse_outdated(
     Ok(next.run(request).await)
 }
 
-/// Each framed call needs this check too, because its connection may be older than the cluster's level.
+/// Refuses a caller that does not support the cluster's feature level. Each framed call is checked
+/// too, because the level may have risen since its connection was opened.
 fn admit(service: &CatalogService, supported: FeatureLevel) -> Result<(), Problem> {
     service.raft().applied.feature_level().admit("this S3 gateway", supported)
 }

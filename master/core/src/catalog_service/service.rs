@@ -1,7 +1,7 @@
-//! The embedded catalog back end. Any master takes a call, and the leader serves it.
+//! The embedded catalog back end. Any master accepts a call, and the leader serves it.
 //!
-//! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
-//! only while it has certainly reached no log.
+//! Reads are linearizable because the leader first confirms its leadership. A commit is retried
+//! only if it has certainly reached no log.
 
 use std::{io, sync::Arc};
 
@@ -30,7 +30,8 @@ use crate::cluster::{
     rollback,
 };
 
-/// The catalog as any master has it. Cheap to clone.
+/// A handle to the embedded S3 catalog that works on any master, by forwarding calls to the leader.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct CatalogService(Arc<Parts>);
 
@@ -60,14 +61,15 @@ impl CatalogService {
         Self(Arc::new(Parts { raft, cluster, peers, queue, tasks, forwarder, lineage }))
     }
 
-    /// The rows that have these keys, in their order, all from one state.
+    /// Reads the rows with these keys from one consistent state, and returns them in the order of
+    /// `keys`.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         let here = || self.rows_here(keys);
         let there = |leader| Box::pin(self.0.forwarder.rows(leader, keys));
         route_to_leader(&self.0.cluster, here, there).await
     }
 
-    /// Rows in the order of their keys.
+    /// Returns one page of a range of rows, in key order.
     pub async fn scan(&self, scan: &Scan) -> Result<Page, Problem> {
         let here = || self.scan_here(scan.clone());
         at_leader(&self.0.cluster, &self.0.peers, SCAN, || scan, READ_LIMIT, here).await
@@ -94,7 +96,8 @@ impl CatalogService {
         &self.0.raft
     }
 
-    /// Refuses unless this master is the elected leader of a founded cluster.
+    /// Fails unless this master is the elected leader of an initialized cluster that is not being
+    /// recovered.
     pub(super) fn require_election(&self) -> Result<(), Problem> {
         let log = &self.0.cluster.log;
         if !log.is_elected() || log.is_recovering() {
@@ -119,7 +122,8 @@ impl CatalogService {
         self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
     }
 
-    /// Fails while a rollback could still be unnoticed.
+    /// Checks that it is safe to delete data. Fails while a rollback of the catalog could still be
+    /// undetected.
     async fn prepare_deletions(&self) -> Result<(), Problem> {
         if !self.0.lineage.is_in_force() {
             return rollback::require_verified(&self.0.cluster);
@@ -131,7 +135,8 @@ impl CatalogService {
         })
     }
 
-    /// Before a leader stops without a successor, lets the volume servers see its last commits.
+    /// Waits briefly until the volume servers have recorded the catalog's latest position, so that
+    /// a rollback is detectable. Called before a leader stops without a successor.
     #[doc(hidden)]
     pub async fn await_witness(&self) {
         if self.0.lineage.is_in_force() {
@@ -157,7 +162,8 @@ impl CatalogService {
             return Err(self.damaged(&reason));
         }
         rollback::tenure(&self.0.cluster);
-        // Before too, because the commit goes on if its caller leaves.
+        // Note the change before the commit too, because the commit continues if its caller is
+        // cancelled.
         self.0.lineage.note_change();
         let held = self.0.queue.submit(commit).await;
         self.0.lineage.note_change();

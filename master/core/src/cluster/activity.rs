@@ -1,5 +1,5 @@
-//! The kinds of events that the released `EventKind` cannot gain, and how those of volumes are derived.
-//! Pure.
+//! Defines the event kinds that cannot be added to the released `EventKind`, and derives the events
+//! of volumes. Does no I/O.
 //!
 //! Volumes that change together share one event.
 
@@ -25,7 +25,7 @@ pub enum Activity {
     MasterLeft,
     MasterReturned,
     MasterRemoved,
-    /// An administrator has confirmed an action on the pages.
+    /// An administrator has confirmed an action on the admin pages.
     Action,
 }
 
@@ -45,7 +45,7 @@ impl Activity {
     }
 }
 
-/// An event's kind, and its text up to the volumes' ids.
+/// An event's kind, and the text that precedes the list of volume ids.
 type VolumeEvent = (Activity, &'static str);
 
 const MISSING: VolumeEvent = (Activity::ReplicaMissing, "too few replicas for writes:");
@@ -60,7 +60,7 @@ pub(crate) struct VolumeObserver {
 }
 
 impl VolumeObserver {
-    /// The events between two builds of the layouts.
+    /// Returns the volume events that happened between two builds of the layouts.
     pub(crate) fn observe(
         &mut self,
         state: &ClusterState,
@@ -75,7 +75,7 @@ impl VolumeObserver {
             }
         }
         for (id, volume) in &after.volumes {
-            // A coded volume has this status whatever its size.
+            // An erasure-coded volume is always reported as full, whatever its size.
             if volume.status == VolumeStatus::OnServer(Condition::Full)
                 && before.volumes.get(id).is_some_and(|old| old.status == VolumeStatus::Writable)
                 && state.volume(*id).is_some_and(|config| config.coding.is_none())

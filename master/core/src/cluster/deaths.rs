@@ -13,14 +13,16 @@ use dulse_shared::{
 use super::Cluster;
 use crate::topology::{SILENCE_LIMIT, Topology, VolumeServer};
 
-/// Small beside the heartbeat timeout.
+/// The interval between checks for a server's death. It is small compared with the heartbeat
+/// timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The leader uses no server that has been unreachable for this long. If it still chose one that is unreachable
-/// for this master, only the heartbeats to this master are lost.
+/// The silence after which the leader no longer chooses a server. If the leader still chooses one
+/// that this master has not heard from for this long, the server is alive, and only its heartbeats
+/// to this master are lost.
 const OWN_LINK_SILENCE: Duration = SILENCE_LIMIT.saturating_mul(2);
 
-/// Resolves with a server's address once `server` or any member of `volume` is dead.
-/// A write needs them all. Call it right after the leader has chosen them.
+/// Resolves with the dead server's address once `server` or any member of `volume` is dead, because
+/// a write needs them all. Call it right after the leader has chosen them.
 pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: ServerId) -> String {
     let chosen_at = cluster.clock.boot();
     let mut servers = vec![server];

@@ -1,8 +1,9 @@
-//! Derives events by comparing the current state with the last one observed. Pure.
+//! Derives server and leader events by comparing the current state with the last one observed. Does
+//! no I/O.
 //!
-//! Each master derives its own, so they show what that master saw, in that order. A server that it
-//! has never seen cannot leave, and one that is running when the master starts joins once. The events
-//! of volumes are in `activity`.
+//! Each master derives its own events, so they show what that master saw, in that order. A server
+//! that it has never seen cannot leave, and one that is running when the master starts joins once.
+//! The events of volumes are in `activity`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use dulse_shared::{
 
 use crate::topology::{Loss, Topology, VolumeServer};
 
-/// The last observed state. The events that it returns have no timestamp yet.
+/// Remembers the last observed servers and leader, and turns changes into events. The events have
+/// no timestamp yet.
 #[derive(Default, Debug)]
 pub(crate) struct Observer {
     servers: BTreeMap<ServerId, SeenServer>,

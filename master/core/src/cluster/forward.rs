@@ -1,4 +1,4 @@
-//! Takes a request that only the leader can serve to the leader's cluster port.
+//! Forwards a request that only the leader can serve to the leader's cluster port.
 //!
 //! While there is no leader, a request waits for the election: briefly, and longer if a quorum is
 //! running. A request to an unresponsive leader is abandoned as soon as this master no longer
@@ -20,12 +20,14 @@ use super::Cluster;
 /// How long a request waits for a leader. An election and the first key grant take less, and a
 /// client that knows other masters should not be kept from them for longer.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
-/// How much longer it waits if a majority of the masters responds. A split vote, slow disks or a long
-/// election timeout then delay the leader, and no other master could do better.
+/// How much longer a request waits for a leader if a majority of the masters responds. The election
+/// is then delayed by a split vote, slow disks or a long election timeout, and no other master
+/// could do better.
 const SLOW_ELECTION_WAIT: Duration = Duration::from_millis(6_500);
-/// Between two checks of who leads.
+/// The interval between checks of which master is the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// A leader that has transferred leadership still responds to the requests that it had accepted.
+/// How long to keep waiting for the previous leader after a successor is known. A leader that has
+/// transferred leadership still responds to the requests that it had accepted.
 const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
 
 /// Calls `here` if this master leads, and otherwise posts `body` to `path` on the leader. Only for
@@ -49,7 +51,8 @@ where
     route_to_leader(cluster, here, there).await
 }
 
-/// One attempt of a request that is safe to repeat. It is abandoned when the known leader changes.
+/// Sends a request to the leader once, and abandons it if the known leader changes. The request
+/// must be safe to repeat.
 pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -109,7 +112,7 @@ where
 /// Resolves when a request has waited long enough for a leader.
 async fn end_of_patience(cluster: &Cluster) {
     tokio::time::sleep(LEADER_WAIT).await;
-    // A master that has not joined, or is the only one, awaits no election.
+    // No election is coming if this master has not joined a cluster, or is the only master.
     if cluster.cluster_id().is_err() || cluster.log.masters().len() < 2 {
         return;
     }
@@ -140,7 +143,7 @@ async fn another_leads(cluster: &Cluster, leader: &ServerAddress) {
 
 pub fn forwarding_error(leader: &ServerAddress, error: PeerError) -> Problem {
     match error {
-        // It is stopping, or has lost its leadership.
+        // The leader is stopping, or has lost its leadership.
         PeerError::Refused { code: Some(Code::NotReady), message, .. } => {
             Problem::new(Code::NoLeader, message)
         }

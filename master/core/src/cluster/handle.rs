@@ -62,17 +62,18 @@ pub struct Cluster {
     pub coding: CodingBoard,
     pub colocations: ColocationBoard,
     pub convergence: ConvergenceBoard,
-    /// The servers that the last round of a survivor's recovery waited for. `dulse cluster forget` reads it.
+    /// The servers that the last round of recovery from one surviving master waited for.
+    /// `dulse cluster forget` reads it.
     pub awaited_servers: Mutex<BTreeMap<ServerId, Incarnation>>,
     pub stop_turns: Mutex<StopTurns>,
-    /// Held shared while foreign volumes are admitted. A recovery holds it exclusively, to stop
-    /// admissions.
+    /// Held shared while volume files that belong to no cluster are imported. A recovery holds it
+    /// exclusively, to stop such imports.
     pub admissions: RwLock<()>,
     /// Serializes operator decisions that must not interleave: keeping one replica, restoring a
     /// volume and moving a master.
     pub decisions: tokio::sync::Mutex<()>,
-    /// Held from planning new volumes until they are committed, so that no volume slot is promised twice, and
-    /// the default replication stays meanwhile.
+    /// Held from planning new volumes until they are committed, so that no volume slot is promised
+    /// twice and the default replication cannot change meanwhile.
     pub planning: tokio::sync::Mutex<()>,
     /// `--volume-size-limit`, if it is set.
     volume_size_limit_bytes: Option<u64>,
@@ -80,13 +81,15 @@ pub struct Cluster {
     layouts: watch::Sender<Arc<Layouts>>,
     /// The applied Raft index from which the current layouts were built.
     layouts_index: watch::Sender<u64>,
-    /// The topology has changed, or a rebuild was deferred, since the layouts were built.
+    /// Whether the layouts are out of date, because the topology has changed or a rebuild was
+    /// deferred.
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
     pub started: BootTime,
     /// This master's latest term as leader.
     pub(super) tenure: Mutex<Option<rollback::Tenure>>,
-    /// Whether this master has skipped volume ids since its start.
+    /// Whether this master has, since it started, skipped volume ids that a lost history may have
+    /// used.
     pub(super) has_skipped_ids: AtomicBool,
 }
 
@@ -137,7 +140,7 @@ impl Cluster {
         self.layouts.subscribe()
     }
 
-    /// Fails until the masters have founded the cluster.
+    /// Returns the cluster's id. Fails until the masters have initialized the cluster.
     pub fn cluster_id(&self) -> Result<ClusterId, Problem> {
         let id = self.log.read(|state| state.cluster);
         id.ok_or_else(|| {
@@ -154,8 +157,9 @@ impl Cluster {
         placement.unwrap_or_else(|| self.convergence.default_replication())
     }
 
-    /// Commits a change that may set the default replication. It decides which volumes follow a raise, so every
-    /// volume that was planned under the previous default is committed before it.
+    /// Commits a change that may set the default replication. Volumes that were planned under the
+    /// previous default are committed first, because the change determines which volumes are raised
+    /// to the new one.
     pub async fn change_default(&self, change: DesiredChange) -> Result<Outcome, ProposeError> {
         let _planning = self.planning.lock().await;
         let outcome = self.log.propose_desired(change).await;
@@ -167,7 +171,7 @@ impl Cluster {
         self.log.read(|state| state.feature_level)
     }
 
-    /// Fails with `message` below this feature level.
+    /// Fails with `message` if the cluster's feature level is below `level`.
     pub fn require_level(&self, level: FeatureLevel, message: &str) -> Result<(), Problem> {
         if self.feature_level() < level {
             Err(Problem::new(Code::Conflict, message))
@@ -183,7 +187,8 @@ impl Cluster {
         self.log.read(|state| read(state, &topology))
     }
 
-    /// The same, with the marks of that state.
+    /// Runs `read` on a consistent view of the replicated state, the topology and the volumes'
+    /// marks. `read` runs under locks, so it must not block.
     pub fn read_marks<R>(&self, read: impl FnOnce(&ClusterState, &Topology, &Marks) -> R) -> R {
         let topology = self.topology.lock();
         self.log.read_marks(|state, marks| read(state, &topology, marks))
@@ -221,8 +226,8 @@ impl Cluster {
         }
     }
 
-    /// Periodic work: declares silent servers dead, and makes up for deferred rebuilds. A death
-    /// rebuilds the layouts whatever the budget.
+    /// Does the periodic work: declares silent servers dead, and runs deferred rebuilds of the
+    /// layouts. A death rebuilds them whatever the budget.
     pub fn tick(&self) {
         self.observe_leader();
         let mut topology = self.topology.lock();
@@ -246,7 +251,8 @@ impl Cluster {
         }
     }
 
-    /// Copies what is read inside [`Cluster::read`], where the desired state is out of reach.
+    /// Copies the roster and the default replication out of the desired state, which cannot be
+    /// accessed inside [`Cluster::read`].
     fn follow_desired(&self, topology: &mut Topology) {
         let desired = self.log.desired();
         topology.follow_roster(&desired.roster, self.clock.boot());
@@ -300,7 +306,8 @@ impl Cluster {
                 let is_about_to_report = |member: &Member| match topology.server(member.server) {
                     Some(server) if !server.is_alive => is_follower && server.seq == 0,
                     Some(server) if server.is_stale(config) => false,
-                    // The layouts that list its replica are deferred, or newer than the caller's.
+                    // The server has the replica, but the rebuild that lists it is deferred, or
+                    // newer than the caller's layouts.
                     Some(server)
                         if server.volumes.get(&id).is_some_and(|it| is_same_kind(config, it)) =>
                     {
@@ -366,8 +373,8 @@ impl Cluster {
     }
 }
 
-/// A hundredth of the smallest disk, so that it holds many volumes and each can be vacuumed within
-/// the reserve.
+/// The automatic volume size limit: a hundredth of the smallest disk, so that the disk holds many
+/// volumes and each can be vacuumed within the reserve.
 fn volume_size_limit(topology: &Topology) -> u64 {
     let dirs = topology.servers().flat_map(|server| &server.dirs);
     let smallest = dirs.map(|dir| dir.total_bytes).filter(|bytes| *bytes > 0).min();

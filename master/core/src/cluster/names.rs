@@ -4,8 +4,8 @@ use super::Cluster;
 use crate::topology::{addresses::servers_at, host_of};
 
 impl Cluster {
-    /// `name` as [`servers_at`] takes it: a master's or a gateway's address becomes its host. Do not call it inside
-    /// [`Cluster::read`].
+    /// Converts `name` to a form that [`servers_at`] accepts, by replacing a master's or a
+    /// gateway's address with its host. Do not call it inside [`Cluster::read`].
     pub fn server_name<'a>(&self, name: &'a str) -> &'a str {
         if self.read(|_, topology| !servers_at(topology, name).is_empty()) {
             return name;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use dulse_shared::clock::BootTime;
 
-/// Rebuilds may take one part in this many of one core.
+/// Rebuilds of the layouts may use `1 / SHARE` of one core.
 const SHARE: u32 = 10;
-/// The debt at which the next rebuild is deferred.
+/// The unpaid rebuild time at which the next rebuild is deferred.
 const MAX_OWED: Duration = Duration::from_millis(100);
 
-/// The time that rebuilds took, and that has not been repaid yet.
+/// A token bucket that limits the CPU time spent on rebuilding the layouts.
 #[derive(Debug, Default)]
 pub(crate) struct RebuildBudget {
     owed: Duration,
@@ -28,7 +28,7 @@ impl RebuildBudget {
         self.owed < MAX_OWED
     }
 
-    /// Charges a rebuild, even one that exceeded the budget.
+    /// Charges the duration of a rebuild to the budget, even if that overdraws it.
     pub(crate) fn spend(&mut self, time: Duration) {
         self.owed = self.owed.saturating_add(time);
     }

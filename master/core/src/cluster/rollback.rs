@@ -1,9 +1,11 @@
-//! What follows a rollback of the masters, and how one is detected below feature level 3. From that level on,
-//! `catalog_service/lineage.rs` detects it, and servers keep their last position only in case the masters go back.
+//! Handles a rollback of the masters' state, and detects one below feature level 3. From that level
+//! on, `catalog_service/lineage.rs` detects it, and servers keep their last catalog position only
+//! in case the masters are rolled back to a lower level.
 //!
-//! A leader has applied all that its predecessors committed. So if a volume server saw the catalog at a later
-//! entry than the one at which this leader took over, history was lost. The catalog is then marked as outdated
-//! before that server gets a new position, so the evidence is never overwritten first.
+//! A leader has applied all that its predecessors committed. So if a volume server saw the catalog
+//! at a later entry than the one at which this leader took over, history was lost. The catalog is
+//! then marked as outdated before that server gets a new position, so the evidence is never
+//! overwritten first.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -16,7 +18,8 @@ use dulse_shared::{
 use super::{Cluster, volume_ids::skip_lost_volume_ids};
 use crate::topology::Topology;
 
-/// Two heartbeats.
+/// How long a stopping leader waits for a volume server to receive the latest catalog position: two
+/// heartbeats.
 const WITNESS_LIMIT: Duration = Duration::from_secs(1);
 const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -25,9 +28,10 @@ const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Tenure {
     term: u64,
     id: u64,
-    /// The last applied entry when it began.
+    /// The index of the last applied entry when this master became the leader.
     inherited: u64,
-    /// The last index that was sent to a server with S3 volumes. None until one has reported.
+    /// The last catalog index that was sent to a server with S3 volumes. `None` until such a server
+    /// has reported.
     witnessed: Option<u64>,
 }
 
@@ -37,7 +41,8 @@ impl Tenure {
     }
 }
 
-/// None unless this master leads. The first call of a term must precede its first catalog commit.
+/// Returns this master's current term as leader, or `None` if it does not lead. The first call in a
+/// term must precede that term's first catalog commit.
 pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
     let term = cluster.log.confirmed_term()?;
     let mut latest = cluster.tenure.lock();
@@ -48,7 +53,8 @@ pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
     *latest
 }
 
-/// Compares a server's position with the log. Returns the tenure if the server may get a new position.
+/// Compares the catalog position that a server has `seen` with the log, and records a rollback if
+/// history was lost. Returns the leader's tenure if the server may be sent a new position.
 pub(crate) async fn examine(cluster: &Cluster, seen: Option<CatalogPosition>) -> Option<Tenure> {
     let tenure = tenure(cluster)?;
     if seen.is_some_and(|seen| tenure.has_lost(seen))
@@ -74,8 +80,8 @@ async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The new position for a server that was examined in `tenure`, if it has S3 volumes. A drained server
-/// gets one too, or it would report the same rollback forever.
+/// Returns the new catalog position for a server that was examined in `tenure`, if it has S3
+/// volumes. A drained server gets one too, or it would report the same rollback forever.
 pub(crate) fn position_for(
     cluster: &Cluster,
     tenure: Tenure,
@@ -99,7 +105,8 @@ pub(crate) fn position_for(
     Some(CatalogPosition { tenure: tenure.id, index })
 }
 
-/// Before a leader stops without a successor, lets a volume server see its last commits.
+/// Waits briefly until a volume server has been sent the catalog's latest position. Called before a
+/// leader stops without a successor.
 pub(crate) async fn await_witness(cluster: &Cluster) {
     let last = cluster.log.read(|state| state.catalog);
     let began = cluster.clock.boot();
@@ -110,7 +117,8 @@ pub(crate) async fn await_witness(cluster: &Cluster) {
     }
 }
 
-/// Fails while a rollback could still be unnoticed.
+/// Fails while a rollback of the catalog could still be undetected, because no server with S3
+/// volumes has reported to this leader.
 pub(crate) fn require_verified(cluster: &Cluster) -> Result<(), Problem> {
     let has_s3 = |state: &ClusterState| state.configs().any(|config| config.collection.is_s3());
     if tenure(cluster).is_some_and(|tenure| tenure.witnessed.is_some()) || !cluster.log.read(has_s3)

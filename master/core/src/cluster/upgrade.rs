@@ -20,22 +20,24 @@ use tokio::time::sleep;
 
 use super::Cluster;
 
-/// Volume servers learn the new level with their next heartbeat, and sync it to their disks.
+/// How long to wait for all servers to enforce a new feature level. Volume servers learn it with
+/// their next heartbeat, and sync it to disk.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(15);
 const ACTIVATION_POLL: Duration = Duration::from_millis(50);
-/// Every running volume server has reported to a master that is this old.
+/// The time after a master's start by which every running volume server has reported to it.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
-/// Servers named in one message.
+/// The maximum number of servers that one message names.
 const MAX_NAMED: usize = 10;
 
-/// A server that has to support a new level.
+/// A master or volume server that must support a new feature level before it is raised.
 struct Participant {
     name: String,
-    /// Its cluster port, unless it is known to be down.
+    /// The server's cluster address, or `None` if it is known to be down.
     address: Option<String>,
 }
 
-/// Raises the level to the highest of this build, and waits until every server enforces it.
+/// Raises the feature level to the highest that this build supports, and waits until every server
+/// enforces it.
 pub async fn finalize(cluster: &Cluster, peers: &PeerClient) -> Result<FinalizedUpgrade, Problem> {
     cluster.log.require_leadership()?;
     let previous_level = cluster.feature_level();
@@ -50,7 +52,8 @@ pub async fn finalize(cluster: &Cluster, peers: &PeerClient) -> Result<Finalized
     Ok(FinalizedUpgrade { previous_level, feature_level })
 }
 
-/// Finalizes if the cluster has one master and one volume server, which the caller runs in one process.
+/// Finalizes an upgrade if the cluster has only one master and one volume server. The caller runs
+/// both in one process.
 pub async fn finalize_if_alone(cluster: &Cluster, peers: &PeerClient) -> Result<(), Problem> {
     if cluster.feature_level() >= FeatureLevel::HIGHEST || !other_masters(cluster).is_empty() {
         return Ok(());
@@ -62,7 +65,7 @@ pub async fn finalize_if_alone(cluster: &Cluster, peers: &PeerClient) -> Result<
     Ok(())
 }
 
-/// Gives recovering masters the level that the lost ones had reached.
+/// Raises the feature level of recovering masters to the `level` that the lost masters had reached.
 pub async fn restore_level(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -74,7 +77,8 @@ pub async fn restore_level(
     raise(cluster, peers, &other_masters(cluster), level).await
 }
 
-/// Asks the operator to finalize. It is no health finding, because a rolling upgrade waits for health.
+/// Returns a notice that asks the operator to finalize an upgrade, if one is pending. It does not
+/// affect health, because a rolling upgrade waits for a healthy cluster.
 pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let level = state.feature_level;
     let highest = FeatureLevel::HIGHEST;
@@ -87,7 +91,8 @@ pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     })
 }
 
-/// Volume servers without volumes are known only by their heartbeats.
+/// Waits until every running volume server has had time to report. A server without volumes is
+/// known only from its heartbeats.
 async fn await_reports(cluster: &Cluster) {
     sleep(REPORT_WAIT.saturating_sub(cluster.clock.since(cluster.started))).await;
 }
@@ -156,7 +161,8 @@ fn other_masters(cluster: &Cluster) -> Vec<Participant> {
     participants.collect()
 }
 
-/// Those that hold a volume or have reported, except for the forgotten, and the drained that were stopped.
+/// The volume servers that must support a new feature level: all that hold a volume or have
+/// reported, except forgotten servers and drained servers that are stopped.
 fn volume_servers(cluster: &Cluster) -> Vec<Participant> {
     cluster.read(|state, topology| {
         let holders = state.configs().flat_map(VolumeConfig::holders);

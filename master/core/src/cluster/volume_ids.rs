@@ -11,10 +11,12 @@ use dulse_shared::wire::{Code, FeatureLevel, FindingCode, Problem};
 use super::Cluster;
 use crate::placement::has_left;
 
-/// A skip is longer by up to this, so that the lost history has not made the same one.
+/// The maximum random addition to a skip of volume ids. It keeps the skip from matching one that
+/// the lost history made.
 const MAX_JITTER: u32 = 100_000;
 
-/// Call it before volumes are created.
+/// Skips any volume ids that a lost history of the masters may have used. Call it before creating
+/// volumes.
 pub(crate) async fn avoid_lost_ids(cluster: &Cluster) -> Result<(), Problem> {
     refuse_beside_lost_cluster(cluster)?;
     check_database(cluster).await?;
@@ -36,15 +38,16 @@ pub(crate) async fn avoid_lost_ids(cluster: &Cluster) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Only masters without volumes can recover a cluster, so one upload would rule the recovery out.
+/// Fails if volume servers belong to a cluster whose masters were lost. Only masters without
+/// volumes can recover that cluster, so a single upload would rule out recovery.
 fn refuse_beside_lost_cluster(cluster: &Cluster) -> Result<(), Problem> {
     let Some(lost) = cluster.log.finding(FindingCode::MastersLost) else { return Ok(()) };
     let message = format!("cannot create a volume: {}", lost.sentence);
     Err(Problem::new(Code::NoWritableVolume, message))
 }
 
-/// Skips ids if the only voter runs on a copy of its database, which may predate servers of the cluster. Then
-/// records the present file.
+/// Skips volume ids if the only voter runs on a copy of its database, which may predate some of the
+/// cluster's servers. Then records the identity of the current database file.
 pub(crate) async fn check_database(cluster: &Cluster) -> Result<(), Problem> {
     let identity = cluster.log.sole_database();
     let recorded = cluster.log.desired().sole_database;
@@ -61,7 +64,8 @@ pub(crate) async fn check_database(cluster: &Cluster) -> Result<(), Problem> {
     Ok(())
 }
 
-/// After a rollback of the masters, whose lost history may have created volumes.
+/// Advances the next volume id past any that were created in the history that a rollback of the
+/// masters lost.
 pub(crate) async fn skip_lost_volume_ids(cluster: &Cluster) -> Result<(), Problem> {
     let next = cluster.log.read(|state| state.next_volume_id);
     skip_above(cluster, next.saturating_add(rand::random_range(0..MAX_JITTER))).await?;

@@ -1,6 +1,7 @@
-//! Which shards go to another server so that all are evenly full.
+//! Plans the shard moves that fill all servers evenly.
 //!
-//! Only the leader remembers the plan. The command asks until nothing is left, so a new leader plans again.
+//! Only the leader remembers the plan. The balance command polls until no move is left, so a new
+//! leader plans again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ use crate::{
     plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
 };
 
-/// The planned moves of shards that still exist.
+/// Returns the number of planned shard moves, after dropping those whose shards no longer exist.
 pub fn moves_under_way(board: &CodingBoard) -> usize {
     let survey = board.survey();
     let exists = |id: &ShardId| {
@@ -60,8 +61,8 @@ fn movable_shard<'a>(
     view.shard(generation, generation.holders.iter().position(|holder| *holder == server)?)
 }
 
-/// The other servers that may have a shard, and have space for it. Only a drain may make the volume depend on a
-/// second machine.
+/// The servers to which `shard` may move, and that have space for it. Only a drain may make the
+/// volume depend on a second machine.
 pub(crate) fn shard_targets(
     cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
@@ -84,7 +85,8 @@ pub(crate) fn shard_targets(
     capacities.map(|capacity| capacity.server).collect()
 }
 
-/// At most one shard of each volume, from its fullest holder to the emptiest server that may have it.
+/// Plans shard moves that even out disk usage. At most one shard of each volume moves, from its
+/// fullest holder to the emptiest eligible server.
 pub fn plan_shard_moves(
     cluster_view: ClusterView<'_>,
     survey: &Survey,

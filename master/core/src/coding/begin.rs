@@ -1,4 +1,4 @@
-//! The first step of an encoding or a decoding, or the reason why it cannot begin.
+//! Plans the first step of encoding or decoding a volume, or explains why it cannot begin.
 
 use std::cmp::Reverse;
 
@@ -22,10 +22,11 @@ use crate::{
     topology::{Topology, VolumeServer, host_of},
 };
 
-/// An upper bound for what a needle takes in a stub, with its index entry and a later tombstone.
+/// An upper bound on the bytes that a needle takes in a stub, including its index entry and a later
+/// tombstone.
 const STUB_BYTES_PER_NEEDLE: u64 = 128;
 
-/// The cluster as of one moment.
+/// A consistent view of the replicated state and the topology.
 #[derive(Clone, Copy)]
 pub struct ClusterView<'a> {
     pub state: &'a ClusterState,
@@ -33,7 +34,8 @@ pub struct ClusterView<'a> {
 }
 
 impl ClusterView<'_> {
-    /// Begins a new generation with this code, or with the automatic one.
+    /// Plans the start of a new shard generation with `code`, or with an automatically chosen code
+    /// if it is `None`. The error says why encoding cannot begin.
     pub(crate) fn encode(
         self,
         config: &VolumeConfig,
@@ -54,7 +56,7 @@ impl ClusterView<'_> {
         Ok(self.recoding(config, Some(coding)))
     }
 
-    /// Begins to turn the members into full replicas.
+    /// Plans the start of decoding, which turns the volume's stubs back into full replicas.
     pub(crate) fn decode(self, config: &VolumeConfig, coding: &Coding) -> Result<Recoding, String> {
         let recoding = self.recoding(config, begin_decoding(coding));
         let mut staying =
@@ -67,7 +69,8 @@ impl ClusterView<'_> {
         Ok(recoding)
     }
 
-    /// Begins a narrower code, or replicas, for a volume with fewer domains than shards.
+    /// Plans the conversion to a narrower code, or back to replicas, for a volume that has more
+    /// shards than there are failure domains.
     pub(super) fn narrow(
         self,
         config: &VolumeConfig,
@@ -82,10 +85,11 @@ impl ClusterView<'_> {
         }
     }
 
-    /// The step to a coding state, without the members that it does not need.
+    /// Builds the change that sets the volume's coding state to `coding`, and dismisses the members
+    /// that it then no longer needs.
     pub(crate) fn recoding(self, config: &VolumeConfig, coding: Option<Coding>) -> Recoding {
         let next = VolumeConfig { coding: coding.clone().map(Box::new), ..config.clone() };
-        // In any other state the members' logs may differ.
+        // Unless the volume is writable, the members' logs may differ, so none is dismissed.
         let dismissed = match config.state {
             VolumeState::Writable if next.log_copies() < config.log_copies() => {
                 self.surplus_members(&next)
@@ -95,8 +99,8 @@ impl ClusterView<'_> {
         Recoding { id: config.id, epoch: config.epoch, coding, dismissed, stays_replicated: None }
     }
 
-    /// The members beyond those that are needed. Those stay that the replication setting would choose, and among
-    /// them those with the most free space.
+    /// The members that the volume no longer needs. Members that fit the replication setting are
+    /// kept first, and then those with the most free space.
     fn surplus_members(self, config: &VolumeConfig) -> Vec<ServerId> {
         let mut left: Vec<&VolumeServer> =
             self.topology.reports_of(config).map(|(server, _)| server).collect();
@@ -123,7 +127,7 @@ impl ClusterView<'_> {
         left.into_iter().map(|server| server.id).collect()
     }
 
-    /// The report of one member, if all are there and take deletes.
+    /// Checks that all members are present and accept deletes, and returns one member's report.
     fn check_members(&self, config: &VolumeConfig) -> Result<&VolumeReport, String> {
         let reports: Vec<&VolumeReport> =
             self.topology.reports_of(config).map(|(_, report)| report).collect();
@@ -139,7 +143,8 @@ impl ClusterView<'_> {
         }
     }
 
-    /// Without the replicas that its log needs, a coded volume would refuse deletes.
+    /// Checks that there is space for the stubs that a coded volume needs. Without them it would
+    /// refuse deletes.
     fn check_space_for_log(
         self,
         config: &VolumeConfig,
@@ -165,7 +170,8 @@ impl ClusterView<'_> {
         Ok(())
     }
 
-    /// A member that stays, has no known corruption, and encodes the fewest other volumes.
+    /// Chooses the member that encodes the volume. Prefers one without known corruption, then one
+    /// that is not leaving, then the least busy.
     fn encoder(self, config: &VolumeConfig) -> Option<Member> {
         let rank = |member: &&Member| {
             let report = self.topology.live_report(member.server, config.id);
@@ -182,7 +188,8 @@ fn pending_generations(state: &ClusterState) -> impl Iterator<Item = &Generation
     state.configs().filter_map(|config| config.coding.as_deref()?.pending())
 }
 
-/// Refuses the volumes that are never coded.
+/// Fails for volumes that are never erasure-coded: those with a TTL, and those replicated across
+/// data centers.
 pub(super) fn check_kind(config: &VolumeConfig) -> Result<(), String> {
     if !config.ttl.is_none() {
         return Err(

@@ -1,4 +1,5 @@
-//! `dulse volume encode` and `decode`. They commit the first step, and the coordinator does the rest.
+//! The leader's side of `dulse volume encode` and `decode`. It commits the first step, and the
+//! coordinator does the rest.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use dulse_shared::{
 
 use crate::{cluster::Cluster, coding::ClusterView, topology::addresses::no_such_volume};
 
-/// The leader may begin other epochs of the volume meanwhile.
+/// How many times a change of coding is attempted, because the leader may begin other epochs of the
+/// volume meanwhile.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -87,7 +89,7 @@ fn encode(
     };
     let present = coding.generations.last().map(|generation| generation.code);
     match (coding.stage, code.is_none() || code == present) {
-        // The shards are still there.
+        // Decoding is cancelled: the shards still exist, so the volume can switch back to them.
         (CodingStage::Decoding, true) => {
             let coding = Coding { stage: CodingStage::Switching, ..coding.clone() };
             Ok(cluster_view.recoding(config, Some(coding)))

@@ -1,4 +1,4 @@
-//! The loop of erasure coding: poll, plan on that poll alone, act.
+//! The control loop of erasure coding: it polls the servers, plans from that poll alone, and acts.
 //!
 //! A round never waits for a job. All progress is in the cluster state or on the volume servers, so
 //! another leader continues where this one stops.
@@ -19,17 +19,21 @@ use super::{
 };
 use crate::cluster::{Cluster, boards::Survey};
 
-/// Between two rounds while volumes are converted or repaired.
+/// The pause between rounds while volumes are being converted or repaired.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// While every running job has more than this left, no step is about to be due.
+/// The remaining work from which a job counts as long. While every running job is long, no next
+/// step is due soon, so rounds are slower.
 const LONG_JOB_BYTES: u64 = 64 << 20;
 const LONG_JOB_PAUSE: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_secs(1);
-/// Rounds between two polls of a cluster without shards. A returning server may bring some.
+/// The number of rounds between polls in a cluster without shards. It is still polled, because a
+/// returning server may bring some.
 const ROUNDS_PER_IDLE_POLL: u32 = 30;
-/// Rounds that stay fast after the last change. Work that waits longer waits for something slow.
+/// The number of rounds that stay fast after the last change. Work that takes longer is waiting for
+/// something slow.
 const BUSY_ROUNDS: u32 = 300;
-/// An order only starts a job, and a discard renames a few files.
+/// The timeout for a request to a volume server. An order only starts a job, and a discard renames
+/// a few files.
 const LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Coordinator {
@@ -57,7 +61,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the pause before the next round.
+    /// Polls, plans and acts once. Returns the pause before the next round.
     async fn round(&mut self) -> Duration {
         let cluster = self.cluster.clone();
         let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
@@ -66,7 +70,7 @@ impl Coordinator {
         let is_coded =
             cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
         let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
-            // Coded volumes are not healthy before the first poll.
+            // Retry soon, because coded volumes are reported as unhealthy until the first poll.
             return if is_coded { BUSY_PAUSE } else { PAUSE };
         };
         self.rounds_since_poll += 1;
@@ -140,7 +144,8 @@ impl Coordinator {
         }
     }
 
-    /// The next round repeats a request that fails.
+    /// Sends a request to a volume server. A failure is only logged, because the next round repeats
+    /// the request.
     async fn post(&self, server: ServerId, route: &str, request: &(impl serde::Serialize + Sync)) {
         let address =
             self.cluster.read(|_, topology| Some(topology.server(server)?.cluster_url.clone()));
@@ -151,7 +156,8 @@ impl Coordinator {
     }
 }
 
-/// What the running job that is nearest to its end has left.
+/// The remaining bytes of the running job that is closest to finishing. `None` if no job is
+/// running.
 fn least_left_bytes(survey: &Survey) -> Option<u64> {
     let jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
     let left = jobs.filter_map(|(_, job)| match job.state {

@@ -1,9 +1,10 @@
 //! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what
 //! they report. The safety decisions are in [`crate::plan::coding`].
 //!
-//! - `poll`: collects the reports. `tolerance`, `status`, `metrics`: what is shown.
-//! - `sites`: codes and servers for shards. `begin`: the first step of an encoding or decoding.
-//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due.
+//! - `poll`: collects the reports. `tolerance`, `status`, `metrics`: what operators see.
+//! - `sites`: chooses codes and servers for shards. `begin`: the first step of an encoding or
+//!   decoding.
+//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: find the work that is due.
 //! - `planner`: one round's decisions. `coordinator`: the loop.
 
 mod balance;

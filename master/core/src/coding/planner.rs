@@ -1,4 +1,4 @@
-//! What the leader does about erasure coding after one poll. It performs no I/O.
+//! Plans the leader's erasure coding work from one poll of the servers. It performs no I/O.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,22 +25,23 @@ use crate::{
     topology::replicas::has_other_replicas,
 };
 
-/// Shards that one server discards in a round.
+/// The maximum number of shards that one server is told to discard in a round.
 const MAX_DISCARDS: usize = 16;
-/// How long a failure is shown, unless it happens again.
+/// How long a failure stays in the status, unless it happens again.
 const FAILURES_SHOWN_FOR: Duration = Duration::from_secs(1_800);
 
-/// What the leader remembers between two rounds.
+/// Plans each round of erasure coding, and holds the leader's state between rounds.
 #[derive(Default)]
 pub(crate) struct CodingPlanner {
     schedule: Schedule,
     repairs: Repairs,
 }
 
-/// The work of one round.
+/// The Raft changes and the orders to volume servers that one round of erasure coding has planned.
 #[derive(Default)]
 pub(crate) struct Work {
-    /// Committed first, so that no volume is narrowed without a record of its code.
+    /// Changes to the codes that narrowed volumes should return to. They are committed first, so
+    /// that no volume is narrowed without a record of its original code.
     pub(crate) wanted_codes: Vec<DesiredChange>,
     pub(crate) recodings: BTreeMap<VolumeId, Recoding>,
     pub(crate) orders: Vec<(ServerId, CodingOrder)>,
@@ -85,7 +86,8 @@ impl CodingPlanner {
     }
 }
 
-/// Whether a stub that is set aside needs a shard, or one that a reset has left behind may.
+/// Whether a shard that the volume's configuration does not use must be kept, because a stub that
+/// was set aside needs it, or a stub left behind by a reset may need it.
 fn may_serve_another_history(
     ClusterView { state, topology }: ClusterView<'_>,
     marks: &Marks,
@@ -106,7 +108,8 @@ fn may_serve_another_history(
         || (shard.assigned_in < marks.of(config.id).reset && !knows_all_replicas())
 }
 
-/// The next steps of the conversions that have begun, and the shards that are no longer needed.
+/// Plans the next steps of the conversions in progress, and the removal of shards that are no
+/// longer needed.
 fn continue_conversions(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
@@ -158,7 +161,8 @@ fn continue_conversions(
 }
 
 impl Work {
-    /// The first step of a volume wins. A second would be for the same epoch.
+    /// Adds a change of a volume's coding, unless the round already has one for that volume. Both
+    /// would be based on the same epoch.
     fn recode(&mut self, recoding: Recoding) {
         self.recodings.entry(recoding.id).or_insert(recoding);
     }
@@ -170,7 +174,8 @@ impl Work {
         }
     }
 
-    /// Records the codes that this round gives up, and forgets those that are reached again.
+    /// Records the original code of each volume that this round narrows, and clears the record of
+    /// volumes that no longer need it.
     fn note_wanted_codes(
         &mut self,
         cluster_view: ClusterView<'_>,
@@ -196,7 +201,8 @@ impl Work {
     }
 }
 
-/// The code that a volume has or deserves, if this step begins a narrower one or replicas.
+/// The code that a volume gives up if `recoding` begins a narrower code or a return to replicas:
+/// its current code, or the one that the policy calls for. `None` if nothing is given up.
 fn given_up_code(
     cluster_view: ClusterView<'_>,
     policy: ErasurePolicy,
@@ -217,7 +223,8 @@ fn given_up_code(
     (is_given_up && !is_empty(cluster_view, config)).then_some(code)
 }
 
-/// Whether a volume is empty, or is replicated and either takes uploads again or is not to be coded.
+/// Whether a volume need not return to an erasure code: it is empty, or it is replicated and either
+/// takes uploads again or erasure coding is off.
 fn needs_no_code(
     cluster_view: ClusterView<'_>,
     policy: ErasurePolicy,
@@ -231,14 +238,16 @@ fn needs_no_code(
                     && reports.any(|(_, report)| report.condition == Condition::Writable))))
 }
 
-/// Whether a volume could have `code`, and has not settled on it or a wider one.
+/// Whether `code` suits the volume's replication setting, and the volume is not yet fully coded
+/// with it or a wider code.
 pub(crate) fn is_short_of(config: &VolumeConfig, code: ErasureCode) -> bool {
     let settled = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
     let shards = settled.and_then(Coding::active).map_or(0, |active| active.code.total_shards());
     shards < code.total_shards() && is_strong_enough(config, code)
 }
 
-/// Whether a holder of a pending generation is alive but missed the poll. Its shard is not lost for that.
+/// Whether a holder of the pending shard generation is alive but missed the poll. Its shard must
+/// not be treated as lost.
 fn awaits_holder(config: &VolumeConfig, survey: &Survey) -> bool {
     let pending = config.coding.as_deref().and_then(Coding::pending);
     let mut holders = pending.iter().flat_map(|generation| &generation.holders);

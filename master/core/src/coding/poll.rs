@@ -15,15 +15,16 @@ use tokio::sync::Semaphore;
 
 use crate::cluster::{Cluster, boards::Survey};
 
-/// A server that takes longer counts as unreachable in this poll.
+/// The timeout for polling one server. A slower server counts as unreachable in this poll.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Over all polls in flight. Telling every server about every other at once would take quadratic memory.
+/// The maximum total number of server addresses in the polls in flight. Telling every server about
+/// every other at once would take quadratic memory.
 const MAX_NEIGHBOURS_SENT: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Poller {
     servers: Vec<Neighbour>,
-    /// The runs that have been told `servers`.
+    /// The server runs that have already received the current `servers` list.
     told: HashMap<ServerId, Incarnation>,
 }
 

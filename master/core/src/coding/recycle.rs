@@ -1,7 +1,8 @@
-//! Returns coded volumes to uploads once all their needles are deleted, so that empty ones do not pile up.
+//! Makes erasure-coded volumes writable again once all their needles are deleted, so that empty
+//! ones do not pile up.
 //!
-//! They are decoded, and not deleted: a backup keeps its last copy of a deleted volume, and would bring back the
-//! needles that it had then.
+//! They are decoded rather than deleted: a backup keeps its last copy of a deleted volume, and
+//! would restore the needles that the volume had then.
 
 use std::collections::HashMap;
 
@@ -14,10 +15,12 @@ use crate::{
     placement::{ServerCapacity, can_place},
 };
 
-/// Uploads fill a collection's volumes evenly. With more than these, none would become full and be coded for long.
+/// The number of open volumes in a collection at which recycling stops. Uploads fill them evenly,
+/// so with more of them it would take too long for any to fill and be erasure-coded.
 const MAX_OPEN_VOLUMES: usize = 8;
 
-/// The decoding of one emptied volume, if its collection can use it.
+/// Plans the decoding of one erasure-coded volume that has become empty, if its collection can use
+/// another writable volume.
 pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Recoding> {
     let ClusterView { state, topology } = cluster_view;
     let coded = survey.volumes.keys().filter_map(|id| state.volume(*id));
@@ -54,7 +57,8 @@ pub(super) fn is_empty(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> 
         .is_some_and(|report| report.live_needles == 0 && !report.was_never_written())
 }
 
-/// Only if the members that stay are servers on which a new volume could be created.
+/// Plans the decoding of an empty volume, but only if its remaining members are servers on which a
+/// new volume could be created.
 fn decode_for_uploads(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Option<Recoding> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let recoding = cluster_view.decode(config, coding).ok()?;

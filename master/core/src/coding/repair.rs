@@ -1,6 +1,8 @@
-//! Which shard is rebuilt next, and where. Repair, drain and balance all end in the same order.
+//! Decides which shard is rebuilt next, and on which server. Repair, drain and balance all result
+//! in the same rebuild order.
 //!
-//! A volume has one rebuild at a time: its adoption begins an epoch, which would void a second one.
+//! A volume has one rebuild at a time: adopting the rebuilt shard begins an epoch, which would
+//! invalidate a second rebuild.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -30,13 +32,15 @@ use crate::{
     plan::coding::{CodingView, adopt_shard},
 };
 
-/// Shards that a server rebuilds at a time.
+/// The maximum number of shards that one server rebuilds at a time.
 const REBUILDS_AT_ONCE: usize = 2;
-/// Between two orders for one shard.
+/// The minimum time between two rebuild orders for one shard.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
-/// The same for a shard with pages that could not be reconstructed. They can be when another holder returns.
+/// The minimum time between rebuilds of a shard that has pages which could not be reconstructed. A
+/// retry may succeed once another holder has returned.
 const LOST_PAGES_PAUSE: Duration = Duration::from_secs(3_600);
-/// After this long without a domain for a shard, the volume gets a narrower code.
+/// How long a shard's holder may be absent, with no failure domain to replace it, before the volume
+/// gets a narrower code.
 const NARROWING_DELAY: Duration = Duration::from_secs(24 * 3_600);
 
 pub(super) enum Repair {
@@ -44,7 +48,7 @@ pub(super) enum Repair {
     Recode(Recoding),
 }
 
-/// Why a shard is rebuilt, the most urgent first.
+/// The reason for rebuilding a shard. The variants are ordered from most to least urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Need {
     Lost,
@@ -53,14 +57,14 @@ enum Need {
     Balancing(ServerId),
 }
 
-/// What the leader remembers between two rounds.
+/// The leader's state for shard repair, kept between rounds.
 #[derive(Default)]
 pub(super) struct Repairs {
     absent_since: BTreeMap<ServerId, BootTime>,
     ordered_at: BTreeMap<ShardId, BootTime>,
 }
 
-/// One round's planning.
+/// The inputs and the working state for planning one round of shard repair.
 struct Planner<'a> {
     cluster_view: ClusterView<'a>,
     survey: &'a Survey,
@@ -68,12 +72,14 @@ struct Planner<'a> {
     clock: &'a Clock,
     memory: &'a mut Repairs,
     rebuilding: HashMap<ServerId, usize>,
-    /// At most one volume in a round, so that the next one sees the space that it takes.
+    /// Whether a volume may still be converted to a narrower code in this round. Only one may, so
+    /// that the next sees the space that it takes.
     may_narrow: bool,
 }
 
 impl Repairs {
-    /// The next step for each volume that needs one, those with the fewest spare shards first.
+    /// Plans the next repair step for each volume that needs one, starting with the volumes that
+    /// have the fewest spare shards.
     pub(super) fn plan(
         &mut self,
         cluster_view: ClusterView<'_>,
@@ -107,7 +113,8 @@ impl Repairs {
     }
 }
 
-/// Why a draining server's shard can neither move nor be given up for a narrower code.
+/// Why a draining server's shard can neither be moved nor be dropped by converting to a narrower
+/// code. `None` if nothing blocks the drain.
 pub(crate) fn drain_obstacle(
     cluster_view: ClusterView<'_>,
     survey: &Survey,
@@ -197,8 +204,8 @@ impl Planner<'_> {
         now.since(*self.memory.absent_since.entry(server).or_insert(now))
     }
 
-    /// Whether the shards of a server that does not respond are rebuilt. That costs k times their size in traffic,
-    /// so a server that may be restarting is waited for.
+    /// Whether the shards of an unresponsive server should be rebuilt elsewhere. A rebuild reads k
+    /// times their size, so a server that may be restarting is waited for.
     fn is_given_up(&mut self, server: ServerId) -> bool {
         let ClusterView { state, topology } = self.cluster_view;
         let is_replaced = topology.server(server).is_some_and(|gone| {
@@ -210,8 +217,9 @@ impl Planner<'_> {
         is_replaced || is_forgotten(state, topology, server) || (is_overdue && !is_awaited)
     }
 
-    /// The server for a shard: its holder, one that has an older file of it, or the best in a free domain. Those
-    /// that have just failed to rebuild it come last.
+    /// Chooses the server on which to rebuild a shard: its current holder, a server that has an
+    /// older file of it, or the best server in an unused failure domain. Servers that have just
+    /// failed to rebuild it come last.
     fn target(
         &self,
         view: &CodingView<'_>,
@@ -270,7 +278,8 @@ impl Planner<'_> {
         capacities.first().map(|capacity| capacity.server)
     }
 
-    /// A narrower code, or replicas, for a volume that has lost a domain for good.
+    /// Plans the conversion to a narrower code, or back to replicas, for a volume that has
+    /// permanently lost a failure domain.
     fn narrow(
         &mut self,
         view: &CodingView<'_>,
@@ -297,7 +306,7 @@ impl Planner<'_> {
         if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
             return None;
         }
-        // A log that can be completed is about to be.
+        // There are enough domains for the volume's missing members, so wait for their repair.
         if config.state != VolumeState::Writable && domains >= config.log_copies() {
             return None;
         }
@@ -307,7 +316,8 @@ impl Planner<'_> {
     }
 }
 
-/// The coding state with a shard that was rebuilt on another server, unless its holder has a better one.
+/// Returns the coding state that adopts a shard which was rebuilt on another server. `None` if
+/// there is no such shard, or the current holder has a better one.
 fn adoption(view: &CodingView<'_>, generation: &Generation) -> Option<Coding> {
     let mut shards =
         view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);

@@ -1,5 +1,6 @@
-//! Which volumes are encoded without an operator: coded ones with garbage, those whose code no longer matches
-//! their replication setting, full ones, and those that were forced to a narrower code.
+//! Decides which volumes are encoded automatically: coded volumes with garbage, those whose code no
+//! longer matches their replication setting, full volumes, and those that were forced to a narrower
+//! code.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,19 +27,21 @@ use crate::{
     volume_layout::NEARLY_FULL_PERCENT,
 };
 
-/// How long a volume rests after a failed attempt.
+/// The initial backoff after a failed attempt to encode a volume.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// One volume is encoded at a time for this many servers.
+/// The number of live servers that each concurrent encoding or decoding requires. One is always
+/// allowed.
 const SERVERS_PER_ENCODING: usize = 4;
 
-/// What the leader remembers between two rounds.
+/// Schedules automatic erasure coding, and remembers since when each volume has been full.
 #[derive(Default)]
 pub(super) struct Schedule {
     full_since: BTreeMap<VolumeId, BootTime>,
 }
 
 impl Schedule {
-    /// The next encoding or decoding. One at a time, so that each sees the space that the last one takes.
+    /// Plans the next encoding or decoding. Only one begins per round, so that each sees the space
+    /// that the previous one takes.
     pub(super) fn next(
         &mut self,
         cluster_view: ClusterView<'_>,
@@ -64,7 +67,7 @@ impl Schedule {
             let config = cluster_view.state.volume(*id)?;
             let modified_at_secs = cluster_view.topology.last_report_of(config)?.modified_at_secs;
             let unchanged = Duration::from_secs(clock.wall_secs().saturating_sub(modified_at_secs));
-            // Deletes count as changes, but a full volume takes no uploads.
+            // Deletes update the modification time, so the time since the volume filled counts too.
             let is_due = unchanged.max(now.since(*since)) >= settings.erasure_after;
             let pause = settings.erasure_after.clamp(Duration::from_secs(2), RETRY_PAUSE);
             (is_due && has_rested(config, pause)).then_some(config)
@@ -110,7 +113,7 @@ impl Schedule {
         let qualifies = |config: &&VolumeConfig| {
             let is_meant = match policy {
                 ErasurePolicy::Off => false,
-                // A single replica is smaller than any code.
+                // An unreplicated volume would grow under any code.
                 ErasurePolicy::Auto => config.placement.copies() > 1,
                 ErasurePolicy::Code(_) => true,
             };
@@ -129,8 +132,9 @@ impl Schedule {
     }
 }
 
-/// On full disks, vacuums keep volumes just below the limit, and uploads cannot take them there again. Coding
-/// those is what frees the disks.
+/// Whether a volume is full enough to be erasure-coded. A nearly full volume on a full disk counts
+/// too: vacuums keep it just below the limit, uploads cannot fill it again, and encoding it is what
+/// frees the disk.
 fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> bool {
     let is_held_back = matches!(report.condition, Condition::LowSpace | Condition::NoRoom)
         && report.size_bytes >= limit_bytes / 100 * NEARLY_FULL_PERCENT
@@ -138,11 +142,12 @@ fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> boo
     report.condition == Condition::Full || is_held_back
 }
 
-/// Whether another volume may be encoded or decoded. Each takes a volume's worth of space and traffic.
+/// Whether another encoding or decoding may begin now. Each takes a volume's worth of space and
+/// traffic.
 pub(super) fn has_capacity(cluster_view: ClusterView<'_>, survey: &Survey) -> bool {
     let stages = cluster_view.state.configs().filter_map(|config| {
         let stage = config.coding.as_deref()?.stage;
-        // One that waits for a replica or for space must not hold up the others.
+        // A conversion that waits for a replica or for space must not hold up the others.
         let is_waiting = config.members.len() < config.placement.copies()
             || StalledDecoding::of(cluster_view, survey, config).is_some();
         (!is_waiting).then_some(stage)
@@ -152,7 +157,8 @@ pub(super) fn has_capacity(cluster_view: ClusterView<'_>, survey: &Survey) -> bo
     busy.count() < (cluster_view.topology.alive().count() / SERVERS_PER_ENCODING).max(1)
 }
 
-/// Whether no server has only just gone or stalled: the code would be chosen for too few domains.
+/// Whether the set of servers is stable: none has recently gone down or stalled. Otherwise a code
+/// would be chosen for too few failure domains.
 pub(crate) fn is_complete(
     cluster_view: ClusterView<'_>,
     settings: CodingSettings,
@@ -175,7 +181,8 @@ fn is_converting(cluster_view: ClusterView<'_>) -> bool {
     codings.any(|coding| coding.stage != CodingStage::Coded)
 }
 
-/// The code of a first encoding if space is no concern. `None` if the policy leaves the volume replicated.
+/// The code that the policy calls for in a volume's first encoding, ignoring free space. `None` if
+/// the policy leaves the volume replicated.
 pub(super) fn deserved_code(
     cluster_view: ClusterView<'_>,
     policy: ErasurePolicy,
@@ -190,7 +197,8 @@ pub(super) fn deserved_code(
     }
 }
 
-/// The return to the code that a volume was forced to give up, once that has domains and space again.
+/// Plans the return to the `code` that a volume was forced to give up, once there are enough
+/// failure domains and space for it again.
 fn widening(
     cluster_view: ClusterView<'_>,
     survey: &Survey,
@@ -204,7 +212,7 @@ fn widening(
         }
         // A closed volume never fills.
         None if config.closed => true,
-        // One that a vacuum has made writable again takes uploads first.
+        // A volume that a vacuum has made writable again is filled first.
         None => cluster_view
             .topology
             .reports_of(config)
@@ -213,7 +221,9 @@ fn widening(
     is_due.then(|| cluster_view.encode(config, Some(code)).ok())?
 }
 
-/// A new generation for a coded volume, if it needs one.
+/// Plans a new shard generation for a coded volume that needs a vacuum, or whose code or placement
+/// no longer satisfies its replication setting. `None` if none is due, and an error if it cannot
+/// begin.
 fn reencoding(
     cluster_view: ClusterView<'_>,
     survey: &Survey,
@@ -230,17 +240,18 @@ fn reencoding(
     let mut replicas = view.facts.replicas.values();
     let wants_vacuum =
         replicas.any(|replica| replica.wants_vacuum && replica.base == Some(active.id));
-    // Another epoch would void the rebuild.
+    // A new epoch would invalidate the rebuild.
     let is_under_repair = view.facts.jobs.iter().any(|(_, job)| is_rebuilding(job));
     if is_under_repair || (!wants_vacuum && survives_racks(cluster_view, config, active)) {
         return None;
     }
-    // It is still busy with the last step.
+    // The volume is still busy with the previous step.
     if config.state != VolumeState::Writable {
         return None;
     }
     Some(cluster_view.encode(config, Some(active.code)).or_else(|error| {
-        // A vacuum gives up its code for a holder that is full, but waits for one that is unreachable.
+        // A vacuum falls back to another code if a holder is full, but waits for an unreachable
+        // holder.
         let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
         if wants_vacuum && sites.place(active.code, 0).is_err() {
             Err(error)
@@ -250,7 +261,8 @@ fn reencoding(
     }))
 }
 
-/// Whether the replication setting, which may have been raised, asks for no more than the code gives.
+/// Whether `code` tolerates as many failures as the volume's replication setting, which may have
+/// been raised, and that volume may be erasure-coded at all.
 pub(super) fn is_strong_enough(config: &VolumeConfig, code: ErasureCode) -> bool {
     code.parity_shards() + 1 >= config.placement.copies() && check_kind(config).is_ok()
 }

@@ -1,7 +1,7 @@
-//! Which code a volume gets, and which servers get its shards.
+//! Chooses a volume's erasure code, and the servers that get its shards.
 //!
-//! No two shards share a failure domain, and the shards survive the losses that the volume's replication
-//! setting survives.
+//! No two shards share a failure domain, and the shards survive the losses that the volume's
+//! replication setting survives.
 
 use std::{
     cmp::Reverse,
@@ -20,24 +20,26 @@ use crate::{
     topology::{Topology, host_of},
 };
 
-/// What `auto` chooses, widest first, and from how many domains on. The wide codes leave a domain for repairs.
+/// The codes that `auto` chooses from, widest first, as (minimum failure domains, data shards,
+/// parity shards). The wide codes leave one domain spare for repairs.
 const AUTO_CODES: [(usize, u8, u8); 5] = [(15, 10, 4), (10, 6, 3), (6, 4, 2), (5, 3, 2), (4, 2, 2)];
 
-/// What the row of a needle adds to a base.
+/// The bytes that each needle's table row adds to the data that is split into shards.
 const BYTES_PER_ROW: u64 = 24;
-/// A header and a partial page for each of the most data shards.
+/// An upper bound on the overhead of a shard generation: a header, and a partial page for each data
+/// shard of the widest code.
 const PADDING_BYTES: u64 = 128 << 10;
-/// The fewest domains for an automatic code.
+/// The minimum number of failure domains for automatic erasure coding.
 const MIN_DOMAINS: usize = 4;
 
-/// Failure domains are machines, or else volume servers.
+/// The kind of failure domain that shards are spread over: machines, or else volume servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Domains {
     are_machines: bool,
 }
 
 impl Domains {
-    /// Machines, if there are several.
+    /// Uses machines as failure domains if the cluster has several, and otherwise volume servers.
     pub(super) fn of(state: &ClusterState, topology: &Topology) -> Self {
         Self { are_machines: machine_count(state, topology) > 1 }
     }
@@ -46,7 +48,7 @@ impl Domains {
         self.are_machines
     }
 
-    /// The domain of the server at this address.
+    /// The name of the failure domain of the server at `url`.
     pub(super) fn name(self, url: &str) -> &str {
         if self.are_machines { host_of(url) } else { url }
     }
@@ -56,7 +58,7 @@ impl Domains {
     }
 }
 
-/// The machine with the most shards of a volume, if any two share one.
+/// The machine with the most shards of a volume. `None` unless some machine has two or more.
 fn home_machine(topology: &Topology, config: &VolumeConfig) -> Option<String> {
     let generation = config.coding.as_deref()?.active()?;
     let urls: BTreeSet<&str> =
@@ -67,7 +69,8 @@ fn home_machine(topology: &Topology, config: &VolumeConfig) -> Option<String> {
     (count > 1).then(|| machine.to_owned())
 }
 
-/// Unreachable servers count: a cluster of two machines does not become one of disks when one is down.
+/// The number of machines with volume servers. Unreachable ones count, so that the failure domains
+/// of a two-machine cluster do not change when one is down.
 fn machine_count(state: &ClusterState, topology: &Topology) -> usize {
     let known = topology
         .servers()
@@ -75,12 +78,14 @@ fn machine_count(state: &ClusterState, topology: &Topology) -> usize {
     known.map(|server| host_of(&server.url)).collect::<BTreeSet<_>>().len()
 }
 
-/// An upper bound for the size of the shards' data: the records, a row for each, page checksums and padding.
+/// An upper bound on the size of the data that is split into shards: the records, a table row for
+/// each, page checksums and padding.
 pub(super) fn base_bytes(record_bytes: u64, needles: u64) -> u64 {
     record_bytes + needles * BYTES_PER_ROW + record_bytes / 256 + PADDING_BYTES
 }
 
-/// Where a volume's data is now. Each of these servers gets its space back from a new generation.
+/// The servers that store a volume's data now, and how much each stores. A new shard generation
+/// frees that space.
 #[derive(Clone, Debug, Default)]
 struct Occupied {
     servers: Vec<ServerId>,
@@ -107,20 +112,20 @@ impl Occupied {
     }
 }
 
-/// The servers that may hold shards of one volume.
+/// The candidate servers for one volume's shards, and the rules for choosing among them.
 #[derive(Clone, Debug)]
 pub(super) struct Sites {
     pub(super) domains: Domains,
     placement: ReplicaPlacement,
     pub(super) capacities: Vec<ServerCapacity>,
     occupied: Occupied,
-    /// A volume whose shards share a machine keeps servers as its domains, so that adding a machine stops neither
-    /// its vacuum nor its repair. This is the machine that it depends on.
+    /// The machine that holds several of the volume's shards, if any. Such a volume keeps servers
+    /// as its failure domains, so that adding a machine stops neither its vacuum nor its repair.
     home: Option<String>,
 }
 
 impl Sites {
-    /// Those with the volume's disk type in its data center.
+    /// Collects the servers that have the volume's disk type and are in its data center.
     pub(super) fn of(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
         let member = config.members.iter().find_map(|member| topology.server(member.server));
         let mut capacities = capacities(topology, state, &config.disk).unwrap_or_default();
@@ -138,12 +143,13 @@ impl Sites {
         self.domains.count(self.capacities.iter().map(|capacity| &*capacity.url))
     }
 
-    /// The automatic code if space were no concern.
+    /// The code that `auto` would choose if free space were unlimited.
     pub(super) fn widest_code(&self) -> Option<ErasureCode> {
         self.choose(0).ok().map(|(code, _)| code)
     }
 
-    /// The widest automatic code that has domains and space, and its holders.
+    /// Chooses the widest automatic code for which there are enough failure domains and space.
+    /// Returns it with the server for each shard.
     pub(super) fn choose(&self, base_bytes: u64) -> Result<(ErasureCode, Vec<ServerId>), String> {
         let domains = self.domain_count();
         let suited = AUTO_CODES.iter().filter(|(least, ..)| *least <= domains);
@@ -160,8 +166,8 @@ impl Sites {
         Err(error)
     }
 
-    /// The holder of each shard: spread over the racks, where the present shards are, and then where most
-    /// space is free.
+    /// Chooses a server for each shard of `code`. It spreads them over the racks, then prefers
+    /// servers that hold the current shards, and then those with the most free space.
     pub(super) fn place(
         &self,
         code: ErasureCode,
@@ -209,8 +215,9 @@ impl Sites {
         Ok(chosen.into_iter().map(|capacity| capacity.server).collect())
     }
 
-    /// A server that gets back at least what it takes may borrow from its reserve. A full cluster could
-    /// otherwise neither vacuum nor encode.
+    /// Whether a server has space for a new shard of `shard_bytes`. A server that will free at
+    /// least as much may borrow from its reserve, or a full cluster could neither vacuum nor
+    /// encode.
     fn has_space_for_generation(&self, capacity: &ServerCapacity, shard_bytes: u64) -> bool {
         let Occupied { servers, bytes_each, .. } = &self.occupied;
         let may_borrow = servers.contains(&capacity.server) && shard_bytes <= *bytes_each;
@@ -231,7 +238,8 @@ impl Sites {
             && on_machine >= code.parity_shards()
     }
 
-    /// The servers with space for one more shard, best first, beside the holders with these addresses and racks.
+    /// The servers that can take one more shard, best first. `others` lists the address and rack of
+    /// each other holder.
     pub(super) fn candidates(
         &self,
         others: &[(&str, &str)],
@@ -242,7 +250,8 @@ impl Sites {
         capacities
     }
 
-    /// The servers in domains without one of `others`, best first.
+    /// The servers in failure domains that have no other shard, best first. `others` lists the
+    /// address and rack of each other holder.
     pub(super) fn ranked(&self, others: &[(&str, &str)]) -> Vec<&ServerCapacity> {
         let is_free = |capacity: &&ServerCapacity| {
             let domain = self.domains.name(&capacity.url);
@@ -286,7 +295,7 @@ pub(super) fn other_holders<'a>(
     known.map(|server| (&*server.url, &*server.rack)).collect()
 }
 
-/// Whether a coded volume has more shards than there are domains without `server`.
+/// Whether removing `server` would leave a coded volume with fewer failure domains than shards.
 pub fn needs_narrower_code(
     state: &ClusterState,
     topology: &Topology,

@@ -1,4 +1,5 @@
-//! A decoding that waits for space. A member may lose it after the decoding has begun, or join without it.
+//! Detects a decoding that is blocked by a lack of space. A member may run out of space after the
+//! decoding has begun, or join without enough.
 
 use std::fmt;
 
@@ -16,7 +17,8 @@ use crate::{
     topology::{VolumeServer, with_index},
 };
 
-/// A member that is still a stub, and has no space for the full replica.
+/// A decoding that is blocked, because a member that is still a stub has no space for the full
+/// replica.
 pub(crate) struct StalledDecoding<'a> {
     member: &'a VolumeServer,
     replica_bytes: u64,
@@ -33,7 +35,7 @@ impl<'a> StalledDecoding<'a> {
         let facts = survey.view(config).facts;
         cluster_view.topology.reports_of(config).find_map(|(member, report)| {
             let is_stub = facts.replicas.get(&member.id)?.base.is_some();
-            // The file that it is writing takes the space.
+            // A running job's own output file uses the space, so it is not stalled.
             let is_decoding = facts.jobs.iter().any(|(server, job)| {
                 *server == member.id
                     && job.task == CodingTask::Decode
@@ -43,7 +45,7 @@ impl<'a> StalledDecoding<'a> {
         })
     }
 
-    /// How a decoding would stall on `member`, unless that has the space.
+    /// Returns the space that `member` lacks for a full replica, or `None` if it has enough.
     pub(super) fn on(
         member: &'a VolumeServer,
         report: &VolumeReport,
@@ -55,7 +57,7 @@ impl<'a> StalledDecoding<'a> {
         (missing_bytes > 0).then_some(Self { member, replica_bytes, missing_bytes })
     }
 
-    /// Moves the stub to a server that has the space.
+    /// Plans a move of the stub to a server that has space for the full replica, if there is one.
     pub(crate) fn relief(
         &self,
         cluster_view: ClusterView<'_>,

@@ -1,4 +1,5 @@
-//! What erasure coding saves and survives, as numbers and as health findings.
+//! Reports the space that erasure coding saves and the failures that it tolerates, as numbers and
+//! as health findings.
 
 use dulse_master_raft::finding::{Finding, named};
 use dulse_shared::{
@@ -20,10 +21,11 @@ use crate::{
     topology::Topology,
 };
 
-/// Failures that one notice quotes.
+/// The maximum number of failures that one notice quotes.
 const MAX_QUOTED: usize = 3;
 
-/// The status as of this master's latest poll. The assessment adds what the masters tolerate.
+/// The status of erasure coding as of this master's latest poll. It ignores master failures, which
+/// the health assessment adds.
 pub fn coding_status(cluster: &Cluster) -> CodingStatus {
     let survey = cluster.coding.survey();
     let mut status = cluster.read(|state, topology| {
@@ -64,7 +66,8 @@ pub fn coding_status(cluster: &Cluster) -> CodingStatus {
     status
 }
 
-/// What a coded volume saves when it has all its shards and stubs: a lost shard is no saving.
+/// The bytes that a coded volume saves over replication. All its shards and stubs are counted, so
+/// that a lost shard does not look like a saving.
 fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Option<i64> {
     let coding = config.coding.as_deref().filter(|_| config.has_stubs())?;
     let generation = coding.active()?;
@@ -132,7 +135,7 @@ fn shard_states(
     generation.holders.iter().copied().enumerate().map(status).collect()
 }
 
-/// A job that keeps failing, while the volume still needs it.
+/// The error of a failed coding job whose result the volume still needs, if there is one.
 fn failed_job(view: &CodingView<'_>) -> Option<CodingFailure> {
     let active = view.config.coding.as_deref().and_then(Coding::active)?;
     let mut jobs =
@@ -188,7 +191,8 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
     findings
 }
 
-/// What keeps volumes from being coded. It puts no data at risk.
+/// Returns notices about what keeps volumes from being erasure-coded. None of these puts data at
+/// risk.
 pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Finding> {
     let mut notices = Vec::new();
     let asked = cluster.coding.settings().policy.filter(|policy| *policy != ErasurePolicy::Off);

@@ -1,7 +1,7 @@
-//! How many more losses a volume survives, counted from where its replicas and shards are now.
+//! Computes how many more failures a volume survives, from where its replicas and shards are now.
 //!
-//! The domains that hold the most of it are removed first. A corrupt replica or shard keeps a volume readable, but
-//! is no spare.
+//! The failure domains that hold the most of them are assumed to fail first. A corrupt replica or
+//! shard keeps a volume readable, but does not count as a spare.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -16,7 +16,7 @@ use crate::{
     topology::{Topology, VolumeServer, has_healthy_replica, host_of},
 };
 
-/// What fails as one.
+/// The kind of failure domain: the unit that is assumed to fail as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     Server,
@@ -25,7 +25,7 @@ pub(crate) enum Scope {
     Machine,
 }
 
-/// The domain of each running server, for one scope.
+/// Maps each running server to its failure domain, for one kind of domain.
 pub(crate) struct DomainMap(HashMap<ServerId, usize>);
 
 impl DomainMap {
@@ -50,12 +50,12 @@ impl DomainMap {
         )
     }
 
-    /// The number of domains that `servers` are in.
+    /// The number of distinct failure domains that `servers` are in.
     pub(crate) fn count(&self, servers: impl Iterator<Item = ServerId>) -> usize {
         self.shares(servers).len()
     }
 
-    /// How many of `servers` each domain has, the most first.
+    /// How many of `servers` are in each failure domain, in descending order.
     fn shares(&self, servers: impl Iterator<Item = ServerId>) -> Vec<usize> {
         let mut domains: Vec<usize> =
             servers.filter_map(|server| self.0.get(&server).copied()).collect();
@@ -65,7 +65,8 @@ impl DomainMap {
         shares
     }
 
-    /// The domains that can be lost while `needed` of `holders` remain.
+    /// How many failure domains can be lost while `needed` intact `holders` remain. `None` if there
+    /// are already fewer than `needed` holders.
     fn spare(&self, holders: &[Holder], needed: usize) -> Option<usize> {
         holders.len().checked_sub(needed)?;
         let shares = self
@@ -91,7 +92,8 @@ fn group_by_disk(servers: Vec<&VolumeServer>) -> Vec<Vec<&VolumeServer>> {
     groups
 }
 
-/// A volume takes uploads once all members have created it, a moment before the masters record that.
+/// Whether a volume may already hold needles. It takes uploads once all members have created it,
+/// which is a moment before the masters record that.
 pub(crate) fn may_hold_data(
     state: &ClusterState,
     topology: &Topology,
@@ -118,12 +120,13 @@ struct Holder {
     is_intact: bool,
 }
 
-/// The running servers that hold a volume.
+/// The running servers that hold one volume's replicas and shards.
 pub(crate) struct Holdings {
     members: Vec<Holder>,
     /// The members that are not stubs.
     full_replicas: Vec<Holder>,
-    /// With the number that a read needs.
+    /// The holders of the volume's shards, and how many shards a read needs. `None` if the volume
+    /// is not erasure-coded.
     shards: Option<(Vec<Holder>, usize)>,
 }
 
@@ -160,7 +163,8 @@ impl Holdings {
         }
     }
 
-    /// The further simultaneous losses that it survives. `None` if it cannot be read now.
+    /// How many more failure domains the volume can lose at once and stay readable. `None` if it
+    /// cannot be read now.
     pub(crate) fn tolerates(&self, domains: &DomainMap) -> Option<usize> {
         let by_members = domains.spare(&self.members, 1);
         let Some((shards, needed)) = &self.shards else { return by_members };

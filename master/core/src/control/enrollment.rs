@@ -1,7 +1,8 @@
-//! Keeps the roster: the leader records each server's address and latest token. The token tells
-//! two directories with one server id apart, so that a copy at another address cannot displace the one in service.
+//! Maintains the roster, in which the leader records each server's address and latest token. The
+//! token distinguishes two directories with the same server id, so that a copy at another address
+//! cannot displace the one in service.
 //!
-//! It does not say whether a directory is current. Marks decide that for each replica.
+//! The token does not show whether a directory is current. Marks decide that for each replica.
 
 pub mod level_4;
 
@@ -24,19 +25,21 @@ use crate::{
     topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology},
 };
 
-/// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
+/// The longest that a heartbeat waits for a running server's new token to be committed. A slow Raft
+/// log must not make the server seem dead.
 const TOKEN_WAIT: Duration = Duration::from_millis(300);
 
-/// A change of the roster that a heartbeat calls for.
+/// An update of one server's roster entry, which the leader has yet to commit.
 pub struct Enrollment {
     server: ServerId,
     entry: RosterEntry,
-    /// The generation of the present entry.
+    /// The roster generation of the entry that is replaced. `None` for a new server.
     replaces: Option<u64>,
     is_new_run: bool,
 }
 
-/// Records a heartbeat in the topology, unless it is from a copy of a directory.
+/// Records a heartbeat in the topology, and returns any roster update that it needs. Refuses a
+/// heartbeat from a copy of a server's data directory.
 pub(super) fn admit(
     cluster: &Cluster,
     topology: &mut Topology,
@@ -51,7 +54,7 @@ pub(super) fn admit(
         redundant_volumes: facts.redundant_volumes.iter().copied().collect(),
         set_aside: facts.set_aside.iter().map(|replica| replica.volume).collect(),
     };
-    // What is listed if the sender is refused.
+    // The entry that the status shows if the sender is refused.
     let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let server = copy.server;
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
@@ -63,7 +66,8 @@ pub(super) fn admit(
             cluster.log.read(|state| level_4::refusal(state, topology, known, &copy))
         }
     });
-    // Its remedy depends on its volumes, and a full report follows the refusal.
+    // List a refused copy only from a full report, because the remedy depends on its volumes. A
+    // full report follows the refusal.
     let is_described = heartbeat.since == 0 || !has_marks;
     if let Some(message) = refusal {
         if is_described {
@@ -75,7 +79,8 @@ pub(super) fn admit(
         known.as_ref().and_then(|known| known.rival_generation).filter(|_| !has_marks);
     let entry = RosterEntry { rival_generation, ..copy.entry.clone() };
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
-    // Without the token, a later heartbeat of the same run has overtaken this one.
+    // If the claim lacks the roster's token, a later heartbeat of the same run has overtaken this
+    // one.
     let has_news = known.as_ref().is_some_and(|known| {
         known.is_met_by(claim)
             && RosterEntry { generation: known.generation, ..entry.clone() } != **known
@@ -94,7 +99,8 @@ pub(super) fn admit(
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 
-/// Whether a directory is the server's: it has the roster's token, or has replaced the one at its address.
+/// Whether a data directory is the one in service for its server id: it has the roster's token, or
+/// it runs at the roster's address.
 fn is_in_service(known: &RosterEntry, copy: &RefusedCopy) -> bool {
     known.url == copy.entry.url
         || known.token.is_none_or(|token| copy.claim.tokens.contains(&token))
@@ -111,7 +117,8 @@ fn outdated(known: &RosterEntry, copy: &RefusedCopy) -> String {
 }
 
 impl Enrollment {
-    /// It gets a generation above that of every other copy, so that those are outdated from then on.
+    /// Builds the roster update that accepts `copy` as the server's directory. Its roster
+    /// generation is above that of every other copy, so that those are outdated from then on.
     pub fn of_copy(topology: &Topology, copy: &RefusedCopy) -> Self {
         let server = copy.server;
         let known = topology.roster().entry(server);
@@ -122,7 +129,8 @@ impl Enrollment {
         Self { server, entry, replaces: known.map(|known| known.generation), is_new_run: true }
     }
 
-    /// On the leader. It fails unless the run is in the roster afterwards: only then may it get an epoch or a lease.
+    /// Commits the roster update, on the leader. Fails unless the server's run is in the roster
+    /// afterwards, because only then may it get an epoch or a lease.
     pub async fn commit(self, cluster: &Cluster) -> Result<(), Problem> {
         if cluster.feature_level() < FeatureLevel::ROSTER {
             return Ok(());
@@ -131,7 +139,8 @@ impl Enrollment {
         let run = entry.run;
         let change = DesiredChange::EnrollServer { server, entry, replaces };
         if is_new_run {
-            // So that every copy of the masters' state that has a server can be recognized as one.
+            // Record the database's identity first, so that any copy of the masters' state that
+            // lists a server is recognizable as a copy.
             volume_ids::check_database(cluster).await?;
             cluster.log.propose_desired(change).await?;
         } else if let Ok(Err(error)) =
@@ -147,7 +156,7 @@ impl Enrollment {
     }
 }
 
-/// The token that a server is told of.
+/// The server's token from the roster, to send in its heartbeat response.
 pub(crate) fn token_of(topology: &Topology, server: ServerId) -> Option<RunToken> {
     let entry = topology.roster().entry(server)?;
     let value = entry.token?;

@@ -42,41 +42,45 @@ use crate::{
     volume_layout::{LayoutKey, Layouts},
 };
 
-/// A creation writes and syncs a few small files. A disk that takes longer is faulty.
+/// The timeout for creating a replica, which writes and syncs a few small files. A disk that takes
+/// longer is faulty.
 const CREATE_LIMIT: Duration = Duration::from_secs(10);
-/// After its first heartbeat, a server persists the cluster id before it accepts volumes, which
-/// takes a few syncs. A creation that it refuses meanwhile is attempted this many times.
+/// How many times a creation is attempted on a server that is not ready. After its first heartbeat,
+/// a server must persist the cluster id before it accepts volumes, which takes a few syncs.
 const JOIN_ATTEMPTS: u32 = 100;
-/// Between those attempts: one second in total.
+/// The pause between attempts to create a volume on a server that is not ready. All pauses add up
+/// to one second.
 const JOIN_PAUSE: Duration = Duration::from_millis(10);
-/// Enough to hide the latency of syncs, and few enough not to flood a busy disk.
+/// The maximum number of concurrent replica creations: enough to hide the latency of syncs, and too
+/// few to flood a busy disk.
 const CREATIONS_AT_ONCE: usize = 4;
-/// Interrupted creations that one round completes. The rest follow in later rounds.
+/// The maximum number of interrupted creations that one round completes. The rest follow in later
+/// rounds.
 const MAX_COMPLETED_AT_ONCE: usize = 64;
 /// The delay before a failed creation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A server that failed to create a volume gets no new ones for this long, unless it restarts or a
-/// retry succeeds.
+/// How long a server that failed to create a volume gets no new ones, unless it restarts or a retry
+/// succeeds.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
-/// The pause after growth ahead of need has failed, so that a full cluster does not plan it again
-/// for every assignment.
+/// The pause after a background attempt to add volumes has failed, so that a full cluster does not
+/// plan it again for every assignment.
 const GROW_AHEAD_PAUSE: Duration = Duration::from_secs(2);
 
-/// The state of one growth task.
+/// The state of a task that adds volumes to a layout.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress {
     Running,
     Ended(Result<(), Problem>),
-    /// It created nothing, because it followed a default replication that has changed since.
+    /// The task created nothing, because the default replication that it was based on has changed.
     Obsolete,
 }
 
-/// What an assignment asks of a growth, besides the layout and the location.
+/// The options with which an assignment asks for new volumes, besides the layout and the location.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Demand {
-    /// By default the plan decides.
+    /// How many volumes to create. `None` lets the planner decide.
     pub volumes: Option<usize>,
-    /// The layout has the default replication, because the client named none.
+    /// Whether the layout's replication is the default, because the client specified none.
     pub(crate) follows_default: bool,
 }
 
@@ -95,18 +99,19 @@ type GrowthKey = (LayoutKey, LocationFilter);
 struct Work {
     /// The running growth tasks.
     growing: HashMap<GrowthKey, watch::Receiver<Progress>>,
-    /// When growth last failed, and how many slots were free then.
+    /// When each growth last failed, and how many volume slots were free then.
     failed_ahead: HashMap<GrowthKey, (BootTime, u64)>,
     /// The creations in flight.
     creating: HashSet<(VolumeId, Member)>,
     /// When each creation last failed. The key includes the server's run, so a restart clears its
     /// record.
     failed: HashMap<(VolumeId, Member), BootTime>,
-    /// The failed creations that were given up for a death or a stall, and say nothing once that is over.
+    /// The failed creations that were abandoned because the server died or stalled. They do not
+    /// count against the server once it has recovered.
     interrupted: HashSet<(VolumeId, Member)>,
 }
 
-/// Removes a creation from those in flight, even if its future is dropped.
+/// Removes a creation from the in-flight set when dropped, even if its future is cancelled.
 struct CreationGuard<'a> {
     work: &'a Mutex<Work>,
     what: (VolumeId, Member),
@@ -160,8 +165,8 @@ impl Provisioner {
             .then(|| self.join_or_begin_growth(work, growth, demand))
     }
 
-    /// Grows the layout in the background, unless that failed recently and no slot has become free
-    /// since. Returns the progress of a growth that this call has begun.
+    /// Starts growing a layout in the background, and returns the progress. Returns `None` if it is
+    /// already growing, or if growth failed recently and no volume slot has become free since.
     pub(crate) fn grow_ahead(
         self: &Arc<Self>,
         key: &LayoutKey,
@@ -475,8 +480,9 @@ impl Provisioner {
         }
     }
 
-    /// Whether a creation is neither in flight nor has failed recently. While its layout grows it
-    /// is left to that task, whose first volume must not wait for the disk.
+    /// Whether a creation may be attempted now: it is not in flight, and has not failed recently.
+    /// While its layout is growing it is left to that task, whose first volume must not wait for
+    /// the disk.
     fn is_ready(&self, creation: &Creation) -> bool {
         let what = (creation.config.id, creation.member);
         let now = self.cluster.clock.boot();
@@ -486,7 +492,7 @@ impl Provisioner {
             && work.failed.get(&what).is_none_or(|failed| now.since(*failed) >= RETRY_AFTER)
     }
 
-    /// Whether volumes are being created. Only tests ask.
+    /// Whether volumes are being created. Used only by tests.
     pub fn is_growing(&self) -> bool {
         !self.work.lock().growing.is_empty()
     }

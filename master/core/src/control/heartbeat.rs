@@ -41,20 +41,24 @@ use crate::{
 const MAX_ADMISSIONS: usize = 64;
 const MAX_CONFIGS: usize = 4_096;
 const MAX_RENEWED: usize = 16_384;
-/// Deleted volumes in one response. A server removes only a few at a time.
+/// The maximum number of deleted volumes in one heartbeat response. A server removes only a few at
+/// a time.
 const MAX_DELETED: usize = 64;
-/// Contradictions in one response, for the server's status page.
+/// The maximum number of replicas that one heartbeat response lists as contradicting their
+/// configuration, for the server's status page.
 const MAX_CONTRADICTIONS: usize = 64;
 
-/// What is known about the sender of a heartbeat, beside its report.
+/// What is known about the sender of a heartbeat, in addition to its report.
 #[derive(Default)]
 pub(crate) struct Sender {
     pub(crate) facts: ServerFacts,
-    /// The outcome of a call to it, if one was just made.
+    /// The result of probing the sender's addresses: `None` if no probe was just made, and
+    /// `Some(None)` if it is reachable.
     pub(crate) probed: Option<Option<Unreachable>>,
 }
 
-/// Records a heartbeat, commits what it calls for if this master leads, and returns the response.
+/// Records a heartbeat, commits the changes that it requires if this master is the leader, and
+/// returns the response.
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
@@ -84,7 +88,7 @@ pub(crate) async fn receive(
         enrollment::level_4::record_fork(cluster, server).await?;
     }
     let (received, enrollment) = admitted?;
-    // A report that a later one has overtaken may be from a process that was reverted.
+    // Ignore an overtaken report, which may come from a process that was reverted to a snapshot.
     if received.acknowledged <= seq {
         let now = cluster.clock.boot();
         cluster.log.read_marks(|state, marks| cluster.commits.note(state, marks, &commits, now));
@@ -108,7 +112,8 @@ pub(crate) async fn receive(
     Ok(response)
 }
 
-/// Adds the configurations, marks and removals, all from one state.
+/// Adds the server's volume configurations, marks and removal orders to the response, all from one
+/// consistent state.
 fn add_volume_orders(
     cluster: &Cluster,
     server: ServerId,
@@ -181,7 +186,7 @@ pub(crate) fn check_cluster(
     {
         return Err(Refusal::MustNotServe(stray.sentence.clone()).into());
     }
-    // Its roster would accept a directory that the cluster refuses.
+    // A removed master's outdated roster could accept a directory that the cluster refuses.
     if let Some(removal) = cluster.log.removal() {
         return Err(Problem::new(Code::NoLeader, removal.sentence).into());
     }
@@ -270,7 +275,8 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     });
     let Some((run, volumes)) = renewal else { return };
     let renewed = async {
-        // The previous run's last reports count only in its epoch.
+        // Raise the marks first, because the previous run's last reports are valid only in its
+        // epoch.
         let commits: Vec<_> = volumes.iter().filter_map(|id| cluster.commits.latest(*id)).collect();
         marks::raise(cluster, &commits).await?;
         cluster.log.propose(Command::RenewEpochs { server, run, volumes }).await
@@ -285,7 +291,8 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     }
 }
 
-/// Decides on a server's foreign volumes, and commits the admissions.
+/// Decides which of a server's foreign volumes, whose files belong to no cluster, are imported, and
+/// commits those imports.
 async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     let mut admitted = Admitted::default();
     let commands = cluster.read_marks(|state, topology, marks| {
@@ -319,8 +326,9 @@ async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     admitted
 }
 
-/// A command is refused if another server's volume has taken the id meanwhile. The next heartbeat's
-/// response reports that.
+/// Commits the imports of foreign volumes, and returns the configurations of those that succeeded.
+/// One is refused if another server's volume has taken its id meanwhile, which the next heartbeat
+/// response reports.
 async fn commit_admissions(cluster: &Cluster, commands: Vec<Command>) -> Vec<VolumeConfig> {
     let outcomes = join_all(commands.into_iter().map(|command| cluster.log.propose(command)));
     let mut admitted = Vec::new();
@@ -340,8 +348,8 @@ fn address_of(heartbeat: &Heartbeat) -> String {
     full_address(&heartbeat.url, &heartbeat.cluster_url)
 }
 
-/// The message for a server of another cluster. A master without volumes may have lost its directory
-/// and founded a new cluster, so it suggests a recovery.
+/// The refusal message for a server of another cluster. If this master has no volumes, it may have
+/// lost its directory and initialized a new cluster, so the message suggests a recovery.
 fn other_cluster(
     heartbeat: &Heartbeat,
     theirs: ClusterId,
@@ -362,7 +370,7 @@ fn other_cluster(
     )
 }
 
-/// The outcome for a server's foreign volumes.
+/// Which of a server's foreign volumes were imported into the cluster, and which were refused.
 #[derive(Default)]
 struct Admitted {
     configs: Vec<VolumeConfig>,

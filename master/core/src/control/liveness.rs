@@ -24,17 +24,17 @@ use tokio::{sync::Semaphore, time::Instant};
 use super::heartbeat::{deleted_volumes, newer_configs};
 use crate::cluster::Cluster;
 
-/// One for each server that the topology can hold.
+/// The maximum number of open watch requests: one for each server that the topology can hold.
 const MAX_WATCHES: usize = 10_000;
-/// How long a watch is held without an update.
+/// How long a watch request is held open without an update.
 const HOLD: Duration = Duration::from_secs(30);
-/// A live server responds to a probe within this time, even on a busy machine.
+/// The timeout for probing a server. A live server responds within it, even on a busy machine.
 const PROBE_LIMIT: Duration = Duration::from_millis(300);
-/// Between two probes. While a process dies, its port may still accept a connection and then reset
-/// it.
+/// The pause before an inconclusive probe is repeated. While a process dies, its port may still
+/// accept a connection and then reset it.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 
-/// The open watch requests. Cheap to clone.
+/// The watch requests that volume servers hold open at this master. Cheap to clone.
 #[derive(Clone)]
 pub struct Watches {
     cluster: Arc<Cluster>,
@@ -43,7 +43,7 @@ pub struct Watches {
     permits: Arc<Semaphore>,
 }
 
-/// Lives as long as a watch is held. If it is dropped before the response, it starts a probe.
+/// Starts a probe of a volume server if its watch request is dropped before the response.
 struct WatchGuard {
     watches: Watches,
     server: ServerId,

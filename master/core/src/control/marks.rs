@@ -10,11 +10,12 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// It bounds the growth of the Raft log. If 100,000 volumes are all busy, their marks lag by 25 seconds.
+/// The maximum number of marks raised in one round, which bounds the growth of the Raft log. If
+/// 100,000 volumes are all busy, their marks lag by 25 seconds.
 const MAX_PER_ROUND: usize = 8_192;
-/// The most that always fit into one Raft command.
+/// The largest number of marks that always fits in one Raft command.
 const MAX_PER_COMMAND: usize = 2_048;
-/// A slow log delays a stop by at most this.
+/// The longest that a server's shutdown waits for its marks to be committed.
 const STOP_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(cluster: Arc<Cluster>, tasks: Tasks) {
@@ -27,7 +28,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, tasks: Tasks) {
     raise_before_stop(&cluster).await;
 }
 
-/// A stopped server's files may be replaced at once, so its last writes do not wait for the next round.
+/// Raises the pending marks at once, within a time limit. A stopped server's files may be replaced
+/// immediately, so its last writes cannot wait for the next round.
 pub(super) async fn raise_before_stop(cluster: &Cluster) {
     drop(timeout(STOP_WAIT, raise_due(cluster)).await);
 }

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, activity::Activity, boards::ProcessInfo};
 pub(crate) const PROCESS_ROUTE: &str = "/process";
 const INTERVAL: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(2);
-/// A master is unreachable after this many failed probes in a row.
+/// The number of consecutive failed probes after which a master counts as unreachable.
 const MAX_MISSES: u32 = 3;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
@@ -32,7 +32,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
 struct Prober {
     cluster: Arc<Cluster>,
     peers: PeerClient,
-    /// By address.
+    /// The number of consecutive failed probes of each master, by address.
     misses: BTreeMap<String, u32>,
 }
 
@@ -60,7 +60,7 @@ impl Prober {
         }
     }
 
-    /// Returns the new number of misses.
+    /// Records the result of probing a master, and returns its new number of consecutive failures.
     fn note(&self, address: &str, info: Option<ProcessInfo>, misses: u32) -> u32 {
         let mut known = self.cluster.masters.others.lock();
         let Some(info) = info else {

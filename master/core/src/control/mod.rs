@@ -1,15 +1,16 @@
-//! The control loops: what a master does about volume servers and their replicas without being asked.
+//! The control loops, which manage volume servers and their replicas automatically.
 //!
 //! - `heartbeat`: records a server's report, and responds with configurations and a lease.
-//! - `enrollment`: keeps the roster, and refuses copies of a directory.
+//! - `enrollment`: maintains the roster, and refuses copies of a data directory.
 //! - `reachability`: calls each server at its advertised addresses.
 //! - `liveness`: detects within milliseconds that a server's process has died.
 //! - `replication`: fails volumes over, and repairs and moves their replicas.
-//! - `marks`: records how far each volume is committed. `surplus`: finds the replicas that may go.
+//! - `marks`: records how far each volume is committed. `surplus`: finds the replicas that may be
+//!   removed.
 //! - `growth`: creates volumes, and deletes expired ones.
 //!
-//! Every master receives heartbeats and detects failures. Only the leader acts, and it commits each decision
-//! through Raft before it tells a server.
+//! Every master receives heartbeats and detects failures. Only the leader acts, and it commits each
+//! decision through Raft before it tells a server.
 
 pub mod enrollment;
 pub mod growth;

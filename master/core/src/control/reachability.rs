@@ -13,14 +13,17 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::{cluster::Cluster, topology::Unreachable};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The leader assigns and assesses. A follower that reaches every server calls them only in every such round.
+/// A follower that can reach every server probes them only once in this many rounds, because only
+/// the leader assigns fids and assesses health.
 const FOLLOWER_ROUNDS: u64 = 15;
-/// Lengthens the interval in a large cluster.
+/// The probe interval per server, which lengthens the time between rounds in a large cluster.
 const PAUSE_PER_SERVER: Duration = Duration::from_millis(10);
 const LIMIT: Duration = Duration::from_secs(2);
-/// The heartbeat that waits for the first call has two seconds.
+/// The timeout for a server's first probe. The heartbeat that waits for it times out after two
+/// seconds.
 const FIRST_LIMIT: Duration = Duration::from_secs(1);
-/// A server that was reachable has failed after this many calls in a row, so that a busy one keeps its uploads.
+/// The number of consecutive failed probes after which a server counts as unreachable. It is above
+/// one, so that a busy server keeps getting uploads.
 const MAX_MISSES: u32 = 3;
 const CALLS_AT_ONCE: usize = 64;
 
@@ -30,7 +33,8 @@ struct Target {
     cluster_url: String,
 }
 
-/// The outcome of the first call to the sender of a heartbeat. `None` if that run has reported before.
+/// Probes the sender of a heartbeat, if this is its run's first. Returns `None` if the run has
+/// reported before, and `Some(None)` if it is reachable.
 pub(crate) async fn probe_newcomer(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -66,7 +70,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {
     }
 }
 
-/// Returns the number of servers.
+/// Probes every running server once, records the results, and returns the number of servers probed.
 async fn round(cluster: &Cluster, peers: &PeerClient, misses: &mut HashMap<Member, u32>) -> u32 {
     let targets: Vec<Target> = cluster.read(|_, topology| {
         let running = topology.alive().filter(|server| !server.stopping);
@@ -108,7 +112,7 @@ async fn probe(
             Err(error) => Some(error.to_string()),
         }
     };
-    // Only a connection: this master need not trust the certificate that clients are shown.
+    // Only open a connection, because this master may not trust the public port's certificate.
     let public_port = async {
         if cluster.convergence.settings().s3_only {
             return None;

@@ -1,4 +1,4 @@
-//! Finds the replicas that their volumes no longer need. Pure.
+//! Finds the replicas that their volumes no longer need. Does no I/O.
 
 use dulse_master_raft::cluster_state::{ClusterState, marks::Marks};
 use dulse_protocol::replicas::SurplusReplica;
@@ -9,10 +9,12 @@ use dulse_shared::{
 
 use crate::topology::{Topology, VolumeServer, contradiction::is_removable, has_healthy_replica};
 
-/// In one response. A server removes only a few at a time.
+/// The maximum number of surplus replicas in one heartbeat response. A server removes only a few at
+/// a time.
 const MAX_SURPLUS: usize = 64;
 
-/// The order to remove one of the [`surplus_replicas`], with the member to compare it with.
+/// Builds the order to remove one of the [`surplus_replicas`], naming a healthy member to compare
+/// it with. `None` if there is no such member.
 pub(super) fn removal_order(
     state: &ClusterState,
     topology: &Topology,
@@ -28,9 +30,10 @@ pub(super) fn removal_order(
     Some(SurplusReplica { mark, epoch, member, digest: report.digest })
 }
 
-/// Whether a surplus replica goes to the trash only if the member has every record. A sole member acknowledges whatever
-/// it has synced, so no tail passes for uncommitted. The source of a move is exempt: it shares an epoch with its
-/// successor, and the end of that epoch can leave it such a tail.
+/// Whether a surplus replica may be moved to the trash only if the member has all its records. That
+/// applies to unreplicated volumes: a sole member acknowledges whatever it has synced, so no extra
+/// record can be assumed uncommitted. The source of a move is exempt, because the epoch that it
+/// shares with its successor can leave it with uncommitted records.
 pub(super) fn must_be_contained(state: &ClusterState, id: VolumeId, server: ServerId) -> bool {
     let is_unreplicated = state.volume(id).is_some_and(|config| config.placement.copies() == 1);
     is_unreplicated && !state.is_leaving(id, server)

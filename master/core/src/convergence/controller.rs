@@ -16,7 +16,8 @@ use super::{
 use crate::cluster::Cluster;
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// Rounds between two comparisons of the masters' flags, once the default replication is recorded.
+/// The number of rounds between comparisons of the masters' default replication flags, once a
+/// default is recorded.
 const ROUNDS_PER_COMPARISON: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient) {

@@ -1,4 +1,5 @@
-//! Records the default replication once all voters have the same, so that one master's flag raises nothing.
+//! Records the default replication once all voting masters agree on it, so that one master's flag
+//! alone cannot raise it.
 
 use std::time::Duration;
 
@@ -13,10 +14,11 @@ use crate::cluster::Cluster;
 
 /// `GET` on a master's cluster port. Returns its [`DefaultReplication`].
 pub(crate) const DEFAULT_REPLICATION_ROUTE: &str = "/default-replication";
-/// A master responds from memory.
+/// The timeout for asking another master for its default replication, which it has in memory.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Does nothing unless this master leads. A failure is logged, and the next call tries again.
+/// Records the default replication in the Raft state, if this master is the leader and all voters
+/// agree on it. A failure is logged, and the next call tries again.
 pub async fn record_default(cluster: &Cluster, peers: &PeerClient) {
     if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
         return;
@@ -46,10 +48,10 @@ pub async fn record_default(cluster: &Cluster, peers: &PeerClient) {
     }
 }
 
-/// Whether the record would change if all masters had these flags.
+/// Whether the recorded default replication should change if all masters have these `flags`.
 ///
-/// A raise waits until the listed masters vote. Their machines are missing until then, and the new replicas would
-/// all go to the first.
+/// A raise waits until all listed masters are voters. Their machines are missing until then, so the
+/// new replicas would all go to the first machine.
 pub(super) fn is_due(cluster: &Cluster, flags: DefaultReplication) -> bool {
     let desired = cluster.log.desired();
     let Some(recorded) = desired.default_replication else { return true };
@@ -59,7 +61,8 @@ pub(super) fn is_due(cluster: &Cluster, flags: DefaultReplication) -> bool {
         && !(flags.placement.copies() > recorded.placement.copies() && awaits_masters())
 }
 
-/// The default that each other voter's flags give, if it responds.
+/// Asks each other voting master for the default replication that its flags give. Returns each
+/// address with the response, or with `None` if there was none.
 pub async fn flags_of_others(
     cluster: &Cluster,
     peers: &PeerClient,

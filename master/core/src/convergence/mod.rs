@@ -1,11 +1,12 @@
-//! What the leader does without an operator, beyond repair and erasure coding. It needs feature level 3.
+//! The leader's automatic data movement, other than repair and erasure coding. It needs feature
+//! level 3.
 //!
-//! - `served`: which layouts are in use.
+//! - `served`: finds the layouts that are in use.
 //! - `defaults`: records the default replication on which all voters agree.
-//! - `raise`: gives the volumes of a lower default their replicas.
-//! - `separation`: moves replicas that share a machine apart.
+//! - `raise`: adds replicas to volumes that were created under a lower default.
+//! - `separation`: separates replicas that share a machine.
 //! - `space`: moves replicas and shards when that lets a layout grow.
-//! - `planner`: which of these is due, or the move of a stub that cannot be decoded.
+//! - `planner`: decides which of these is due, and moves a stub that has no space to be decoded.
 //! - `controller`: the loop.
 
 mod controller;

@@ -1,6 +1,7 @@
-//! Which automatic data movement is due. It performs no I/O.
+//! Decides which automatic data movement is due. It performs no I/O.
 //!
-//! One volume moves at a time. Nothing moves while a repair can proceed, or after a server has just failed.
+//! One volume moves at a time. Nothing moves while a repair can proceed, or after a server has just
+//! failed.
 
 use std::time::Duration;
 
@@ -25,9 +26,10 @@ use crate::{
     volume_layout::Layouts,
 };
 
-/// After a move, heartbeats have reported the freed space by then.
+/// The pause after a successful move, in which heartbeats report the freed space.
 const SETTLE_PAUSE: Duration = Duration::from_millis(1_200);
-/// After a move that failed. It is also the longest wait for a source to delete what was moved.
+/// The pause after a failed move. It is also the longest wait for a source to delete what was
+/// moved.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +38,8 @@ pub(crate) enum Step {
     Move(Movable, Move),
 }
 
-/// What the leader remembers between two rounds.
+/// Plans automatic moves and replication raises, one at a time, and holds the leader's state
+/// between rounds.
 #[derive(Debug, Default)]
 pub(crate) struct ConvergencePlanner {
     /// The last move, and when it was last seen under way.
@@ -94,7 +97,8 @@ impl ConvergencePlanner {
         step
     }
 
-    /// A plan made before the source has freed its space would move one volume too many.
+    /// Clears `last_move` once it has failed or its source has freed the space. A plan made before
+    /// that would move one volume too many.
     fn await_last_move(&mut self, cluster_view: ClusterView<'_>, survey: &Survey, now: BootTime) {
         let Some((item, Move { from, .. }, seen_at)) = self.last_move else { return };
         let config = cluster_view.state.volume(item.volume());
@@ -149,7 +153,7 @@ fn separate_replicas(
     crowded.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
 }
 
-/// A stub leaves a server on which it cannot become a full replica.
+/// Plans the move of a stub off a server that has no space to decode it into a full replica.
 fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Step> {
     cluster_view.state.configs().find_map(|config| {
         let moved =
@@ -158,8 +162,8 @@ fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<S
     })
 }
 
-/// A layout gets space when it refuses uploads. One that is in use gets it while its last volume still fills, so
-/// that uploads need not wait for the move.
+/// Plans the next move that frees space for a layout that refuses uploads. A layout in use gets
+/// space while its last volume is still filling, so that uploads need not wait for the move.
 fn next_move(
     cluster_view: ClusterView<'_>,
     survey: &Survey,
@@ -179,7 +183,7 @@ fn next_move(
     if !is_due {
         return None;
     }
-    // Space for a whole volume if possible, so that uploads do not wait again at once.
+    // Free space for a whole volume if possible, so that uploads do not soon wait again.
     let goals = [Some(limit_bytes), Some(limit_bytes / 4), is_blocked.then_some(0)];
     let (item, moved) = *goals.into_iter().flatten().find_map(plan)?.first()?;
     Some(Step::Move(item, moved))

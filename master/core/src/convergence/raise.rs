@@ -1,7 +1,7 @@
-//! Which volume next gets the replicas of a raised default.
+//! Chooses the next volume to get more replicas after the default replication was raised.
 //!
-//! Nothing undoes a raise by itself, and an under-replicated volume may refuse deletes. So it begins only if all the new
-//! replicas fit, and takes one volume at a time.
+//! Nothing undoes a raise automatically, and an under-replicated volume may refuse deletes. So a
+//! raise begins only if all the new replicas fit, and handles one volume at a time.
 
 use dulse_master_raft::cluster_state::desired::{DefaultReplication, DesiredState};
 use dulse_shared::{
@@ -12,7 +12,8 @@ use dulse_shared::{
 
 use crate::{coding::ClusterView, placement::TargetFinder};
 
-/// The volumes that are still to be raised. Those of an older file format cannot be replicated.
+/// The volumes whose replication has yet to be raised to `default`. Volumes in an older file format
+/// are left out, because they cannot be replicated.
 pub(crate) fn pending_raises<'a>(
     cluster_view: ClusterView<'a>,
     desired: &'a DesiredState,
@@ -27,7 +28,8 @@ pub(crate) fn pending_raises<'a>(
     desired.outgrown(cluster_view.state, default).filter(|config| !is_old(config)).collect()
 }
 
-/// The next of the `pending` volumes, or `None` if each is busy or unreachable. An error says why they do not fit.
+/// Chooses the next of the `pending` volumes to raise to `placement`, or `None` if all are busy or
+/// unreachable. The error says why their new replicas do not fit.
 pub(crate) fn next_raise(
     cluster_view: ClusterView<'_>,
     pending: &[&VolumeConfig],
@@ -40,7 +42,7 @@ pub(crate) fn next_raise(
     let mut fit = true;
     for config in pending.iter().filter(|config| topology.has_replica(config)) {
         let size_bytes = topology.largest_replica_bytes(config);
-        // A tenth is to spare, for the writes that arrive meanwhile.
+        // Add a tenth for the writes that arrive meanwhile.
         let bytes = size_bytes + size_bytes / 10;
         missing_bytes += bytes * (placement.copies() - config.placement.copies()) as u64;
         fit &= finder.reserve_for(config, placement, bytes);

@@ -1,7 +1,8 @@
-//! Finds the volumes with two replicas on one machine although another machine could have one, and the move that
-//! separates them. Pure.
+//! Finds the volumes that have two replicas on one machine although another machine could take one,
+//! and plans the moves that separate them. Does no I/O.
 //!
-//! Placement avoids this where it can, so such volumes date from when the cluster had fewer machines.
+//! Placement avoids this where it can, so such volumes date from when the cluster had fewer
+//! machines.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,21 +18,23 @@ use crate::{
     topology::{VolumeServer, host_of},
 };
 
-/// A volume whose replicas should be on more machines.
+/// A volume that has several replicas on one machine, although another machine could take one.
 pub(crate) struct Crowded<'a> {
     pub(crate) config: &'a VolumeConfig,
-    /// `None` if no other machine has a running server with capacity.
+    /// The move that separates the replicas. `None` if no other machine has a running server with
+    /// capacity.
     pub(crate) relief: Option<Move>,
 }
 
-/// The machines of the servers that were neither drained nor forgotten.
+/// The number of machines with a server that is neither drained nor forgotten.
 pub(crate) fn machine_count(ClusterView { state, topology }: ClusterView<'_>) -> usize {
     let staying =
         topology.servers().filter(|it| !it.url.is_empty() && is_staying(state, topology, it.id));
     staying.map(|server| host_of(&server.url)).collect::<BTreeSet<_>>().len()
 }
 
-/// In the order of their ids. The moves fit together.
+/// Returns the volumes with several replicas on one machine, in id order. There is capacity for all
+/// their proposed moves together.
 pub(crate) fn crowded_volumes(cluster_view: ClusterView<'_>) -> impl Iterator<Item = Crowded<'_>> {
     let ClusterView { state, topology } = cluster_view;
     let has_machines = machine_count(cluster_view) > 1;
@@ -66,7 +69,8 @@ pub(crate) fn crowded_volumes(cluster_view: ClusterView<'_>) -> impl Iterator<It
     })
 }
 
-/// A member that shares its machine with an earlier one, and the other members.
+/// Splits a volume's members into one that shares its machine with an earlier member, and the rest.
+/// `None` if all are on different machines.
 fn split_members<'a>(
     ClusterView { topology, .. }: ClusterView<'a>,
     config: &VolumeConfig,

@@ -9,7 +9,7 @@ use dulse_shared::{
 
 use crate::{cluster::Cluster, volume_layout::LayoutKey};
 
-/// A layout is in use for this long after an assignment was requested in it.
+/// How long a layout counts as in use after an assignment was requested in it.
 const IN_USE_FOR: Duration = Duration::from_secs(600);
 
 /// A layout in which uploads are expected to work.
@@ -19,7 +19,8 @@ pub(crate) struct ServedLayout {
     pub(crate) is_in_use: bool,
 }
 
-/// The default layout, S3's if there is a gateway, and those in use. Do not call it inside [`Cluster::read`].
+/// Returns the layouts in which uploads must work: the default one, S3's if there is a gateway, and
+/// those in use. Do not call it inside [`Cluster::read`].
 pub(crate) fn served_layouts(cluster: &Cluster) -> Vec<ServedLayout> {
     let s3_only = cluster.convergence.settings().s3_only;
     let layouts = cluster.layouts();

@@ -1,8 +1,9 @@
-//! Which replicas and shards move so that a layout can grow.
+//! Plans the moves of replicas and shards that let a layout grow.
 //!
-//! A new volume needs space and a slot on several servers, so one added server does not help a full cluster until
-//! it has taken data from another. A plan exists only if it ends with growth possible, and it takes the capacity
-//! of no server that growth may need. Moves therefore stop by themselves, and never reverse each other.
+//! A new volume needs space and a slot on several servers, so one added server does not help a full
+//! cluster until it has taken data from another. A plan is accepted only if growth is possible
+//! afterwards, and it takes no capacity that growth may need. Moves therefore stop by themselves,
+//! and never reverse each other.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -22,13 +23,15 @@ use crate::{
     volume_layout::LayoutKey,
 };
 
-/// More moves than this are a rebalancing, which is the operator's decision.
+/// The maximum number of moves in one plan. More would be a rebalancing, which is the operator's
+/// decision.
 const MAX_MOVES: usize = 8;
-/// Servers that are tried as sources, and replicas or shards of each. They bound the work in a large cluster.
+/// The maximum number of servers that are tried as sources of moves. With `MAX_CANDIDATES` per
+/// server, it bounds the search in a large cluster.
 const MAX_SOURCES: usize = 16;
 const MAX_CANDIDATES: usize = 64;
 
-/// What a move carries.
+/// The replica or shard that a move transfers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Movable {
     Replica(VolumeId),
@@ -43,7 +46,8 @@ impl Movable {
     }
 }
 
-/// A server's capacity for new volumes as the plan leaves it. It is negative inside the reserve.
+/// A server's capacity for new volumes after the moves planned so far. The bytes are negative if
+/// the server is using its reserve.
 #[derive(Clone, Copy, Debug)]
 struct Balance {
     bytes: i64,
@@ -56,12 +60,12 @@ struct Search<'a> {
     key: &'a LayoutKey,
     wanted_bytes: i64,
     capacities: Vec<ServerCapacity>,
-    /// By the index in `capacities`.
+    /// Each server's remaining capacity, indexed like `capacities`.
     balances: Vec<Balance>,
 }
 
-/// The moves after which a volume of the layout can be created and take `wanted_bytes`. It is empty if that is
-/// possible already, and `None` if no plan is found.
+/// Plans the moves after which a volume of the layout can be created and take `wanted_bytes`. The
+/// list is empty if that is already possible, and the result is `None` if no plan is found.
 pub(crate) fn plan_space(
     cluster_view: ClusterView<'_>,
     survey: &Survey,
@@ -89,14 +93,14 @@ impl Balance {
         let slots = match capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
             true if capacity.free_slots > 0 => capacity.free_slots.cast_signed(),
             true => slots.min(0),
-            // Without `--max-volumes`, slots return with the space.
+            // Without `--max-volumes`, freeing space also frees volume slots.
             false if slots == 0 => 1,
             false => slots,
         };
         Self { bytes, slots }
     }
 
-    /// After it has taken `cargo`, or given it up if `sign` is negative.
+    /// The server's capacity after it has received `item`, or given it up if `sign` is negative.
     fn after(self, item: Movable, bytes: i64, sign: i64) -> Self {
         let slots = i64::from(matches!(item, Movable::Replica(_)));
         Self { bytes: self.bytes - sign * bytes, slots: self.slots - sign * slots }
@@ -120,7 +124,7 @@ impl Search<'_> {
         if !self.can_grow(None) {
             return None;
         }
-        // Racks and machines may have made some sources useless.
+        // Drop the sources that are not needed: rack and machine rules may have made some useless.
         freed.retain(|(source, _)| {
             let before = self.balances[*source];
             self.balances[*source].slots = 0;
@@ -138,7 +142,8 @@ impl Search<'_> {
         balance.bytes >= self.wanted_bytes && balance.slots > 0
     }
 
-    /// Whether the servers with enough capacity satisfy the replication, if `also` had enough too.
+    /// Whether a new volume can be placed on the servers that have enough capacity. The server at
+    /// index `also` is assumed to have enough.
     fn can_grow(&self, also: Option<usize>) -> bool {
         let capacity = |(index, capacity): (usize, &ServerCapacity)| {
             let has_capacity = also == Some(index) || self.is_enough(self.balances[index]);
@@ -157,7 +162,8 @@ impl Search<'_> {
         targets
     }
 
-    /// The servers without enough capacity: first those that would suffice alone, then those that lack the least.
+    /// The indexes of the servers that lack capacity: first those whose relief alone would allow
+    /// growth, then those that lack the least.
     fn sources(&self) -> Vec<usize> {
         if self.targets().is_empty() || self.can_grow(None) {
             return Vec::new();
@@ -171,7 +177,8 @@ impl Search<'_> {
         sources
     }
 
-    /// The moves that give `source` enough capacity, of other volumes than `moved`.
+    /// Plans the moves that give `source` enough capacity, leaving the volumes in `moved` alone.
+    /// `None` if that is impossible.
     fn free_up(
         &mut self,
         source: usize,
@@ -223,7 +230,8 @@ impl Search<'_> {
         None
     }
 
-    /// What can leave a server: the largest first if it lacks space, and the smallest if it lacks only a slot.
+    /// The replicas and shards that can leave a server, with their sizes: largest first if it lacks
+    /// space, and smallest first if it lacks only a volume slot.
     fn candidates(&self, from: &VolumeServer, balance: Balance) -> Vec<(Movable, u64)> {
         let ClusterView { state, topology } = self.cluster_view;
         let targets: Vec<ServerId> =
@@ -238,7 +246,7 @@ impl Search<'_> {
             state.volume(report.id).is_some_and(|config| {
                 can_move(config)
                     && config.coding.is_none()
-                    // The only replica of a volume moves when an operator says so.
+                    // Only an operator moves a volume's sole replica.
                     && config.members.len() > 1
                     && config.has_member(from.id)
                     && has_healthy_replica(from, config.id)

@@ -1,7 +1,7 @@
-//! Carries the graphs over a restart, in `graphs.json` in the master's directory.
+//! Preserves the graphs across a restart, in `graphs.json` in the master's directory.
 //!
-//! The file is expendable. It is never synced, a start does not wait for it, and one that cannot be read is
-//! replaced. Without requests, it is written at most when the master stops.
+//! The file is expendable. It is never synced, startup does not wait for it, and an unreadable one
+//! is replaced. While the cluster serves no requests, it is written at most when the master stops.
 
 use std::{
     collections::HashMap,
@@ -24,13 +24,15 @@ use crate::http::{HttpState, Serving};
 
 const FILE: &str = "graphs.json";
 const FORMAT: u32 = 1;
-/// What a crash can take from the graphs.
+/// The interval between saves of the graphs, and so the most history that a crash can lose.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
-/// How long a disk that hangs can delay a stop.
+/// The timeout for saving the graphs at shutdown, so that a hanging disk cannot delay it for long.
 const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
-/// More than twice the size of the longest history.
+/// The most bytes that are read from the graph file: more than twice the size of the longest
+/// history.
 const MAX_FILE_BYTES: u64 = 2 << 20;
-/// The last free space is left to the log and the catalog.
+/// The free space below which the graphs are not saved, to leave it to the Raft log and the
+/// catalog.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
 #[derive(Serialize, Deserialize)]
@@ -46,7 +48,7 @@ struct Spans<C> {
     day: C,
 }
 
-/// As in `/ui/history.json`.
+/// The samples of one time span, stored by column in the format of `/ui/history.json`.
 #[derive(Deserialize)]
 struct StoredColumns {
     at: Vec<u64>,
@@ -57,11 +59,12 @@ struct StoredColumns {
 #[derive(Clone)]
 struct GraphFile {
     state: HttpState,
-    /// While this is in place, the directory is no bare mount point.
+    /// The master's database file. Its presence proves that the directory is not the mount point of
+    /// an unmounted disk.
     database: PinnedPath,
 }
 
-/// Restores the graphs, and saves them until the master stops.
+/// Restores the graphs from their file, and then saves them periodically until the master stops.
 pub(crate) async fn keep(state: HttpState) {
     // A simulated database has no file.
     let Ok(database) = PinnedPath::new(&state.dir.join(DATABASE_FILE)) else { return };

@@ -1,4 +1,4 @@
-//! The data for the graphs on the pages: its sampling, and the file that keeps it.
+//! Samples the data for the graphs on the admin pages, and saves it in a file.
 
 pub(crate) mod file;
 mod traffic;

@@ -7,19 +7,20 @@ use dulse_shared::{history::Look, id::ServerId, traffic::Traffic};
 
 use crate::{cluster::Cluster, health::Assessor, topology::Topology};
 
-/// Sums the counters in heartbeats.
+/// Adds up the traffic counters in the volume servers' heartbeats.
 #[derive(Default)]
 pub(crate) struct ClusterTraffic {
     seen: HashMap<ServerId, Traffic>,
     total: Traffic,
-    /// The assignments that this master had refused at the last sample.
+    /// The number of assignments that this master had refused at the last sample.
     refused_here: u64,
-    /// The same for the leader, with its term, while this master follows.
+    /// The leader's term and its number of refused assignments at the last sample. `None` unless
+    /// this master is a follower.
     refused_by_leader: Option<(u64, u64)>,
 }
 
 impl ClusterTraffic {
-    /// Takes a sample.
+    /// Takes a sample of the cluster's total traffic and disk usage.
     pub(crate) fn look(&mut self, cluster: &Cluster, assessor: &Assessor) -> Look {
         self.add_refusals(cluster, assessor);
         let free_bytes = cluster.layouts().capacity.free_disk_bytes;
@@ -31,7 +32,7 @@ impl ClusterTraffic {
         })
     }
 
-    /// A refused assignment is a failed write.
+    /// Counts the assignments refused since the last sample as failed writes.
     fn add_refusals(&mut self, cluster: &Cluster, assessor: &Assessor) {
         let here = cluster.convergence.refused_assigns();
         let mut refused = here - std::mem::replace(&mut self.refused_here, here);

@@ -1,4 +1,4 @@
-//! The replicas and shards that no running server reports, by what the cluster state says of them.
+//! Finds the replicas and shards that the cluster state expects, but no running server reports.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -26,7 +26,8 @@ pub fn absent_servers(
     let is_down = |id: &ServerId| topology.server(*id).is_none_or(|server| !server.is_alive);
     let mut absent: BTreeSet<ServerId> = config.holders().map(|holder| holder.server).collect();
     if config.members.len() < config.log_copies() {
-        // A failover has removed a member. Only its last report names it, and without one it may be any.
+        // A failover has removed a member. Only that server's last report identifies it, so any
+        // server that has not reported may be the one.
         let former = topology.servers().filter(|server| {
             let may_hold = server.volumes.contains_key(&config.id)
                 || server.has_unusable_files(config.id)

@@ -21,14 +21,15 @@ use crate::{
     volume_layout::Layouts,
 };
 
-/// Followers receive it from the leader, so new fields need defaults.
+/// The cluster's health verdict, findings and failure tolerance. Followers receive it from the
+/// leader, so new fields need defaults.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Assessment {
     pub health: Health,
-    /// What operators should know that does not affect the verdict.
+    /// Findings that operators should see, but that do not affect the verdict.
     pub notices: Vec<Finding>,
     pub tolerance: Tolerance,
-    /// Without its volumes.
+    /// The status of erasure coding, with its list of volumes left empty.
     pub erasure_coding: CodingStatus,
     pub s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -36,29 +37,31 @@ pub struct Assessment {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<DestinationStatus>,
     pub masters: Vec<MasterReport>,
-    /// Their addresses.
+    /// The addresses of the masters that do not respond.
     #[serde(default)]
     pub unreachable_masters: Vec<String>,
-    /// `None` from a leader of an earlier release.
+    /// The inputs for the statements on data safety. `None` if the leader runs an earlier release.
     #[serde(default)]
     pub(super) protection: Option<Protection>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
-    /// The assignments that the assessing master has refused since its start.
+    /// The number of assignments that the assessing master has refused since it started.
     pub(crate) refused_assigns: u64,
     pub(crate) is_from_leader: bool,
-    /// The server that has the turn in a rolling restart.
+    /// The server that is permitted to stop next in a rolling restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_turn: Option<String>,
 }
 
-/// What the assessing master can know.
+/// The role of the master that assesses the cluster, which determines what it can know.
 pub(crate) enum Vantage<'a> {
-    /// It leads. `failing` are the servers that recently failed to create a volume.
+    /// This master is the leader. `failing` lists the servers that recently failed to create a
+    /// volume.
     Leader {
         failing: &'a HashSet<Member>,
     },
-    /// The leader gave no assessment. `reachable` says which masters responded.
+    /// This master is a follower, and got no assessment from the leader. `reachable` says which
+    /// masters responded.
     Follower {
         reachable: &'a [(String, bool)],
     },
@@ -115,7 +118,8 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
     if let Some(finding) = cluster.log.stray().cloned().or_else(|| cluster.log.removal()) {
-        // The others are about a cluster that should not exist, or that has moved on.
+        // Drop the other findings: they describe a cluster that should not exist, or an outdated
+        // state.
         report = Report { findings: vec![finding], notices: Vec::new() };
     }
     let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
@@ -187,7 +191,8 @@ fn examine_storage(
 }
 
 impl Assessment {
-    /// Adds the findings whose codes it does not have yet.
+    /// Adds those of `findings` whose codes the assessment does not have yet, and updates the
+    /// verdict.
     pub(super) fn supplement(&mut self, findings: Vec<Finding>) {
         let is_new =
             |finding: &Finding| self.health.findings.iter().all(|known| known.code != finding.code);

@@ -17,14 +17,15 @@ use crate::{cluster::Cluster, control::growth::Provisioner};
 
 /// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].
 pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
-/// With the probe of the other masters, it stays within the three seconds that commands wait.
+/// The timeout for fetching the leader's assessment. Together with a probe of the other masters, it
+/// stays within the three seconds that commands wait.
 const LIMIT: Duration = Duration::from_millis(1_500);
-/// How often a follower refreshes what its metrics and graphs show.
+/// How often a follower fetches the leader's assessment for its metrics and graphs.
 const RELAY_INTERVAL: Duration = Duration::from_secs(1);
-/// A relayed assessment that is older is not shown.
+/// The maximum age at which an assessment from the leader is still shown.
 const MAX_AGE: Duration = Duration::from_secs(5);
-/// An assessment looks at every volume, under the topology's lock. With more volumes than this, it is reused for
-/// [`REUSE_FACTOR`] times as long as it took.
+/// The number of volumes above which an assessment is cached, for [`REUSE_FACTOR`] times as long as
+/// it took. Computing one visits every volume, under the topology's lock.
 const MANY_VOLUMES: usize = 2_000;
 const REUSE_FACTOR: u32 = 10;
 
@@ -32,9 +33,10 @@ pub struct Assessor {
     cluster: Arc<Cluster>,
     provisioner: Arc<Provisioner>,
     peers: PeerClient,
-    /// The last one that this master computed as leader, and until when it is reused.
+    /// The last assessment that this master computed as the leader, and until when it may be
+    /// reused.
     computed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
-    /// The last one that it obtained while it did not lead, and when.
+    /// The last assessment that this master obtained while it was not the leader, and when.
     relayed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
 }
 
@@ -56,7 +58,7 @@ impl Assessor {
         assessment
     }
 
-    /// For callers that cannot wait for the network.
+    /// Returns the most recent assessment that is available without a network call.
     pub(crate) fn latest(&self) -> Arc<Assessment> {
         self.as_leader()
             .ok()

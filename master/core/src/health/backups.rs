@@ -1,4 +1,4 @@
-//! The last complete backup or mirror round, as those commands have reported it.
+//! Tracks the last complete backup or mirror round, as the backup commands have reported it.
 //!
 //! The masters cannot see the backup itself, so they do not know whether it still exists.
 
@@ -13,23 +13,26 @@ use super::{
 };
 use crate::cluster::Cluster;
 
-/// The row of all runs without a name, in the embedded catalog. It is not exported, so a restored cluster begins
-/// without a backup.
+/// The key of the embedded catalog's row for the last unnamed backup. The row is not exported, so a
+/// restored cluster starts with no backup recorded.
 const KEY: &str = "#backup";
-/// From feature level 6 on, the row of those on the data's file system, which must not displace one that protects.
+/// The key of the row for the last unnamed backup that shares a file system with the data. It is
+/// separate, so that such a backup does not displace the record of a safe one. Used from feature
+/// level 6.
 const SHARED_KEY: &str = "#backup-beside-data";
-/// A weekly backup has been missed by then.
+/// The age at which an unnamed backup counts as late: by then a weekly backup has been missed.
 const LATE_SECS: u64 = 8 * 24 * 3_600;
-/// The difference between masters' clocks that is tolerated.
+/// The maximum tolerated clock skew between masters.
 const MAX_SKEW_MS: u64 = 60_000;
 
 #[derive(Serialize, Deserialize)]
 struct Row {
-    /// By the leader's clock. For damage, when it was reported.
+    /// When the backup began, by the leader's clock. If `is_damaged`, when the damage was reported.
     began_at_ms: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     is_damaged: bool,
-    /// Whether the run's file system was compared with the servers'. From feature level 6 on.
+    /// Whether the backup's file system was compared with the volume servers'. Set from feature
+    /// level 6.
     #[serde(default, skip_serializing_if = "is_default")]
     is_checked: bool,
 }
@@ -39,7 +42,7 @@ struct Row {
 pub(super) enum LastBackup {
     None,
     Complete(Round),
-    /// The feature level is too low to record one.
+    /// The cluster's feature level is too low to record backups.
     AwaitsUpgrade,
     #[serde(other)]
     Unknown,
@@ -47,23 +50,24 @@ pub(super) enum LastBackup {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Round {
-    /// Since it began: it may lack later writes.
+    /// The time since the backup began. It may lack any writes made since then.
     pub(super) age_secs: u64,
     pub(super) is_mirror: bool,
     pub(super) is_late: bool,
 }
 
-/// The backups that protect nothing.
+/// The recent backups that cannot be relied on, because they are damaged or share a file system
+/// with the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Unsound {
-    /// The newest one on a file system with a volume server's data.
+    /// The newest backup that shares a file system with a volume server's data.
     pub(super) on_shared_file_system: Option<Round>,
-    /// Whether a recent run without a name has found its directory damaged, and none has completed since.
+    /// Whether a recent unnamed backup found its directory damaged, and none has completed since.
     pub(super) is_unnamed_damaged: bool,
 }
 
-/// Stores a report, on the leader.
+/// Records the report of an unnamed backup. Fails unless this master is the leader.
 pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Problem> {
     let BackupReport { round_ms, file_system, is_damaged } = report;
     cluster.log.require_leadership()?;
@@ -85,12 +89,13 @@ pub async fn record(cluster: &Cluster, report: BackupReport) -> Result<(), Probl
     Ok(())
 }
 
-/// The newest backup that protects, and those that do not. Do not call it inside [`Cluster::read`].
+/// Returns the newest reliable backup, and the backups that cannot be relied on. Do not call it
+/// inside [`Cluster::read`].
 pub(super) fn last(cluster: &Cluster) -> (LastBackup, Unsound) {
     let now_ms = cluster.wall_ms();
     let round = |began_at_ms: u64, late_secs, is_mirror| {
         let age_secs = now_ms.saturating_sub(began_at_ms) / 1_000;
-        // One from the future would look new until the clock has caught up.
+        // Ignore a backup dated in the future, which would look new until the clock caught up.
         let is_past = began_at_ms <= now_ms.saturating_add(MAX_SKEW_MS);
         is_past.then_some(Round { age_secs, is_mirror, is_late: age_secs > late_secs })
     };
@@ -109,7 +114,8 @@ pub(super) fn last(cluster: &Cluster) -> (LastBackup, Unsound) {
         let Some(stored) = cluster.log.catalog_row(key) else { continue };
         let row = serde_json::from_str::<Row>(&stored.value).ok();
         let unnamed = row.as_ref().and_then(|row| round(row.began_at_ms, LATE_SECS, false));
-        // A run from before the upgrade was probably into the directory that is now known to be beside the data.
+        // A backup from before the upgrade probably used the directory that is now known to share
+        // the data's file system.
         let is_doubtful = row.as_ref().is_some_and(|row| !row.is_checked)
             && unnamed.zip(newest(&shared)).is_some_and(|(own, it)| it.age_secs <= own.age_secs);
         if row.is_some_and(|row| row.is_damaged) {

@@ -15,7 +15,7 @@ use crate::{
     topology::{RefusedCopy, has_healthy_replica, host_of, replicas::needed_from},
 };
 
-/// The volumes of which a copy may have the last intact data.
+/// The volumes whose last intact data may be in the refused directory `copy`.
 fn at_stake(
     cluster_view: ClusterView<'_>,
     coding: &CodingStatus,
@@ -40,7 +40,8 @@ fn at_stake(
     ids.into_iter().collect()
 }
 
-/// A refused directory whose original runs, and that must not simply be moved away.
+/// The finding for a refused copy of a running server's directory, if it may hold unique data and
+/// so must not simply be moved away.
 fn valuable_copy_finding(
     cluster_view: ClusterView<'_>,
     marks: &Marks,
@@ -108,7 +109,8 @@ pub(super) fn finding(
             return finding;
         }
         let reversed = format!("If {url} is the original, stop {original} instead, and accept it");
-        // An earlier release does not say, and a master of another process may be in there too.
+        // An earlier release does not report a master in its directory, and a master of another
+        // process may use it too.
         let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
         if copy.facts.is_beside_master || has_master {
             let sentence = format!(

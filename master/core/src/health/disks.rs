@@ -1,5 +1,5 @@
 //! Findings from what volume servers report about their disks: failed directories, failed volumes,
-//! and volumes whose files are not served. Pure.
+//! and volumes whose files are not served. Does no I/O.
 //!
 //! A volume's status shows that something is wrong. These messages give the cause.
 
@@ -12,10 +12,11 @@ use dulse_shared::{
 
 use crate::topology::{Topology, VolumeServer};
 
-/// Findings of one kind per server. The server's own page lists all.
+/// The maximum number of findings of one kind for each server. The server's own page lists them
+/// all.
 const MAX_NAMED: usize = 10;
 
-/// What depends on the files of a volume that a server does not serve.
+/// How much the cluster still needs the files of a volume that a server does not serve.
 #[derive(Clone, Copy)]
 pub(crate) enum Need {
     /// No other server has the volume.
@@ -25,14 +26,15 @@ pub(crate) enum Need {
     None,
 }
 
-/// The findings of all live servers.
+/// Returns the findings about the disks of all live servers.
 pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
         findings.extend(of_dirs(server));
         findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
             let sentence = match FindingCode::parse(&warning.code) {
-                // A working disk reports this for another one, which the sentence names.
+                // A working disk's server reports this on behalf of another disk, which the message
+                // names.
                 Some(FindingCode::DiskFailed) => bounded_sentence(&warning.sentence),
                 _ => format!("on {}, {}", server.url, bounded_sentence(&warning.sentence)),
             };
@@ -46,7 +48,8 @@ pub(crate) fn findings(topology: &Topology, need: impl Fn(VolumeId) -> Need) -> 
     findings
 }
 
-/// The cause that a member reports for a volume's status.
+/// The cause that one of a volume's members reports for its trouble, as a message that names the
+/// server.
 pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<String> {
     let mut servers = config.members.iter().filter_map(|member| topology.server(member.server));
     servers.find_map(|server| {
@@ -70,7 +73,8 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
 
 fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.volumes.values().filter_map(|report| {
-        // Earlier releases report each volume of a disk that hangs, which has one finding for all.
+        // Skip a hung disk, which has one finding for all its volumes. Earlier releases report each
+        // volume.
         let trouble = report.trouble.as_deref().filter(|_| !server.has_hung_replica(report.id))?;
         let is_damaged = report.condition == Condition::Damaged;
         let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };

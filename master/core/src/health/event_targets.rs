@@ -1,7 +1,7 @@
-//! S3's event and replication targets, as a gateway last published them.
+//! The health of S3's event and replication targets, as a gateway last published it.
 //!
-//! Their troubles are only notices until writes fail: a rolling upgrade waits for health, and must not wait for a
-//! late webhook.
+//! Their problems are only notices until writes fail: a rolling upgrade waits for a healthy
+//! cluster, and must not wait for a late webhook.
 
 use dulse_master_raft::finding::{Finding, shell_word};
 use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
@@ -10,9 +10,11 @@ use serde::Deserialize;
 use super::{Report, s3_status};
 use crate::cluster::Cluster;
 
-/// Longer than a failover or the restart of a consumer.
+/// The lag at which a target is reported as late. It is longer than a failover or the restart of a
+/// consumer.
 const LATE_SECS: u64 = 15 * 60;
-/// Scans are a day apart, and one of a large bucket takes days.
+/// The age of its last scan at which a replication target is reported as unverified. Scans are a
+/// day apart, and scanning a large bucket takes days.
 const OLD_SCAN_SECS: u64 = 7 * 24 * 60 * 60;
 
 #[derive(Deserialize)]
@@ -21,11 +23,13 @@ struct Published {
     event_targets: Vec<EventTargetStatus>,
 }
 
-/// Returns the targets to show. Do not call it inside [`Cluster::read`].
+/// Adds the findings about S3's event and replication targets, and returns their status. Do not
+/// call it inside [`Cluster::read`].
 pub(super) fn examine(report: &mut Report, cluster: &Cluster) -> Vec<EventTargetStatus> {
     let mut targets = read(cluster);
     report.extend(targets.iter().flat_map(findings));
-    // What was last found stands until a gateway finds otherwise, but its figures count as unknown.
+    // The last findings stand until a gateway reports otherwise, but the targets' states are shown
+    // as unknown.
     if !s3_status::is_current(cluster) {
         report.extend(s3_status::staleness(cluster));
         targets.iter_mut().for_each(|target| "unknown".clone_into(&mut target.state));
@@ -33,7 +37,8 @@ pub(super) fn examine(report: &mut Report, cluster: &Cluster) -> Vec<EventTarget
     targets
 }
 
-/// `s3_status` reports an invalid row.
+/// Reads the targets' status from the catalog. An invalid row gives an empty list, because
+/// `s3_status` reports it.
 fn read(cluster: &Cluster) -> Vec<EventTargetStatus> {
     let row = cluster.log.catalog_row(S3Status::KEY);
     let published = row.and_then(|row| serde_json::from_str::<Published>(&row.value).ok());

@@ -7,7 +7,8 @@ use dulse_shared::wire::FeatureLevel;
 
 use crate::{cluster::Cluster, topology::Topology};
 
-/// The server that has data on a file system. One that is down counts too, because its data is still there.
+/// Finds a volume server that stores data on `file_system`. A server that is down counts too,
+/// because its data is still there.
 pub fn shared_with(topology: &Topology, file_system: &FileSystem) -> Option<SharedFileSystem> {
     let FileSystem { boot_id, devices } = file_system;
     let neighbours = topology.servers().filter(|it| it.details.boot_id.as_ref() == Some(boot_id));
@@ -19,7 +20,8 @@ pub fn shared_with(topology: &Topology, file_system: &FileSystem) -> Option<Shar
     Some(SharedFileSystem { server: server.url.clone(), reserve_bytes: dir.min_free_bytes })
 }
 
-/// Whether to record a backup as sharing the data's file system. Older masters could not read that record.
+/// Whether a backup should be recorded as sharing a file system with the data. Always `false` below
+/// feature level 6, because older masters could not read that record.
 pub(super) fn is_shared(cluster: &Cluster, file_system: Option<&FileSystem>) -> bool {
     let file_system = file_system.filter(|_| cluster.feature_level() >= FeatureLevel::GENERATIONS);
     file_system.is_some_and(|it| cluster.read(|_, topology| shared_with(topology, it).is_some()))

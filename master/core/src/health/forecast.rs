@@ -1,4 +1,5 @@
-//! When the cluster will be full, from the growth of its live data that this master has observed.
+//! Estimates when the cluster will be full, from the growth of its live data that this master has
+//! observed.
 //!
 //! Only changes between two comparable observations count. A server that reports for the first time
 //! therefore adds no growth, and one that dies takes none away. Nothing is kept across a restart.
@@ -11,23 +12,26 @@ use parking_lot::Mutex;
 use crate::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_secs(30);
-/// A week, so that weekends count.
+/// The number of samples that are kept: a week's worth, so that weekends are included.
 const MAX_TOTALS: usize = 7 * 24 * 120 + 1;
-/// A shorter observation says nothing about the long term.
+/// The minimum observation time for a long-term forecast.
 pub(crate) const MIN_OBSERVED_SECS: u64 = 600;
-/// The average of a quiet week would hide an import that fills the disks today. So the growth of the last
-/// minute, or else hour, counts instead if it fills them within [`BURST_HORIZON`] times its length.
+/// The short windows over which bursts of growth are measured, because a quiet week's average would
+/// hide an import that fills the disks today. A window's growth rate is used if it fills them
+/// within [`BURST_HORIZON`] times the window's length.
 const BURST_SECS: [u64; 2] = [60, 3_600];
 const BURST_HORIZON: u64 = 60;
 
-/// What the volumes hold, by their last reports. Sizes are those of one replica.
+/// The total data in all volumes, according to their last reports. Each volume counts as one
+/// replica.
 #[derive(Clone, Copy, Default)]
 pub struct Contents {
     pub live_bytes: u64,
-    /// Needles outside S3's collection.
+    /// The number of live needles outside the S3 collection.
     pub files: u64,
     pub(crate) s3_needles: u64,
-    /// Volumes that no server has reported to this master. The figures lack them.
+    /// The number of volumes that no server has reported to this master, and that the totals
+    /// therefore omit.
     pub unreported: usize,
 }
 
@@ -38,7 +42,7 @@ pub(crate) enum Forecast {
     Full { in_secs: u64, grown_bytes: u64, observed_secs: u64 },
 }
 
-/// The growth so far, and the time in which it was observed.
+/// The cumulative growth of live data, and the cumulative time in which it was observed.
 #[derive(Clone, Copy, Default)]
 struct Total {
     secs: u64,
@@ -77,7 +81,7 @@ impl Forecaster {
     /// Observes the cluster until `tasks` stop.
     pub(crate) async fn observe(&self, cluster: &Cluster, tasks: &Tasks) {
         while tasks.pause(INTERVAL).await {
-            // Otherwise this master may not know all volumes yet.
+            // Without a cluster id and a leader, this master may not know all volumes yet.
             let is_current = cluster.cluster_id().is_ok() && cluster.log.why_leaderless().is_none();
             self.note(cluster.clock.boot(), is_current.then(|| Contents::of(cluster)));
         }
@@ -103,7 +107,7 @@ impl Forecaster {
         });
     }
 
-    /// When `left_bytes` will be used up.
+    /// Estimates when `left_bytes` of free capacity will be used up.
     pub(crate) fn forecast(&self, left_bytes: u64) -> Forecast {
         let series = self.0.lock();
         let (Some(first), Some(last)) = (series.totals.front(), series.totals.back()) else {

@@ -67,7 +67,8 @@ fn finding(ids: Vec<VolumeId>, remedy: &str) -> Option<Finding> {
     })
 }
 
-/// A volume that was coded across the disks of one machine stays there. As replicas it would survive that machine.
+/// Reports the coded volumes that would be lost with one machine. A volume that was encoded across
+/// one machine's disks stays there, although as replicas it would survive that machine.
 fn examine_shards(report: &mut Report, cluster_view: ClusterView<'_>, survey: &Survey) {
     let ClusterView { state, topology } = cluster_view;
     if machine_count(cluster_view) < 2 {

@@ -6,10 +6,10 @@ use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
 use super::{Report, assessment::Vantage};
 
-/// Log entries that a master may lack at any moment.
+/// The number of log entries by which a master may lag without a finding.
 const MAX_BEHIND: u64 = 1_000;
 
-/// Returns the further losses after which a quorum remains.
+/// Adds the findings about masters, and returns how many more can be lost while a quorum remains.
 pub(super) fn examine(
     report: &mut Report,
     masters: &[MasterReport],
@@ -46,7 +46,7 @@ pub(super) fn unreachable(masters: &[MasterReport], vantage: &Vantage<'_>) -> Ve
     silent.map(|master| master.address.clone()).collect()
 }
 
-/// `None` if it was not probed.
+/// Whether `master` responds. `None` if it was not probed.
 fn is_reachable(master: &MasterReport, vantage: &Vantage<'_>) -> Option<bool> {
     match vantage {
         _ if master.is_this_one => Some(true),

@@ -1,7 +1,7 @@
-//! The mirrors and named backups that report to this cluster, and their age.
+//! Tracks the mirrors and named backups that report to this cluster, and their age.
 //!
-//! Ages follow from stored times, so that of a dead mirror grows. Its troubles are notices, not findings: a
-//! rolling upgrade must not wait for another site.
+//! Ages are computed from stored times, so a dead mirror's age keeps growing. Problems are notices,
+//! which do not affect the verdict, because a rolling upgrade must not wait for another site.
 
 use std::collections::BTreeMap;
 
@@ -16,23 +16,26 @@ use serde::{Deserialize, Serialize};
 use super::file_systems;
 use crate::cluster::Cluster;
 
-/// The row of all destinations, by name, in the embedded catalog. Like all that begin with `#`, it is neither
-/// exported nor migrated.
+/// The key of the embedded catalog's row that holds all mirrors and named backups, by name. Like
+/// all rows whose keys begin with `#`, it is neither exported nor migrated.
 const KEY: &str = "#mirrors";
-/// All destinations share one row.
+/// The maximum number of mirrors and named backups, which all share one catalog row.
 const MAX_DESTINATIONS: usize = 16;
 
-/// The fields that have a default are written from feature level 6 on.
+/// The stored state of one mirror or named backup. The fields that have a serde default are written
+/// from feature level 6.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Destination {
-    /// When its last complete round began, or else its first one, by the leader's clock.
+    /// When the last complete round began, or the first round if none has completed, by the
+    /// leader's clock.
     pub(super) since_ms: u64,
     has_completed: bool,
     pub(super) max_age_secs: u64,
     error: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) kind: DestinationKind,
-    /// Whether its last complete round was on a file system with a volume server's data.
+    /// Whether the last complete round was written to a file system that holds a volume server's
+    /// data.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) shares_file_system: bool,
     /// Whether verification has found damage that no complete round has repaired.
@@ -54,7 +57,7 @@ pub(super) fn restorable(cluster: &Cluster) -> impl Iterator<Item = Destination>
     load(cluster).into_values().filter(|it| it.has_completed && !it.is_damaged)
 }
 
-/// Stores a report, on the leader.
+/// Records the report of a mirror or a named backup. Fails unless this master is the leader.
 pub async fn record(cluster: &Cluster, mut report: DestinationReport) -> Result<(), Problem> {
     cluster.log.require_leadership()?;
     let message = "mirrors need feature level 3: run `dulse cluster finalize-upgrade`";
@@ -125,7 +128,7 @@ fn apply(
     Ok(())
 }
 
-/// Do not call it inside [`Cluster::read`].
+/// Returns the status of every mirror and named backup. Do not call it inside [`Cluster::read`].
 pub(super) fn read(cluster: &Cluster) -> Vec<DestinationStatus> {
     let now_ms = cluster.wall_ms();
     load(cluster).into_iter().map(|(name, stored)| describe(name, stored, now_ms)).collect()
@@ -137,7 +140,8 @@ fn describe(name: String, destination: Destination, now_ms: u64) -> DestinationS
     let is_late = age_secs > max_age_secs;
     let state = match error {
         Some(_) => "failing",
-        // A mirror's first round may take far longer than its `--max-age`. A backup's was probably killed.
+        // A mirror's first round may take far longer than its `--max-age`. A backup's overdue first
+        // run was probably killed.
         None if is_late && (has_completed || kind == DestinationKind::Backup) => "late",
         None if has_completed => "current",
         None => "copying",

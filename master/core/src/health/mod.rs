@@ -4,12 +4,13 @@
 //! for. Each check calls the function that serves the request or plans the work, and each finding
 //! names a cause and a remedy.
 //!
-//! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`,
-//!   `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
+//! - `masters`, `servers`, `outages`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`,
+//!   `machines`, `tolerance`, `processes`, `replicas`, `racks`, `backups`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
-//! - `safety`: the result in a few sentences.
-//! - `mirrors`: the named destinations of backups. `file_systems`: whether one shares the data's.
+//! - `safety`: summarizes the result in a few sentences.
+//! - `mirrors`: the named destinations of backups. `file_systems`: whether a backup shares a file
+//!   system with the data.
 //! - `absences`: the replicas that no running server has.
 //! - `forecast`: when the cluster will be full. It does not affect the verdict.
 

@@ -1,7 +1,7 @@
 //! Findings about masters and volume servers that are down.
 //!
-//! Each gets a finding with its own code. Those of a machine that is down altogether share one sentence, which
-//! operators are shown once, so that they follow one procedure.
+//! Each gets a finding with its own code. If a whole machine is down, its findings share one
+//! message, which operators are shown once, so that they follow one procedure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,15 @@ use crate::{
     topology::{Topology, VolumeServer, host_of},
 };
 
-/// What is down on one machine.
+/// The masters and volume servers that are down on one machine.
 #[derive(Default)]
 struct Outage<'a> {
     masters: Vec<&'a str>,
     servers: Vec<&'a VolumeServer>,
 }
 
-/// `gone_masters` are the addresses of those `masters` that are down.
+/// Adds the findings about masters and volume servers that are down. `gone_masters` lists the
+/// addresses of the `masters` that are down.
 pub(super) fn examine(
     report: &mut Report,
     ClusterView { state, topology }: ClusterView<'_>,
@@ -73,7 +74,8 @@ fn machine_gone(
         listed(names.collect())
     );
     let command = (!servers.is_empty()).then(|| forget(host));
-    // Without a leader nothing can be replaced, and the finding about that names the way out.
+    // Without a leader nothing can be replaced, and the finding about the missing leader gives the
+    // remedy.
     if has_leader {
         sentence += ". If it is permanently lost, ";
         sentence += &match (&command, masters.is_empty()) {
@@ -98,7 +100,7 @@ fn master_gone(address: &str, has_leader: bool) -> Finding {
     Finding::new(FindingCode::MasterGone, sentence)
 }
 
-/// The servers of a machine on which others may still run.
+/// The findings for the down `servers` of a machine on which other servers may still be running.
 fn servers_gone(topology: &Topology, host: &str, servers: &[&VolumeServer]) -> Vec<Finding> {
     let is_replaced = |server: &VolumeServer| topology.alive().any(|other| other.url == server.url);
     let is_machine_replaced = servers.len() > 1 && servers.iter().all(|it| is_replaced(it));
@@ -123,7 +125,8 @@ fn servers_gone(topology: &Topology, host: &str, servers: &[&VolumeServer]) -> V
     servers.iter().map(finding).collect()
 }
 
-/// Forgetting this server would also give up what the copy has.
+/// The finding for a server that is down while a copy of its directory runs. It does not suggest
+/// forgetting the server, which would also give up the copy's data.
 fn outlived_by_copy(server: &VolumeServer) -> Finding {
     let sentence = format!(
         "volume server {} is {}, and only a copy of its directory runs: restart it on its own files",

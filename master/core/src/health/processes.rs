@@ -9,9 +9,10 @@ use serde::Serialize;
 use super::Report;
 use crate::cluster::{Cluster, boards::ProcessInfo};
 
-/// Automatic renewal of a 90-day certificate is overdue by then, and there is still time to do it by hand.
+/// How long before a certificate expires the warning begins. By then the automatic renewal of a
+/// 90-day certificate is overdue, and there is still time to renew it by hand.
 const WARNING_SECS: u64 = 14 * 24 * 3_600;
-/// Servers in one message.
+/// The maximum number of servers that one message names.
 const MAX_NAMED: usize = 6;
 
 #[derive(Serialize)]
@@ -22,7 +23,8 @@ pub struct Process {
     pub info: ProcessInfo,
 }
 
-/// All masters, and the volume servers and gateways that run. Do not call it inside [`Cluster::read`].
+/// Lists all masters, and the running volume servers and gateways. Do not call it inside
+/// [`Cluster::read`].
 pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
     let mut all = Vec::new();
     for master in cluster.log.masters() {
@@ -48,7 +50,8 @@ pub(crate) fn list(cluster: &Cluster) -> Vec<Process> {
     all
 }
 
-/// Until a certificate has expired, it is only a notice, so that it holds up no rolling restart.
+/// Reports TLS certificates that have expired or will soon. One that has not expired yet is only a
+/// notice, so that it does not block a rolling restart.
 pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64) {
     let mut by_expiry = BTreeMap::<u64, Vec<String>>::new();
     for Process { role, address, info } in processes {

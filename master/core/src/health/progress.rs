@@ -1,4 +1,5 @@
-//! Whether the cluster is what its flags and its operator ask for: raised replication, drains and codes.
+//! Checks whether the cluster has reached the state that its flags and its operator ask for: raised
+//! replication, drains and erasure codes.
 //!
 //! Work that is blocked or that protects data is a finding. Optional work is a notice.
 
@@ -23,7 +24,7 @@ use crate::{
     plan::new_volumes::listed,
 };
 
-/// Collections whose command one notice prints.
+/// The maximum number of collections for which one notice prints a command.
 const MAX_COMMANDS: usize = 3;
 
 pub(super) fn examine(

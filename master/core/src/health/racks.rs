@@ -1,6 +1,7 @@
-//! Whether the servers' racks and data centers suit the replication.
+//! Checks whether the servers' racks and data centers satisfy the replication settings.
 //!
-//! Either can change at any restart, so the present state is compared, and not what placement once decided.
+//! A server's rack or data center can change at any restart, so the check uses the current
+//! locations rather than those at placement time.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -25,7 +26,7 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// The volumes of one finding for which a move is sought.
+/// The maximum number of volumes in one finding for which a correcting move is suggested.
 const MAX_MOVES: usize = 10;
 
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served: &[ServedLayout]) {
@@ -55,7 +56,9 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, served
     report.extend(misplaced(cluster_view, &too_far, fact).map(|it| it.at_most(Verdict::Healthy)));
 }
 
-/// Servers that are merely down count as partners, so an outage makes none unused.
+/// The finding for servers that get no new volumes, because their rack or data center has too few
+/// servers for the replication. Servers that are merely down still count, so an outage does not
+/// cause it.
 fn unused_servers(
     ClusterView { state, topology }: ClusterView<'_>,
     served: &[ServedLayout],
@@ -90,7 +93,7 @@ fn unused_servers(
     })
 }
 
-/// Those whose location is known.
+/// The volume's members whose rack is known.
 fn members<'a>(topology: &'a Topology, config: &VolumeConfig) -> Vec<&'a VolumeServer> {
     let servers = config.members.iter().filter_map(|member| topology.server(member.server));
     servers.filter(|server| !server.rack.is_empty()).collect()
@@ -132,7 +135,7 @@ fn misplaced(
     Some(Finding::new(FindingCode::ReplicasMisplaced, sentence).with_commands(commands))
 }
 
-/// A single move after which the volume has its placement.
+/// Finds a single replica move after which the volume satisfies its replication setting.
 fn correcting_move(
     ClusterView { state, topology }: ClusterView<'_>,
     config: &VolumeConfig,

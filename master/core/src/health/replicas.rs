@@ -24,23 +24,26 @@ use crate::{
     },
 };
 
-/// Findings that each describe one replica. Further ones appear as these are resolved.
+/// The maximum number of findings that each describe a single replica. Further ones appear as these
+/// are resolved.
 const MAX_CHOICES: usize = 20;
 
 /// Why a server's replica is not in service. One finding covers all its volumes with the same cause.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
-    /// It is stale, and a running server has a current one.
+    /// The replica is stale, and a running server has a current one.
     AwaitsRepair,
-    /// In these cases none has, and it is the best that is left.
+    /// The replica is stale. In this and the following cases, no running server has a current
+    /// replica, and this is the best one left.
     Stale,
     LacksSidecar,
     Unassigned,
     Lost,
 }
 
-/// Returns the volumes that have no replica in service, and whose remedy these findings, `SERVER_COPY` or
-/// `VOLUME_NOT_SERVED` give.
+/// Adds the findings about replicas that are not in service. Returns the volumes that have no
+/// replica in service, and whose remedy is given by these findings, `SERVER_COPY` or
+/// `VOLUME_NOT_SERVED`.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
@@ -69,11 +72,11 @@ pub(super) fn examine(
             let is_best = best.is_some_and(|best| std::ptr::eq(best, replica));
             let cause = match replica.standing {
                 Standing::Current => continue,
-                // This master may have missed the epoch that left it out.
+                // This master may have missed the epoch that excluded the replica.
                 Standing::Stale if !is_leader && replica.has_sidecar => continue,
-                // It may also have missed the epoch that made the replica a member.
+                // This master may have missed the epoch that made the replica a member.
                 Standing::Unassigned if !is_leader && is_ahead(config, replica) => continue,
-                // It is about to be imported.
+                // The replica is about to be imported.
                 Standing::Stale if !replica.has_sidecar && !needs_sidecar(marks, id) => continue,
                 Standing::Stale if current.is_some() => Cause::AwaitsRepair,
                 Standing::Stale | Standing::Unassigned if waits_for_disk(cluster_view, id) => {
@@ -105,7 +108,8 @@ pub(super) fn examine(
     explained
 }
 
-/// Whether the volume's current replicas are on disks that hang. Those have a finding, and nothing is lost.
+/// Whether the volume's current replicas are on hung disks. Those disks have their own finding, and
+/// no data is lost.
 fn waits_for_disk(ClusterView { state, topology }: ClusterView<'_>, id: VolumeId) -> bool {
     state.volume(id).is_some_and(|config| {
         topology.reports_of(config).any(|(server, _)| {
@@ -181,7 +185,8 @@ fn describe(
     Finding::new(code, sentence).with_commands([accept])
 }
 
-/// Describes two histories of a volume. The finding's command keeps the newer.
+/// The finding that asks the operator to choose between two histories of a volume, `other` and
+/// `current`. Its suggested command keeps the newer one.
 fn choice(id: VolumeId, other: &FoundReplica<'_>, current: Option<&FoundReplica<'_>>) -> Finding {
     let [keep, discard] = ["from", "discard"].map(|flag| repair_command(id, flag, other));
     let (code, place) = match other.set_aside() {

@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::volume_layout::VolumeStatus;
 
-/// The verdict and why.
+/// The cluster's health verdict, and the findings that caused it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Health {
-    /// That of the most severe finding.
+    /// The verdict of the most severe finding.
     pub verdict: Verdict,
-    /// What the verdict means for those who use the cluster.
+    /// One or two sentences on what the verdict means for the cluster's users.
     pub(crate) summary: String,
-    /// The most severe first. Empty if the cluster is healthy.
+    /// The findings, most severe first. Empty if the cluster is healthy.
     pub findings: Vec<Finding>,
 }
 
-/// What the least protected volume has.
+/// The redundancy of the least protected volume.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Redundancy {
     None,
@@ -88,7 +88,7 @@ impl Report {
     }
 }
 
-/// The finding for a volume's status. `None` for those that are part of normal operation.
+/// The finding code for a volume's status. `None` for a status that is part of normal operation.
 pub(crate) const fn finding_code(status: VolumeStatus) -> Option<FindingCode> {
     match status {
         VolumeStatus::Writable

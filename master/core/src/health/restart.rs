@@ -1,6 +1,7 @@
-//! When a rolling restart may go on: no replica, shard or vote is missing, and no other server is about to stop.
+//! Decides when a rolling restart may continue: no replica, shard or vote is missing, and no other
+//! server is about to stop.
 //!
-//! Findings that a stop does not make worse, such as a full disk, do not hold it up.
+//! Findings that a stop does not make worse, such as a full disk, do not block it.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::{
     topology::{addresses::find_servers, has_healthy_replica, host_of},
 };
 
-/// A leader that stops hands over first. Its successor waits this long, until that stop shows in the findings.
+/// How long a new leader waits before it permits a stop. The previous leader hands over before it
+/// stops, and that stop takes this long to appear in the findings.
 const NEW_LEADER_WAIT: Duration = Duration::from_secs(4);
 
 /// The findings that mean less redundancy than the cluster should have, or that its state is unknown.
@@ -41,11 +43,11 @@ const REDUCED_REDUNDANCY: &[FindingCode] = &[
     FindingCode::VolumeUnderReplicated,
 ];
 
-/// Why no server should stop now.
+/// Why no server should stop now, or `None` if one may.
 pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let mut findings = assessment.health.findings.iter();
     let finding = findings.find(|finding| REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code)));
-    // The remedy after the colon is for a server that does not return.
+    // Drop the remedy after the colon, which is for a server that does not return.
     let cause = finding.and_then(|finding| finding.sentence.split(": ").next());
     cause.map(str::to_owned).or_else(|| {
         cluster.read(|_, topology| {
@@ -55,7 +57,8 @@ pub fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     })
 }
 
-/// Gives the server or machine at `address` the turn to stop, or returns why it must wait.
+/// Permits the server or machine at `address` to stop in a rolling restart. Returns `None` if it
+/// may stop now, and otherwise why it must wait.
 pub fn take_turn(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -65,7 +68,7 @@ pub fn take_turn(
     let address = cluster.server_name(address);
     let (holder, servers) = cluster.read(|_, topology| {
         let named = find_servers(topology, address)?;
-        // Any volume server that runs stands for its process.
+        // Any running volume server represents its whole process.
         let first = named.iter().find(|server| server.is_alive).unwrap_or(&named[0]);
         let holder = Member { server: first.id, run: first.incarnation };
         Ok::<_, Problem>((holder, named.iter().map(|server| server.id).collect()))
@@ -88,12 +91,14 @@ pub fn take_turn(
     Ok(None)
 }
 
-/// The server that has the turn. Only the leader knows.
+/// The address of the server that is permitted to stop in a rolling restart. Only the leader knows
+/// it.
 pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
     cluster.stop_turns.lock().open(cluster).map(|turn| turn.address.clone())
 }
 
-/// Whether service outlasts the stop of any machine. One process can run several volume servers and masters.
+/// Whether reads, uploads and the masters' quorum survive the stop of any one machine. One process
+/// can run several volume servers and masters.
 pub fn is_redundant(cluster: &Cluster, Assessment { tolerance, masters, .. }: &Assessment) -> bool {
     let hosts = || masters.iter().map(|master| host_of(&master.address));
     tolerance.machines != Some(0)

@@ -1,4 +1,5 @@
-//! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
+//! The status of S3's background work and of its catalog, as gateways last published it in the
+//! embedded catalog.
 
 use std::time::Duration;
 
@@ -13,25 +14,28 @@ use dulse_shared::{
 
 use crate::cluster::Cluster;
 
-/// Gateways publish one finding for each kind of trouble.
+/// The maximum number of findings that are taken from a gateway's status. A gateway publishes one
+/// for each kind of problem.
 const MAX_FINDINGS: usize = 32;
-/// A fault that was not renewed for this long is that of a gateway that has stopped.
+/// How long a gateway's catalog fault is shown without being renewed. After that, the gateway is
+/// assumed to have stopped.
 const FAULT_LIFETIME_MS: u64 = 30_000;
 
-/// A gateway measures the status every 15 seconds, which can take long in a large catalog.
+/// The age at which the published S3 status counts as stale. A gateway measures it every 15
+/// seconds, which can take long in a large catalog.
 const STALE_AFTER: Duration = Duration::from_secs(120);
-/// Running gateways have reported to a new master by then.
+/// The time after a master's start by which all running gateways have reported to it.
 const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(10);
 
-/// Whether the published status can be shown as the present one. A gateway that stopped may have queued more
-/// work after its last measurement.
+/// Whether the published S3 status is recent, and from a gateway that is still running. A gateway
+/// that has stopped may have queued more work after its last measurement.
 pub(super) fn is_current(cluster: &Cluster) -> bool {
     let now = cluster.clock.boot();
     cluster.gateways.is_measuring(now)
         && cluster.gateways.status_age(now).is_some_and(|age| age < STALE_AFTER)
 }
 
-/// The notice for a status that is not current.
+/// The notice to show when the published S3 status is out of date.
 pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
     let now = cluster.clock.boot();
     let uptime = Some(now.since(cluster.started)).filter(|uptime| *uptime >= FIRST_REPORT_WITHIN);
@@ -46,8 +50,8 @@ pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
     })
 }
 
-/// From this master's own copy of the catalog; `None` until a gateway has published one. Do not call it
-/// inside [`Cluster::read`].
+/// Reads the S3 status from this master's own copy of the catalog. `None` until a gateway has
+/// published one. Do not call it inside [`Cluster::read`].
 pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     let row = cluster.log.catalog_row(S3Status::KEY)?;
     let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
@@ -67,8 +71,8 @@ pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     Some(status)
 }
 
-/// The findings of `status` and of the catalog's placement, which are all at risk. Do not call it inside
-/// [`Cluster::read`].
+/// The findings in the S3 `status`, plus those about catalog migration, catalog faults and lost
+/// data. All have the verdict "at risk". Do not call it inside [`Cluster::read`].
 pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
     let published = status.iter().flat_map(|status| &status.findings);
     let published = published.map(|(code, message)| Finding::reported(code, message));

@@ -1,7 +1,8 @@
-//! Whether the data is safe, in the words of the cluster page and of `dulse status`.
+//! Summarizes whether the data is safe, in the sentences of the cluster page and `dulse status`.
 //!
-//! Losing data and losing service are separate answers: replicas prevent the first, but the second also takes a
-//! quorum of masters and a place for uploads. What was not observed is called unknown.
+//! Losing data and losing service are answered separately: replicas prevent the first, but service
+//! also needs a quorum of masters and a place for uploads. Anything that was not observed is
+//! reported as unknown.
 
 use dulse_master_raft::finding::Verdict;
 use dulse_protocol::status::{DestinationStatus, Level, Safety, Statement};
@@ -19,13 +20,14 @@ use super::{
 };
 use crate::{cluster::Cluster, coding::may_hold_data, topology::host_of};
 
-/// What the answers need besides the findings and the tolerance.
+/// The facts about redundancy and backups that the safety summary needs, besides the findings and
+/// the failure tolerance.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Protection {
-    /// Some volume's replication asks for a single replica, and it is not erasure-coded.
+    /// Whether any volume is unreplicated and not erasure-coded.
     has_single_copies: bool,
     uploads_outlast_any_machine: bool,
-    /// The newest backup that protects.
+    /// The newest backup that is undamaged and on a different file system from the data.
     last_backup: LastBackup,
     #[serde(default)]
     unsound_backups: Unsound,
@@ -35,7 +37,7 @@ pub(super) struct Protection {
 }
 
 impl Protection {
-    /// Do not call it inside [`Cluster::read`].
+    /// Collects the cluster's redundancy and backup facts. Do not call it inside [`Cluster::read`].
     pub(super) fn of(cluster: &Cluster) -> Self {
         let has_single_copies = cluster.read(|state, topology| {
             state.configs().any(|it| it.log_copies() == 1 && may_hold_data(state, topology, it))
@@ -65,7 +67,7 @@ impl Assessment {
         let is_unprotected = self.has_single_copies() && !is_backed_up;
         let verdict = self.health.verdict;
         let (level, headline) = match verdict {
-            // "Unavailable" would suggest that stored data is.
+            // "Unavailable" would suggest that stored data cannot be read.
             _ if is_only_full(&self.health) => (Level::Warning, "readable, but full"),
             Verdict::Healthy if is_unprotected => match last_backup {
                 LastBackup::None => (Level::Warning, "one copy, no backup"),
@@ -105,7 +107,8 @@ fn is_only_full(health: &Health) -> bool {
     full > 0 && full + health.count(FindingCode::LowSpace) == health.findings.len()
 }
 
-/// This master's state may lack volumes, or be that of the wrong cluster.
+/// Whether the findings show that this master's state may lack volumes, or belong to the wrong
+/// cluster.
 fn lacks_state(health: &Health) -> bool {
     use FindingCode::{Contradiction, MasterRemoved, MasterStray, MastersLost, NoLeader};
     let codes = [Contradiction, MasterRemoved, MasterStray, MastersLost, NoLeader];
@@ -139,7 +142,8 @@ fn data(assessment: &Assessment) -> Statement {
     }
 }
 
-/// Names the largest unit that may fail, and the next one if that may not.
+/// States the largest failure domain whose loss all data survives, and the next larger one if its
+/// loss is not survived.
 fn survivable(servers: usize, disks: usize, machines: usize) -> Statement {
     let any = |count: usize, noun: &str| match count {
         1 => format!("any one {noun}"),
@@ -171,13 +175,13 @@ fn present_outage(health: &Health) -> Option<Statement> {
     Some(Statement::new(level, text))
 }
 
-/// The worst that one more failure would do to requests.
+/// States the worst effect that one more failure would have on requests.
 fn next_outage(assessment: &Assessment) -> Statement {
     let Assessment { tolerance, protection, .. } = assessment;
     let without_quorum = |level, loss: &str| {
         Statement::new(level, format!("Losing {loss} stops uploads, and can stop reads."))
     };
-    // A single machine or master was chosen by the operator, and is no surprise.
+    // The operator chose a single machine or master, so that needs no warning.
     let level = if tolerance.of.machines > 1 { Level::Warning } else { Level::Info };
     if tolerance.of.masters == 1 {
         return without_quorum(Level::Info, "the only master");
@@ -195,7 +199,7 @@ fn next_outage(assessment: &Assessment) -> Statement {
     Statement::new(level, text)
 }
 
-/// A machine with more running voters than the quorum can spare.
+/// Finds a machine whose loss would cost the masters their quorum.
 fn machine_with_quorum(assessment: &Assessment) -> Option<&str> {
     let Assessment { masters, unreachable_masters, tolerance, .. } = assessment;
     let voters = masters.iter().filter(|master| {
@@ -206,7 +210,7 @@ fn machine_with_quorum(assessment: &Assessment) -> Option<&str> {
     hosts.iter().copied().find(|host| voters_on(host) > tolerance.masters)
 }
 
-/// The newest backup, and what its success must not hide.
+/// States the age of the newest backup, followed by warnings about damaged, failing or late ones.
 fn backup(last: LastBackup, unsound: Unsound, destinations: &[DestinationStatus]) -> Statement {
     let mut statement = newest_backup(last, unsound.on_shared_file_system);
     let damage =
@@ -217,7 +221,8 @@ fn backup(last: LastBackup, unsound: Unsound, destinations: &[DestinationStatus]
     statement
 }
 
-/// Names the first. The notices name all.
+/// A sentence that names the first failing or late mirror or backup, and counts the others. The
+/// notices name them all.
 fn troubled_destinations(destinations: &[DestinationStatus]) -> Option<String> {
     let mut troubled =
         destinations.iter().filter(|it| matches!(&*it.status.state, "failing" | "late"));

@@ -24,7 +24,8 @@ use crate::{
     volume_layout::Layouts,
 };
 
-/// Contradictions quoted in their finding; the status page lists the rest.
+/// The maximum number of conflicting volume reports that their finding quotes. The status page
+/// lists the rest.
 const MAX_CONTRADICTIONS: usize = 3;
 
 pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
@@ -59,7 +60,8 @@ fn contradiction_finding(cluster_view: ClusterView<'_>, all: &[Contradiction]) -
         all.len()
     );
     let recovery = all.iter().any(|found| found.what == Disagreement::UnknownVolume).then(|| {
-        // One that is down may have such volumes too. The recovery then names it, and can be repeated.
+        // Include servers that are down, which may have such volumes too. The recovery then names
+        // them, and can be repeated.
         let servers =
             topology.servers().filter(|it| !it.url.is_empty() && !has_left(state, topology, it));
         let addresses: BTreeSet<_> =
@@ -82,7 +84,8 @@ fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
     Some(Finding::new(FindingCode::ServerUnreachable, sentence))
 }
 
-/// A full disk is ordinary while others take the uploads. It is a risk once its reserve is gone too.
+/// Adds the findings about low disk space. A full disk is only a notice while other servers take
+/// the uploads, and becomes a risk once its reserve is used up too.
 pub(super) fn examine_space(
     report: &mut Report,
     topology: &Topology,

@@ -8,19 +8,20 @@ use crate::{
     coding::{ClusterView, DomainMap, Holdings, Scope, has_unrecorded_data, may_hold_data},
 };
 
-/// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
-/// if it is unknown.
+/// How many more servers, disks or machines can fail at once while every volume stays readable.
+/// Each is `None` if it is unknown, or there are no volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Tolerance {
     pub servers: Option<usize>,
     pub(crate) disks: Option<usize>,
     pub(crate) machines: Option<usize>,
-    /// The further losses after which the masters still have a quorum.
+    /// How many more masters can fail while a quorum remains.
     pub masters: usize,
     pub(crate) of: Totals,
 }
 
-/// The running servers that are not being drained, their disks and machines, and the voters.
+/// The numbers of running volume servers that are not being drained, of their disks and machines,
+/// and of voting masters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub(crate) servers: usize,

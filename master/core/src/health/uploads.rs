@@ -1,4 +1,5 @@
-//! Whether uploads work, by the functions that assign fids: a volume is picked, or else one can be created.
+//! Checks whether uploads work, using the functions that assign fids: either a volume can be
+//! picked, or one can be created.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,10 +19,10 @@ use crate::{
     volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
 };
 
-/// Layouts named in one finding.
+/// The maximum number of layouts that one finding names.
 const MAX_NAMED: usize = 5;
 
-/// Returns whether all served layouts take uploads.
+/// Adds the findings about refused uploads, and returns whether all `served` layouts take uploads.
 pub(super) fn examine(
     report: &mut Report,
     cluster: &Cluster,
@@ -76,7 +77,8 @@ pub(super) fn examine(
     blocked.is_empty()
 }
 
-/// Whether every layout that takes uploads, or is expected to, would go on without any one machine.
+/// Whether every layout that takes uploads, or is expected to, would keep doing so after the loss
+/// of any one machine.
 pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
     let served = served_layouts(cluster);
     let layouts = cluster.layouts();
@@ -106,14 +108,16 @@ pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
     })
 }
 
-/// The machines without which no volume of this layout could be created. `None` if none can be anyway.
+/// The machines without which no volume of this layout could be created. `None` if none can be
+/// created even now.
 fn machines_for_growth<'a>(
     ClusterView { state, topology }: ClusterView<'a>,
     key: &LayoutKey,
 ) -> Option<HashSet<&'a str>> {
     let mut all = capacities(topology, state, &key.disk).ok()?;
     all.retain(|it| topology.server(it.server).is_some_and(|server| server.unreachable.is_none()));
-    // Such a machine is part of every placement, so those of any one are the only candidates.
+    // An indispensable machine is part of every placement, so any one placement contains all
+    // candidates.
     let anywhere = LocationFilter::default();
     let placed = place_volumes(key.placement, &anywhere, all.clone(), 1, &mut rand::rng()).ok()?;
     let servers = placed.iter().flatten().filter_map(|(server, _)| topology.server(*server));
@@ -154,12 +158,12 @@ fn has_volume(
         })
 }
 
-/// The message that a client gets, without its opening words.
+/// The error message that a client gets, without its "no writable volumes" prefix.
 fn cause(error: &GrowthError) -> String {
     error.to_string().trim_start_matches("no writable volumes: ").to_owned()
 }
 
-/// The cause of a full cluster, and whether moves will end it.
+/// Explains why the cluster is full, and whether automatic moves will resolve it.
 fn when_full(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,

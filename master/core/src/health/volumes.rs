@@ -26,30 +26,33 @@ use crate::{
 pub(super) struct Counts {
     pub(super) unavailable: usize,
     pub(super) under_replicated: usize,
-    /// Volumes whose replication asks for a single replica.
+    /// The number of volumes whose replication setting asks for a single replica.
     pub(super) with_one_replica: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Trouble {
-    /// No running server has it.
+    /// No running server has a usable replica of the volume.
     Unreadable(VolumeStatus),
-    /// The same, but one has files that an operator can put in service.
+    /// No replica is in service, but a running server has files that an operator can put in
+    /// service.
     OutOfService,
-    /// A replica cannot tell that it is current without the leader or all other replicas.
+    /// The volume is unreadable, because a replica needs the leader or all other replicas to
+    /// confirm that it is current.
     NeedsLeader,
     UnderReplicated {
         has_target: bool,
     },
     Moving,
-    /// All replicas are there, but take no deletes yet.
+    /// All replicas are present, but do not accept deletes yet.
     Resuming,
     OldFormat,
-    /// A condition of its files.
+    /// The volume's files have a problem, such as corruption or diverged replicas.
     Reported(VolumeStatus),
 }
 
-/// Other findings say what to do about the `explained` volumes, whose only files are not in service.
+/// Adds the findings about volumes, and counts the unavailable and under-replicated ones.
+/// `explained` lists the volumes with no replica in service whose remedy other findings give.
 pub(super) fn examine(
     report: &mut Report,
     cluster_view: ClusterView<'_>,
@@ -223,7 +226,8 @@ fn describe(
     report.add(if is_repaired { finding.in_progress() } else { finding });
 }
 
-/// By address, or by id if the server has sent this master no heartbeat since its start.
+/// Lists the volumes' members for a message: by address, or by id if a server has sent no heartbeat
+/// since this master started.
 fn last_holders(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> String {
     let members = ids
         .iter()

@@ -17,8 +17,9 @@ use super::{
     render::Reply, state::HttpState,
 };
 
-/// Takes `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
-/// `writableVolumeCount` and `cm`. Responds with 503 while no volume is writable.
+/// Serves `/dir/assign`. Takes the parameters `count`, `collection`, `replication`, `ttl`, `disk`,
+/// `dataCenter`, `rack`, `dataNode`, `writableVolumeCount` and `cm`. Responds with 503 while no
+/// volume is writable.
 pub(super) async fn assign(State(state): State<HttpState>, request: Request) -> Reply {
     let (head, body) = request.into_parts();
     let caller = Caller::of(&head);

@@ -1,6 +1,7 @@
-//! The copy of a streamed upload, from which it is sent to another volume.
+//! A copy of a streamed upload, from which it can be sent again to another volume.
 //!
-//! It is kept on disk. If that is short of space, fails or stalls, the rest is kept in memory, within a limit.
+//! The copy is kept on disk. If the disk is short of space, fails or stalls, the rest is kept in
+//! memory, within a limit.
 
 use std::{io, sync::Arc};
 
@@ -10,17 +11,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::spool::{Spool, SpoolDir};
 
-/// What a chunk costs beside its bytes, so that tiny ones are bounded too.
+/// The memory that is charged for each chunk in addition to its bytes, so that the number of tiny
+/// chunks is bounded too.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
 
 pub(super) struct BodyCopy {
     spool: Option<Spool>,
-    /// The chunks after those in the spool.
+    /// The chunks that follow those in the spool file, kept in memory with their share of the
+    /// budget.
     rest: Vec<(Bytes, OwnedSemaphorePermit)>,
     rest_bytes: usize,
-    /// One permit for each byte.
+    /// The memory budget that all uploads share, with one permit for each byte.
     memory: Arc<Semaphore>,
-    /// Shows others that the copy still exists.
+    /// A marker whose weak references show whether this copy still exists.
     pub(super) token: Arc<()>,
 }
 
@@ -34,8 +37,8 @@ impl BodyCopy {
         Self { spool, rest: Vec::new(), rest_bytes: 0, memory, token: Arc::default() }
     }
 
-    /// Returns whether the copy is still complete. A cancelled call has no effect, provided that the next one
-    /// appends the same bytes.
+    /// Appends a chunk, and returns whether the copy is still complete. A cancelled call has no
+    /// effect, provided that the next one appends the same bytes.
     pub(super) async fn append(&mut self, chunk: &Bytes) -> bool {
         if self.rest.is_empty()
             && let Some(spool) = &mut self.spool
@@ -45,25 +48,27 @@ impl BodyCopy {
         }
         let cost = chunk.len() + CHUNK_OVERHEAD_BYTES;
         self.rest_bytes += cost;
-        // A body leaves at least as much as it takes, so that small ones are still buffered.
+        // A body must leave at least as much memory as it takes, so that small uploads can still be
+        // buffered.
         let permits = u32::try_from(cost).ok();
         let permits = permits.filter(|_| self.rest_bytes + cost <= self.memory.available_permits());
         let permit =
             permits.and_then(|count| self.memory.clone().try_acquire_many_owned(count).ok());
         let Some(permit) = permit else { return false };
-        // The chunk itself would keep its connection's whole buffer.
+        // Copy the bytes, because the chunk itself would keep its connection's whole buffer alive.
         self.rest.push((Bytes::copy_from_slice(chunk), permit));
         true
     }
 
-    /// All that was appended so far.
+    /// Streams everything that has been appended so far.
     pub(super) fn read(&self) -> impl Stream<Item = io::Result<Bytes>> + use<> {
         let rest: Vec<_> = self.rest.iter().map(|(chunk, _)| Ok(chunk.clone())).collect();
         stream::iter(self.spool.as_ref().map(Spool::read)).flatten().chain(stream::iter(rest))
     }
 }
 
-/// It is an error only if the upload then fails, and that response says so.
+/// Logs a spool failure at debug level. It matters only if the upload then fails, which that
+/// response reports.
 fn log_no_spool(error: &io::Error) {
     tracing::debug!("cannot spool an upload in the master's directory: {error}");
 }

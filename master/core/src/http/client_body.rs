@@ -1,7 +1,8 @@
-//! The client's body in a relayed upload, with limits on its length and its pace.
+//! The client's body in a relayed upload, with limits on its length and its minimum transfer rate.
 //!
-//! Every chunk is copied before it is passed on, so the body can start over at another volume while
-//! the client is still sending. Without space for the copy it is passed on all the same, but only once.
+//! Every chunk is copied before it is passed on, so the upload can restart at another volume while
+//! the client is still sending. Without space for the copy, the body is still passed on, but only
+//! once.
 
 use std::{
     io,
@@ -21,15 +22,16 @@ use super::{body_copy::BodyCopy, spool::SpoolDir};
 
 pub struct ClientBody {
     incoming: Incoming,
-    /// From `Content-Length`.
+    /// The body's length according to `Content-Length`.
     length: Option<u64>,
     max_needle_bytes: u64,
     pace: Pace,
     received_bytes: u64,
     has_ended: bool,
-    /// All received chunks but `uncopied`.
+    /// A copy of all received chunks except `uncopied`. `None` if no complete copy is kept.
     copy: Option<BodyCopy>,
-    /// The last chunk until it is in the copy, because a send can be cancelled at any time.
+    /// The last received chunk, held until it is in the copy, because a send can be cancelled at
+    /// any time.
     uncopied: Option<Bytes>,
 }
 
@@ -47,7 +49,7 @@ impl ClientBody {
         }
     }
 
-    /// The announced length, unless it exceeds the limit.
+    /// Returns the length from `Content-Length`, if any. Fails if it exceeds the size limit.
     pub(super) fn length(&self) -> Result<Option<u64>, Problem> {
         if self.length.is_some_and(|length| length > max_body_bytes(self.max_needle_bytes)) {
             return Err(too_large(self.max_needle_bytes));
@@ -55,7 +57,8 @@ impl ClientBody {
         Ok(self.length)
     }
 
-    /// Drains the rest for a limited time, so that the client gets to read the response.
+    /// Reads and discards the rest of the body for a limited time, so that the client can read the
+    /// response.
     pub async fn discard(mut self) {
         self.copy = None;
         if !self.has_ended {
@@ -72,12 +75,13 @@ impl ClientBody {
         Ok(whole.into())
     }
 
-    /// Call it before the first chunk is read.
+    /// Starts keeping a copy of the body, so that it can be sent again. Call it before the first
+    /// chunk is read.
     pub(super) async fn begin_copy(&mut self, dir: &Arc<SpoolDir>, memory: Arc<Semaphore>) {
         self.copy = Some(BodyCopy::new(dir, memory, self.length.unwrap_or(0)).await);
     }
 
-    /// Lives for as long as the copy is complete.
+    /// Returns a weak reference that stays alive for as long as a complete copy of the body exists.
     pub(super) fn copy_token(&self) -> Weak<()> {
         self.copy.as_ref().map_or_else(Weak::new, |copy| Arc::downgrade(&copy.token))
     }
@@ -88,8 +92,8 @@ impl ClientBody {
         self.copy.is_some() || self.received_bytes == 0
     }
 
-    /// The copied chunks, and then the client's further ones. The stream fails if the client is too slow,
-    /// sends too much or disconnects.
+    /// Streams the body from its start: the copied chunks, and then those still arriving. The
+    /// stream fails if the client is too slow, sends too much or disconnects.
     pub fn chunks(&mut self) -> impl Stream<Item = Result<Bytes, Problem>> {
         let copied = stream::iter(self.copy.as_ref().map(BodyCopy::read)).flatten();
         let arriving = stream::try_unfold(self, async |body| {

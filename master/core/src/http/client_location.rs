@@ -1,4 +1,4 @@
-//! A volume server's addresses as one client can use them.
+//! Adapts a volume server's addresses to the client that asks for them.
 
 use axum::http::HeaderMap;
 use dulse_shared::{
@@ -12,7 +12,7 @@ use dulse_shared::{
 use super::view::ServerView;
 use crate::volume_layout::ServerLocation;
 
-/// The location for the client that sent `headers`.
+/// Returns a volume server's addresses, as the client that sent `headers` can reach them.
 pub fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Location {
     let mut url = place.url.clone();
     let mut public_url = place.public_url.clone();
@@ -20,7 +20,7 @@ pub fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Location {
         && let Some(host) = request_host(headers)
     {
         public_url = with_host(&public_url, host);
-        // Many clients upload to `url`, and a loopback address would be their own.
+        // Many clients upload to `url`, where a loopback address would mean their own machine.
         if is_loopback(host_of(&url)) && !is_loopback(host) {
             url = with_host(&url, host);
         }
@@ -28,7 +28,7 @@ pub fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Location {
     Location { url, public_url }
 }
 
-/// The same for the public addresses in a list of servers.
+/// Adapts the public addresses in `servers` to the client that sent `headers`.
 pub fn adapt_to_client(servers: &mut [ServerView], headers: &HeaderMap) {
     let Some(host) = request_host(headers) else { return };
     for server in servers.iter_mut().filter(|server| server.follows_request_host) {

@@ -39,7 +39,8 @@ use crate::{
     health::{ASSESSMENT_ROUTE, Assessment},
 };
 
-/// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
+/// The maximum size of a heartbeat's body. A full report of 100,000 volumes, the most that a server
+/// can have, takes about 40 MB.
 const MAX_HEARTBEAT_BYTES: usize = 64 << 20;
 
 pub const MAX_SMALL_BYTES: usize = 64 << 10;
@@ -76,7 +77,7 @@ async fn assign_calls(State(state): State<HttpState>, request: Request) -> Respo
     serve_calls(request, MAX_SMALL_BYTES, &state.tasks, Arc::new(handler))
 }
 
-/// Forwarded by a follower of an earlier release.
+/// Serves an assignment that a follower of an earlier release has forwarded.
 async fn assign(
     State(state): State<HttpState>,
     JsonRequest(AssignCall { request, avoid }): JsonRequest<AssignCall<'static>>,
@@ -85,7 +86,7 @@ async fn assign(
     state.assigner.assign(&request, &avoid).await.map(Json)
 }
 
-/// Forwarded by a follower.
+/// Serves a request to create volumes that a follower has forwarded.
 async fn grow(
     State(state): State<HttpState>,
     JsonRequest(call): JsonRequest<GrowCall>,
@@ -94,7 +95,7 @@ async fn grow(
     forward::grow(&state.assigner, &call).await.map(Json)
 }
 
-/// Relayed by a follower.
+/// Serves the leader's health assessment to a follower.
 async fn assessment(State(state): State<HttpState>) -> JsonReply<Arc<Assessment>> {
     state.assessor.as_leader().map(Json)
 }
@@ -138,10 +139,10 @@ async fn watch(
     state.watches.hold(watch).await.map(Json)
 }
 
-/// The body of an operator's request, for [`parsed`].
+/// The JSON body of an operator's request, or why it could not be parsed. Pass it to [`parsed`].
 pub type JsonBody<T> = Result<Json<T>, JsonRejection>;
 
-/// The parsed body. `what` names the request in the error.
+/// Unwraps a JSON body, or fails with a bad request error. `what` names the request in that error.
 pub fn parsed<T>(body: JsonBody<T>, what: &str) -> Result<T, Problem> {
     body.map(|Json(request)| request).map_err(|error| {
         let message = format!("invalid {what} request: {error}");

@@ -9,10 +9,10 @@ use crate::{
     topology::{VolumeServer, host_of},
 };
 
-/// Bytes on disk, so every replica counts.
+/// Disk usage by category, in bytes on disk, so every replica counts.
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Usage {
-    /// Shards and stubs count in full.
+    /// The bytes of live needles, plus the full size of shards and stubs.
     pub live_bytes: u64,
     pub garbage_bytes: u64,
     pub trash_bytes: u64,
@@ -30,12 +30,12 @@ pub struct ServerUsage {
 pub struct DiskUsage {
     pub total: Usage,
     pub servers: Vec<ServerUsage>,
-    /// The size of their file systems.
+    /// The total size of the servers' file systems.
     #[serde(skip)]
     size_bytes: u64,
 }
 
-/// A segment of the bar, which is 1,000 units wide.
+/// One segment of the disk usage bar, which is 1,000 units wide.
 pub struct Segment {
     pub name: &'static str,
     pub bytes: u64,
@@ -64,7 +64,8 @@ impl DiskUsage {
         })
     }
 
-    /// The whole file systems, as in each server's bar.
+    /// The segments of the cluster's disk usage bar. They cover the whole file systems, as each
+    /// server's bar does.
     pub fn segments(&self) -> [Segment; 5] {
         let Usage { live_bytes, garbage_bytes, trash_bytes, free_bytes } = self.total;
         let known = [live_bytes, garbage_bytes, trash_bytes, free_bytes];
@@ -91,7 +92,8 @@ impl Usage {
         let mut live_bytes = shard_bytes;
         let mut garbage_bytes = 0_u64;
         for report in server.volumes.values() {
-            // A stub reports the needles in the shards.
+            // A stub's needle figures describe the data in the shards, so count its file size
+            // instead.
             if report.logical_bytes() > report.size_bytes {
                 live_bytes = live_bytes.saturating_add(report.size_bytes);
             } else {
@@ -110,7 +112,8 @@ fn free_bytes(servers: &[&VolumeServer]) -> u64 {
     })
 }
 
-/// Adds up a figure of each working directory, given by its index. Directories on one file system count once.
+/// Adds up `figure` over the servers' working data directories, each given by its index.
+/// Directories on one file system count once.
 fn sum_file_systems(servers: &[&VolumeServer], figure: fn(&VolumeServer, usize) -> u64) -> u64 {
     let mut by_file_system = BTreeMap::new();
     for server in servers {

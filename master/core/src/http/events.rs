@@ -17,8 +17,8 @@ struct EventsResponse {
     cursor: String,
 }
 
-/// Returns the events after `since`, in milliseconds since 1970, or all that are retained. A request
-/// with a cursor as `since`, or with `wait`, is held until there is one.
+/// Returns the events after `since`, in milliseconds since 1970, or all that are retained. A
+/// request with a cursor as `since`, or with `wait`, is held until there is an event.
 pub(super) async fn events(
     State(state): State<HttpState>,
     Extension((long_poll, cursors)): Extension<(LongPoll, EventCursors)>,

@@ -18,7 +18,8 @@ pub(super) async fn healthz(params: Params) -> Reply {
     params.reply(&json!({ "status": "alive" }))
 }
 
-/// The master can serve: a leader is known, the cluster is founded, its disk responds, nothing is stopping.
+/// Serves `/readyz`, which succeeds if a leader is known, the cluster is initialized, the master's
+/// disk responds, and it is not stopping.
 pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Reply {
     if state.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the master is not ready: it is shutting down"));
@@ -38,7 +39,7 @@ pub(super) async fn readyz(State(state): State<HttpState>, params: Params) -> Re
     params.reply(&json!({ "status": "ready" }))
 }
 
-/// The leader's assessment of the cluster.
+/// Serves `/cluster/health`: the leader's assessment of the cluster.
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     params: Params,
@@ -50,21 +51,21 @@ pub(super) async fn cluster_health(
     params.reply(&view)
 }
 
-/// The coded volumes and their shards, as this master sees them.
+/// Serves `/cluster/erasure-coding`: the coded volumes and their shards, as this master sees them.
 pub(super) async fn erasure_coding(State(state): State<HttpState>, params: Params) -> Reply {
     params.reply(&state.coding_status().await)
 }
 
-/// All metrics of the process.
+/// Serves `/metrics`: all metrics of the process.
 pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
     if !state.cluster.log.leads() {
-        // The collectors cannot wait for the leader.
+        // Fetch the leader's assessment now, because the metric collectors cannot wait for it.
         state.assessor.current().await;
     }
     state.metrics.response()
 }
 
-/// The status pages' data as JSON.
+/// Serves `/ui/status.json`: the data of the status pages.
 pub(super) async fn status_json(State(state): State<HttpState>, params: Params) -> Reply {
     let view =
         StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };

@@ -71,7 +71,8 @@ async fn respond(
     }
     let level = state.cluster.feature_level();
     level.admit(&witness, caller_level(headers))?;
-    // Before its volumes can be picked, so that no assignment reuses a key that they hold.
+    // Do this before the server's volumes can be picked, so that no assignment reuses a key that
+    // they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);
     state.relay.spools.respect_reserves(&heartbeat.dirs);
     let server = heartbeat.server;

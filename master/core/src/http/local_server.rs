@@ -13,11 +13,12 @@ use dulse_shared::{
 };
 use futures_util::{FutureExt, future::BoxFuture};
 
-/// A response repeats the file's name and type, and no more.
+/// The maximum size of an upload's response, which repeats little more than the file's name and
+/// type.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 pub struct LocalServer {
-    /// Its advertised `host:port`.
+    /// The volume server's advertised `host:port`.
     pub url: String,
     routes: Box<dyn Fn(Request<Body>) -> BoxFuture<'static, Response> + Send + Sync>,
 }

@@ -39,7 +39,7 @@ pub fn require_known_servers(state: &HttpState, params: &Params) -> Result<(), P
                 "no volume server matches {location}: see `dulse status` for valid names, or omit the parameter"
             )));
         }
-        // After a master's restart, only its volumes tell of a server that is down.
+        // After a master's restart, a down server's disk type is known only from its volumes.
         let exists = |disk: &DiskType| {
             known().flat_map(|server| &server.dirs).any(|dir| dir.disk == *disk)
                 || replicated.configs().any(|config| config.disk == *disk)

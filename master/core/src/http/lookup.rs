@@ -43,7 +43,8 @@ use crate::{
 /// retry every 100 ms while a master is down.
 const HOLDER_WAIT: Duration = Duration::from_secs(1);
 
-/// The response with `verbose=true`. Strict clients would reject further fields in the plain one.
+/// The response to `/dir/lookup` with `verbose=true`. It is separate because strict clients would
+/// reject extra fields in the plain response.
 #[derive(Serialize)]
 struct VerboseLookup {
     #[serde(rename = "volumeId")]
@@ -114,7 +115,8 @@ pub(super) async fn lookup_for_peer(
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
 }
 
-/// Serves [`route::DETOUR`], which is for gateways only.
+/// Returns the router for [`route::DETOUR`], where a gateway asks whether to restart an upload to a
+/// stalled volume elsewhere.
 pub fn detour_route() -> Router<HttpState> {
     Router::new().route(route::DETOUR, get(detour))
 }
@@ -124,13 +126,14 @@ async fn detour(State(state): State<HttpState>, uri: Uri) -> JsonReply<bool> {
     Ok(Json(has_detour(&state.cluster, id, &LocationFilter::default())))
 }
 
-/// All volume servers, including dead ones. They search each other for a volume while no master
-/// responds.
+/// Lists all volume servers, including dead ones. Volume servers use the list to search each other
+/// for a volume while no master responds.
 pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
     Json(state.cluster.read(|_, topology| topology.servers().map(|it| it.as_neighbour()).collect()))
 }
 
-/// Redirects any method to a live member's address for clients, path and query kept.
+/// Redirects a request for a fid, with any method, to a live member's public address. The path and
+/// query are preserved.
 pub(super) async fn redirect(
     State(state): State<HttpState>,
     uri: Uri,
@@ -159,13 +162,14 @@ pub(super) async fn redirect(
     Ok(response)
 }
 
-/// The live members of a volume. There is at least one.
+/// Returns the live members of a volume, or fails if it has none.
 pub async fn holders(cluster: &Cluster, id: VolumeId) -> Result<Vec<Arc<ServerLocation>>, Problem> {
     let layouts = layouts_with(cluster, id).await;
     Ok(available(cluster, &layouts, id)?.holders.to_vec())
 }
 
-/// A single path segment without a comma is an unknown route, not an invalid fid.
+/// Parses the fid in a request path. A path without a comma is reported as an unknown route rather
+/// than an invalid fid.
 fn fid_in(path: &str) -> Result<Fid, Problem> {
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     let name = decoded.trim_start_matches('/');
@@ -193,7 +197,8 @@ fn volume_of(text: &str) -> Result<VolumeId, Problem> {
     })
 }
 
-/// The layouts, after a short wait if they may be about to list a replica of the volume.
+/// Returns the current layouts, after a short wait if they may be about to list a replica of the
+/// volume.
 async fn layouts_with(cluster: &Cluster, id: VolumeId) -> Arc<Layouts> {
     let is_held =
         |layouts: &Layouts| layouts.volumes.get(&id).is_some_and(|v| !v.holders.is_empty());
@@ -233,8 +238,9 @@ fn available<'a>(
     Ok(volume)
 }
 
-/// Whether a follower lacks a volume that a server has, or that was created after it last heard from a leader. A
-/// client would take a 404 for a completed delete.
+/// Whether this follower may not have learned of the volume yet: a server reports it, or it may
+/// have been created since the last contact with a leader. A client would mistake a 404 for a
+/// completed delete.
 fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
     let may_be_newer = || {
         cluster.log.leadership().leader.is_none()
@@ -243,7 +249,8 @@ fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
     !cluster.log.leads() && (is_reported(cluster, id) || may_be_newer())
 }
 
-/// Why a volume may exist although the masters do not know it: they were restored or emptied.
+/// Why the volume may exist although the masters have no record of it, as after their state was
+/// restored or lost. `None` if there is no sign of that.
 fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
     if is_reported(cluster, id) {
         return Some("a volume server reports it: see `dulse status`".to_owned());
@@ -252,7 +259,8 @@ fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
     cluster.log.stray().cloned().or_else(lost).map(|finding| finding.sentence)
 }
 
-/// Whether a running server has files of the volume, whatever their state and its own.
+/// Whether a running server has files of the undeleted volume, even if they are unusable or the
+/// server is refused.
 fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
     cluster.read(|state, topology| {
         let has_files =
@@ -279,7 +287,8 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     Problem::new(Code::VolumeUnavailable, message)
 }
 
-/// The volume server fills in the placeholder for its own client. Below feature level 3 it may not know how.
+/// A server's addresses for a lookup by another volume server, which replaces the host placeholder
+/// for its own client. Below feature level 3 it may not know how, so no placeholder is sent.
 fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
     let public_url = if place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
         with_host(&place.public_url, HOST_PLACEHOLDER)

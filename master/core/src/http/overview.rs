@@ -1,5 +1,5 @@
-//! How much is stored and when the cluster will be full, for the cluster page and `dulse status`. What was
-//! not observed is called unknown.
+//! Summarizes how much is stored and when the cluster will be full, for the cluster page and
+//! `dulse status`. Anything that was not observed is reported as unknown.
 
 use dulse_protocol::status::Space;
 use dulse_shared::{
@@ -19,19 +19,21 @@ use crate::{
 const DAY_SECS: u64 = 86_400;
 const MONTH_SECS: u64 = 30 * DAY_SECS;
 const YEAR_SECS: u64 = 365 * DAY_SECS;
-/// About the time that it takes to get new disks.
+/// The time until full below which the forecast is a warning: about as long as it takes to get new
+/// disks.
 const WARNING_SECS: u64 = 14 * DAY_SECS;
 
 pub struct Overview {
-    /// `None` while this master belongs to no cluster.
+    /// The totals of the stored data. `None` while this master belongs to no cluster.
     pub contents: Option<Contents>,
     pub has_s3: bool,
-    /// `None` unless a gateway has counted recently.
+    /// The totals of S3 buckets and objects. `None` unless a gateway has counted them recently.
     pub s3: Option<S3Totals>,
     pub is_s3_stale: bool,
-    /// New data that fits at the default replication.
+    /// How much new data fits at the default replication.
     pub left_bytes: u64,
-    /// Otherwise too few servers take uploads, and the figure says nothing about their disks.
+    /// Whether `left_bytes` is meaningful. If not, too few servers take uploads, and it says
+    /// nothing about their disks.
     pub is_left_known: bool,
     /// `left_bytes` without the limit of `--max-volumes`.
     pub usable_bytes: u64,
@@ -40,16 +42,16 @@ pub struct Overview {
     pub gateways_up: usize,
 }
 
-/// A few words, and a sentence that explains them.
+/// A short headline for a tile on the cluster page, and a sentence that explains it.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Answer {
     pub headline: String,
-    /// The CSS class of its colour.
+    /// The CSS class that sets the headline's colour.
     pub shade: &'static str,
     pub detail: String,
 }
 
-/// A part of a finding's message.
+/// A part of a finding's message that is either plain text or a command.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Span {
     pub text: String,
@@ -155,7 +157,7 @@ fn when_full(forecast: Forecast) -> Answer {
     }
 }
 
-/// With a no-break space, because the tile is narrow.
+/// Formats a duration in words, with no-break spaces because the tile that shows it is narrow.
 fn period(secs: u64) -> String {
     in_words(secs).replace(' ', "\u{a0}")
 }
@@ -174,7 +176,8 @@ fn time_until(secs: u64) -> String {
     }
 }
 
-/// A message of the command line, for a page: commands are set apart, and sizes get a space.
+/// Splits a command-line message into spans for a web page. Commands in backticks become code
+/// spans, and sizes get a space before their unit.
 pub fn spans(message: &str) -> Vec<Span> {
     let span = |(index, text): (usize, &str)| match index % 2 {
         0 => Span { text: text.split_inclusive(' ').map(with_space).collect(), is_code: false },

@@ -21,14 +21,15 @@ use percent_encoding::percent_decode;
 use super::state::HttpState;
 use crate::{assign::AssignRequest, placement::check_copies, volume_layout::LayoutKey};
 
-/// A real form has a few hundred bytes.
+/// The maximum size of a form body. A real form has a few hundred bytes.
 const MAX_FORM_BYTES: usize = 64 << 10;
 /// The deadline for reading a form.
 const FORM_LIMIT: Duration = Duration::from_secs(10);
-/// The longest name of a disk type; it appears in pages and in every volume's configuration.
+/// The maximum length of a disk type's name, which appears in pages and in every volume's
+/// configuration.
 const MAX_DISK_TYPE_BYTES: usize = 32;
 
-/// Decoded names and values, in order of precedence.
+/// A request's decoded parameters, in order of precedence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Params(Vec<Param>);
 
@@ -36,17 +37,18 @@ pub struct Params(Vec<Param>);
 struct Param {
     name: String,
     value: String,
-    /// If not, `value` has replacement characters.
+    /// Whether the value was valid UTF-8. If not, `value` contains replacement characters.
     is_utf8: bool,
 }
 
 impl Params {
-    /// From the query string alone.
+    /// Parses the parameters of a query string alone.
     pub fn from_query(query: Option<&str>) -> Self {
         Self(decode_pairs(query.unwrap_or_default().as_bytes()))
     }
 
-    /// Reads the body and the query. A body that is not a form must not contain parameters.
+    /// Reads the parameters from the body and the query string. A body that is not a form must not
+    /// contain parameters.
     pub async fn read(
         query: Option<&str>,
         headers: &HeaderMap,
@@ -88,7 +90,7 @@ impl Params {
         Some(self.find(name)?.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Whether a parameter is there, with any value or none.
+    /// Whether a parameter is present, with or without a value.
     pub(super) fn has(&self, name: &str) -> bool {
         self.find(name).is_some()
     }
@@ -104,7 +106,8 @@ impl Params {
         value.parse().map(Some).map_err(invalid)
     }
 
-    /// The parameter `collection`. Replacement characters would make different names equal.
+    /// Parses the `collection` parameter. Invalid UTF-8 is refused, because replacement characters
+    /// would make different names equal.
     pub fn collection(&self) -> Result<Option<Collection>, Problem> {
         if self.find("collection").is_some_and(|param| !param.is_utf8) {
             return Err(bad_request("invalid parameter collection: the name must be UTF-8"));
@@ -120,7 +123,7 @@ impl Params {
     ) -> Result<LayoutKey, Problem> {
         let collection = self.collection()?.unwrap_or_default();
         let placement = self.parsed("replication")?.unwrap_or_else(|| placement_of(&collection));
-        // Tuning for SeaweedFS's volume files, which has no effect here.
+        // These tune SeaweedFS's volume files. They are validated, but have no effect here.
         self.parsed::<i64>("preallocate")?;
         self.parsed::<u32>("memoryMapMaxSizeMb")?;
         check_copies(placement).map_err(bad_request)?;
@@ -157,13 +160,13 @@ impl Params {
         self.value("replication").is_none()
     }
 
-    /// The number of fids, at least 1.
+    /// The number of fids that the `count` parameter asks for, which is at least 1.
     fn count(&self) -> Result<u64, Problem> {
         Ok(self.parsed("count")?.unwrap_or(1).max(1))
     }
 }
 
-/// A handler's argument has the parameters of the query string alone.
+/// As a handler's argument, `Params` is extracted from the query string alone.
 impl<S: Sync> FromRequestParts<S> for Params {
     type Rejection = Infallible;
 

@@ -1,9 +1,10 @@
 //! Relays an upload to a volume server, unchanged and in bounded memory.
 //!
-//! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore be sent to
-//! another volume if the first one fails.
+//! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore
+//! be sent to another volume if the first one fails.
 //!
-//! Each layer of a route copies its future, so what a small local upload does not need is boxed.
+//! Each layer of a route copies the handler's future, so the parts that a small local upload does
+//! not need are boxed.
 
 use std::{
     io,
@@ -42,18 +43,21 @@ use super::{
 };
 use crate::volume_layout::ServerLocation;
 
-/// Bodies up to this size are buffered, which covers most files.
+/// The maximum size of a body that is buffered in memory. It covers most files.
 const MAX_BUFFERED_BYTES: u32 = 1 << 20;
-/// A volume server that neither reads nor responds for this long has failed. It exceeds the server's own wait
-/// for capacity. A whole upload has no deadline, because it may be large and its link slow.
+/// How long a volume server may neither read nor respond before the upload fails. It exceeds the
+/// server's own wait for capacity. A whole upload has no deadline, because it may be large and its
+/// link slow.
 const STALL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends uploads to volume servers.
 pub struct Relay {
     pub http: PeerClient,
-    /// Uploads prefer it, and buffered ones need no connection to it.
+    /// The volume server in this process. Uploads prefer it, and buffered ones reach it without a
+    /// connection.
     local: OnceLock<LocalServer>,
-    /// One permit for each byte that buffered bodies, and copies without a spool, may take. Further bodies are streamed.
+    /// The memory budget for buffered bodies, and for copies that cannot be spooled, with one
+    /// permit for each byte. Bodies that do not fit are streamed.
     memory: Arc<Semaphore>,
     pub(super) spools: Arc<SpoolDir>,
     stall_limit: Duration,
@@ -63,13 +67,13 @@ pub struct Relay {
 pub enum Upload<'a> {
     Buffered {
         bytes: Bytes,
-        /// Its share of the buffer memory.
+        /// The body's share of the memory budget.
         _permit: SemaphorePermit<'a>,
     },
-    /// Still arriving from the client.
+    /// A body that is still arriving from the client.
     Streamed {
         body: &'a mut ClientBody,
-        /// From `Content-Length`.
+        /// The body's length according to `Content-Length`.
         length: Option<u64>,
     },
 }
@@ -82,7 +86,8 @@ impl Upload<'_> {
         }
     }
 
-    /// Tells whether the upload could start again, while it is being sent.
+    /// Returns a closure that tells whether the upload could still be restarted. It can be called
+    /// while the upload is being sent.
     pub(super) fn rewind_test(&self) -> impl Fn() -> bool + use<> {
         let copy = match self {
             Self::Buffered { .. } => None,
@@ -91,7 +96,7 @@ impl Upload<'_> {
         move || copy.as_ref().is_none_or(|copy| copy.strong_count() > 0)
     }
 
-    /// Prepares to send it again, and returns whether that is possible.
+    /// Prepares to send the upload again from its first byte, and returns whether that is possible.
     pub(super) async fn rewind(&mut self) -> bool {
         match self {
             Self::Buffered { .. } => true,
@@ -101,7 +106,8 @@ impl Upload<'_> {
 }
 
 impl Relay {
-    /// `authorities` are the CAs of the volume servers' certificates.
+    /// Creates a relay that spools large uploads in `spool_dir`. `authorities` are the CAs of the
+    /// volume servers' certificates.
     pub fn new(
         authorities: Option<&Authorities>,
         spool_dir: PathBuf,
@@ -116,12 +122,13 @@ impl Relay {
         }
     }
 
-    /// Only the first server is kept.
+    /// Registers the volume server in this process. Only the first call has an effect.
     pub fn attach(&self, server: LocalServer) {
         drop(self.local.set(server));
     }
 
-    /// The volume server in this process. An upload to it does not cross the network again.
+    /// The address of the volume server in this process, if any. An upload to it does not cross the
+    /// network again.
     pub(super) fn local_url(&self) -> Option<String> {
         self.local.get().map(|local| local.url.clone())
     }
@@ -187,7 +194,7 @@ impl Relay {
             let has_ended = chunk.is_none();
             match timeout(self.stall_limit, sender.send(chunk)).await {
                 Ok(Ok(())) if !has_ended => continue,
-                // The request needs no more, so its response is due.
+                // The request takes no more data, so only wait for its response.
                 Ok(_) => sleep(self.stall_limit).await,
                 Err(_) => {}
             }
@@ -196,7 +203,8 @@ impl Relay {
     }
 }
 
-/// A body that ends with `None`. It fails if the sender is dropped before, so no part passes for the whole.
+/// Builds a body from a channel of chunks, in which `None` marks the end. The body fails if the
+/// sender is dropped earlier, so that a partial upload is never taken for a complete one.
 fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
     Body::from_stream(stream::poll_fn(move |context| {
         receiver.poll_recv(context).map(|message| match message {
@@ -210,9 +218,9 @@ fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
 pub struct Target<'a> {
     pub place: &'a ServerLocation,
     pub fid: Fid,
-    /// Its modification time, in seconds since 1970, as the client wrote it.
+    /// The file's modification time, in seconds since 1970, exactly as the client sent it.
     pub stamp: Option<&'a str>,
-    /// All parameters of the client's request.
+    /// The whole query string of the client's request.
     pub query: &'a str,
     pub headers: &'a HeaderMap,
     /// The token for the volume server, if it needs one.
@@ -220,7 +228,8 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// `length` is that of a streamed body, if the client gave it.
+    /// Builds the upload request to the volume server. `length` is the length of a streamed body,
+    /// if the client gave it.
     fn request(&self, body: Body, length: Option<u64>) -> axum::http::Result<Request<Body>> {
         let Self { fid, stamp, query: client_query, headers, token, .. } = self;
         let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
@@ -238,13 +247,15 @@ impl Target<'_> {
     }
 }
 
-/// Headers that describe the file; the others concern the connection or this server.
+/// Whether a header describes the file, and so is passed on. Other headers concern the connection
+/// or this server.
 fn is_relayed(name: &HeaderName) -> bool {
     let is_about_body = name.as_str().starts_with("content-") && *name != header::CONTENT_LENGTH;
     is_about_body || name.as_str().starts_with("seaweed-")
 }
 
-/// Without a connection nothing can have been stored; after that only the volume server knows.
+/// Converts a failed upload to the client's error. If no connection was made, nothing was stored.
+/// Otherwise the outcome is unknown, unless the volume server refused it.
 fn failure(url: &str, error: PeerError) -> Problem {
     match error {
         PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
@@ -259,7 +270,8 @@ fn failure(url: &str, error: PeerError) -> Problem {
     }
 }
 
-/// The server may have stored the whole upload.
+/// The error for an upload that made no progress. Its outcome is unknown, because the server may
+/// have stored all of it.
 fn stalled(url: &str, limit: Duration) -> Problem {
     let message = format!(
         "the upload to volume server {url} made no progress for {} seconds: upload the file again \

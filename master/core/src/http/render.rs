@@ -1,4 +1,5 @@
-//! What handlers return. JSON is compact, or indented by two spaces if the request has `pretty`.
+//! The response types of handlers, and their JSON encoding. JSON is compact, or indented by two
+//! spaces if the request has `pretty`.
 
 use axum::{
     Json,
@@ -15,7 +16,7 @@ pub type Reply = Result<Response, Problem>;
 pub type JsonReply<T> = Result<Json<T>, Problem>;
 
 impl Params {
-    /// A response with status 200.
+    /// Encodes `value` as a JSON response with status 200, indented if the request has `pretty`.
     pub fn reply(&self, value: &impl Serialize) -> Reply {
         json(StatusCode::OK, self, value)
     }

@@ -72,7 +72,8 @@ fn for_friends(state: &HttpState) -> Router<HttpState> {
     if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
 }
 
-/// For the paths that an S3 client requests. A proxy may pass its signature on with a fid, which is served.
+/// Middleware that refuses an S3 request sent to the master, and names the S3 port. A request for a
+/// fid is still served, because a proxy may pass an S3 signature on with it.
 pub async fn name_s3_port(
     State(state): State<HttpState>,
     request: Request,
@@ -90,7 +91,8 @@ pub fn no_route(path: &str) -> Problem {
     Problem::new(Code::NoRoute, message)
 }
 
-/// Some clients join addresses and paths with a slash too many.
+/// Redirects a path with redundant slashes or dots to its clean form, because some clients add a
+/// slash too many. Any other path is unknown.
 async fn unknown_route(uri: Uri) -> Result<Redirect, Problem> {
     let segments = uri.path().split('/').filter(|segment| !matches!(*segment, "" | "."));
     let clean = format!("/{}", segments.collect::<Vec<_>>().join("/"));

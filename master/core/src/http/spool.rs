@@ -1,7 +1,8 @@
-//! The copy of a streamed upload, in an unnamed file in the master's directory.
+//! Spools a streamed upload to an unnamed file in the master's directory.
 //!
-//! A spool claims its space before it writes. It only serves to send an upload again, so all spools together
-//! take a small part of the free space, and leave the rest to the volumes that may share the disk.
+//! A spool claims its space before it writes. It is needed only to send an upload again, so all
+//! spools together take a small part of the free space, and leave the rest to any volumes on the
+//! same disk.
 
 use std::{
     fs::File,
@@ -19,35 +20,41 @@ use dulse_protocol::disk_progress::DiskProgress;
 use dulse_shared::{capacity::default_reserve, platform, wire::DirReport};
 use futures_util::{Stream, stream};
 
-/// All claims together take at most the free space above the reserve and the margin, divided by this.
+/// Limits the total size of all spools, which may take `1 / FREE_SPACE_DIVISOR` of the free space
+/// above the reserve and the margin.
 const FREE_SPACE_DIVISOR: u64 = 4;
-/// A volume on the same disk needs twice an upload's size. Within this margin, a copy could cost it the space.
+/// The free space above the reserve that spools never use. A volume on the same disk needs twice an
+/// upload's size, and a spool must not take that from it.
 const MARGIN_BYTES: u64 = 1 << 30;
-/// A body of unknown length claims its space in steps of this size.
+/// The step in which a body of unknown length claims disk space.
 const CLAIM_STEP_BYTES: u64 = 4 << 20;
-/// The size of one read, which is that of a connection's buffer.
+/// The size of one read from a spool, which matches a connection's buffer.
 const READ_BYTES: u64 = 128 << 10;
 
-/// Where spools are created, and the space that they have claimed.
+/// The directory in which uploads are spooled, and the space that they have claimed there.
 pub(super) struct SpoolDir {
     path: PathBuf,
     progress: DiskProgress,
     claimed_bytes: AtomicU64,
-    /// The size of its file system.
+    /// The size of the directory's file system.
     total_bytes: u64,
-    /// The default, or the highest that a volume server on that file system has reported.
+    /// The free space to keep on the file system: the default reserve, or the highest that a volume
+    /// server there has reported.
     reserve_bytes: AtomicU64,
 }
 
-/// An append-only file. Dropping it frees its space and its claim.
+/// An append-only temporary file that holds a copy of an upload. Dropping it frees its space and
+/// its claim.
 pub(super) struct Spool {
     file: Arc<ClaimedFile>,
     len_bytes: u64,
-    /// Of all its bytes. The volume server cannot tell what this disk has corrupted.
+    /// The CRC-32C of all appended bytes. The volume server could not detect corruption caused by
+    /// this disk.
     checksum: u32,
 }
 
-/// Shared with the blocking threads, which may outlive a cancelled call.
+/// A spool's file and its claim on disk space. It is shared with blocking threads, which may
+/// outlive a cancelled call.
 struct ClaimedFile {
     file: File,
     dir: Arc<SpoolDir>,
@@ -67,14 +74,15 @@ impl SpoolDir {
         })
     }
 
-    /// Takes a data directory on a file system of the same size for one on this. A mistake only keeps more free.
+    /// Raises the reserve to that of any of `dirs` on the same file system. File systems are
+    /// matched by size, and a false match only keeps more space free.
     pub(super) fn respect_reserves(&self, dirs: &[DirReport]) {
         for dir in dirs.iter().filter(|dir| dir.total_bytes == self.total_bytes) {
             self.reserve_bytes.fetch_max(dir.min_free_bytes, Ordering::Relaxed);
         }
     }
 
-    /// An empty spool with a claim of `expected_bytes`.
+    /// Creates an empty spool, and claims `expected_bytes` of disk space for it.
     pub(super) async fn create(self: &Arc<Self>, expected_bytes: u64) -> io::Result<Spool> {
         let dir = self.clone();
         let file = self.write(move || {
@@ -85,7 +93,7 @@ impl SpoolDir {
         Ok(Spool { file: Arc::new(file.await?), len_bytes: 0, checksum: 0 })
     }
 
-    /// Runs a blocking write, but does not wait for a stalled disk.
+    /// Runs a write on a blocking thread. Fails instead of waiting if the disk stalls.
     async fn write<T: Send + 'static>(
         &self,
         write: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -100,7 +108,8 @@ impl SpoolDir {
 }
 
 impl Spool {
-    /// A cancelled call has no effect, provided that the next one appends the same bytes.
+    /// Appends `bytes` to the spool. A cancelled call has no effect, provided that the next one
+    /// appends the same bytes.
     pub(super) async fn append(&mut self, bytes: &Bytes) -> io::Result<()> {
         let file = self.file.clone();
         let data = bytes.clone();
@@ -120,7 +129,8 @@ impl Spool {
         Ok(())
     }
 
-    /// All that was appended so far. If it is corrupt, an error takes the place of the last block.
+    /// Streams everything that has been appended so far. On a checksum mismatch, an error replaces
+    /// the last block.
     pub(super) fn read(&self) -> impl Stream<Item = io::Result<Bytes>> + use<> {
         let file = self.file.clone();
         let len_bytes = self.len_bytes;
@@ -168,7 +178,8 @@ impl Drop for ClaimedFile {
 }
 
 impl Drop for Spool {
-    /// Freeing a large file's pages takes as long as many small requests, so a blocking thread does it.
+    /// Truncates the file on a blocking thread, because freeing a large file's pages takes as long
+    /// as many small requests.
     fn drop(&mut self) {
         let file = self.file.clone();
         let runtime = tokio::runtime::Handle::try_current();

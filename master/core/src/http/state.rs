@@ -30,42 +30,45 @@ use crate::{
     health::{Assessor, forecast::Forecaster},
 };
 
-/// Each request clones it several times, so a clone costs only one reference count.
+/// The state that all HTTP handlers share. It is a single `Arc`, because each request clones it
+/// several times.
 pub type HttpState = Arc<Serving>;
 
 pub struct Serving {
     pub cluster: Arc<Cluster>,
     pub assigner: Arc<Assigner>,
-    /// Takes assignments to the leader.
+    /// The client that forwards assignments to the leader.
     pub assignments: CallClient,
     pub assessor: Arc<Assessor>,
     pub relay: Relay,
     pub peers: PeerClient,
-    /// The largest needle, in bytes.
+    /// The maximum size of a needle.
     pub max_needle_bytes: u64,
     /// The keys that sign clients' tokens.
     pub tokens: TokenKeys,
     /// Whether the public fid API is closed.
     pub s3_only: bool,
-    /// A digest of these access settings, to compare with the one in heartbeats.
+    /// A digest of the access settings (tokens, TLS and `--s3-only`), which is compared with the
+    /// one in each heartbeat.
     pub access: String,
-    /// Where the master keeps its data, for the page.
+    /// The master's data directory, which the status page shows.
     pub dir: PathBuf,
     pub metrics: Metrics,
     /// The S3 port of this process, if it has one.
     pub s3_port: OnceLock<u16>,
-    /// What the graphs show.
+    /// The history of the volume servers' traffic and disk usage, for the graphs.
     pub history: History,
     pub s3_history: History,
     pub forecaster: Forecaster,
-    /// Derived from the admin token.
+    /// The key that authenticates administrators, derived from the admin token. `None` if no token
+    /// is set.
     pub admin_key: Option<AdminKey>,
     pub tasks: Tasks,
     pub watches: Watches,
 }
 
 impl Serving {
-    /// Whether any client needs a token. The status pages have none.
+    /// Whether clients need a token to read or to write. The status pages have no tokens.
     pub(super) fn needs_tokens(&self) -> bool {
         self.tokens.write.is_some() || self.tokens.read.is_some()
     }
@@ -80,12 +83,12 @@ impl Serving {
         if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
     }
 
-    /// The disk type of an assign that names none.
+    /// The disk type for an assignment that specifies none.
     pub fn default_disk(&self) -> DiskType {
         self.cluster.layouts().default_disk.clone()
     }
 
-    /// The replica placement of an assign that names none.
+    /// The replication for an assignment that specifies none.
     pub fn default_replication(&self) -> ReplicaPlacement {
         self.cluster.convergence.default_replication()
     }
@@ -113,7 +116,7 @@ impl Serving {
             self.cluster.convergence.note_refusal();
         }
         let mut assignment = assigned?;
-        // Below that level a public caller may be an older gateway.
+        // Below this feature level, a public caller may be an older gateway.
         if caller == Caller::Public
             && request.key.collection.is_s3()
             && self.cluster.feature_level() >= FeatureLevel::PROTECTED_S3

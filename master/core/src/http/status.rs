@@ -19,7 +19,7 @@ use crate::{
     volume_layout::{LayoutKey, Layouts, VolumeLayout},
 };
 
-/// The version in responses.
+/// The version string that status responses report.
 pub const VERSION: &str = concat!("dulse/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Serialize)]
@@ -43,13 +43,14 @@ pub(super) async fn cluster_status(State(state): State<HttpState>, params: Param
     params.reply(&payload)
 }
 
-/// `host:port` of `host:port.clusterport`.
+/// Strips the cluster port from `host:port.clusterport`, leaving `host:port`.
 fn public_address(address: &str) -> String {
     let parsed = address.parse::<ServerAddress>();
     parsed.map_or_else(|_| address.to_owned(), |address| address.public())
 }
 
-/// Servers by data center and rack, and the writable volumes of each layout.
+/// Serves `/dir/status`: the servers by data center and rack, and the writable volumes of each
+/// layout.
 pub async fn dir_status(State(state): State<HttpState>, params: Params) -> Reply {
     let layouts = state.cluster.layouts();
     let payload =
@@ -91,7 +92,7 @@ fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layou
     })
 }
 
-/// Volumes by data center, rack and server.
+/// Serves `/vol/status`: the volumes by data center, rack and server.
 pub(super) async fn volume_status(State(state): State<HttpState>, params: Params) -> Reply {
     let payload = state.cluster.read(|_, topology| {
         let mut centers = json!({});
@@ -108,7 +109,7 @@ pub(super) async fn volume_status(State(state): State<HttpState>, params: Params
     params.reply(&payload)
 }
 
-/// The fields of a volume server's `/status` that its heartbeats carry too.
+/// A volume's JSON, with those fields of a volume server's `/status` that heartbeats also carry.
 fn volume_info(volume: &VolumeReport) -> Value {
     json!({
         "Id": volume.id,
@@ -125,7 +126,7 @@ fn volume_info(volume: &VolumeReport) -> Value {
     })
 }
 
-/// A data center or a rack, with the slots of its `parts`.
+/// The JSON of a data center or a rack, with the total volume slots of its `parts`.
 fn group(id: &str, name_of_parts: &str, parts: Vec<Value>) -> Value {
     let max = sum(&parts, "Max");
     let free = sum(&parts, "Free");
@@ -158,7 +159,8 @@ fn layout_status((key, layout): (&LayoutKey, &VolumeLayout)) -> Value {
     })
 }
 
-/// For each kind of disk a space and the ids, runs written as `first-last`.
+/// Formats a server's volume ids, grouped by disk type, with a space before each group. Consecutive
+/// ids are written as `first-last`.
 fn volume_ids(server: &VolumeServer) -> String {
     let disks: BTreeSet<&DiskType> = server.volumes.values().map(|volume| &volume.disk).collect();
     let of_disk = |disk: &DiskType| {

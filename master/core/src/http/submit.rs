@@ -27,8 +27,8 @@ use crate::{
     cluster::deaths::member_dies,
 };
 
-/// The most volumes that a body is offered to. When a server dies, half of all volumes may refuse
-/// writes until the masters notice.
+/// The maximum number of volumes that one upload is offered to. When a server dies, half of all
+/// volumes may refuse writes until the masters notice.
 const MAX_VOLUMES_TRIED: usize = 7;
 /// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -78,8 +78,8 @@ async fn assign_and_send(
     json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))
 }
 
-/// Tries one volume after another while they fail. The client never learns the fid of a failed attempt, so it
-/// does no harm if that write took effect.
+/// Sends an upload to one volume after another until one stores it. The client never learns the fid
+/// of a failed attempt, so it does no harm if that write took effect.
 async fn send_to_any(
     state: &HttpState,
     wanted: &AssignRequest,
@@ -122,14 +122,16 @@ async fn send_to_any(
         // The local server may be the one that fails.
         let anywhere = AssignRequest { local_server: None, ..wanted.clone() };
         assignment = match assign(state, &anywhere, &failed).await {
-            // Volumes may still take smaller uploads, so the refusal of this one says more.
+            // Volumes may still take smaller uploads, so this upload's own error is more
+            // informative.
             Err(_) if matches!(upload, Upload::Streamed { .. }) => return Err(problem),
             assigned => assigned?,
         };
     }
 }
 
-/// Waits for a leader twice as long as `/dir/assign` does, because a retry costs the client a whole upload.
+/// Assigns a fid for `/submit`. It waits for a leader twice as long as `/dir/assign` does, because
+/// a retry costs the client a whole upload.
 async fn assign(
     state: &HttpState,
     wanted: &AssignRequest,

@@ -32,10 +32,10 @@ use crate::{
     volume_layout::{Capacity, Layouts, Repairs, VolumeStatus},
 };
 
-/// Events on the cluster page. The events page has all.
+/// The number of events on the cluster page. The events page shows them all.
 const EVENTS_SHOWN: usize = 8;
 
-/// Everything on the page.
+/// All the data of the status page.
 #[derive(Serialize)]
 pub struct StatusView {
     pub version: &'static str,
@@ -47,9 +47,9 @@ pub struct StatusView {
     pub default_replication: String,
     pub capacity: Sums,
     pub volumes: Vec<VolumeView>,
-    /// Why each refused foreign volume is not admitted.
+    /// The reason why each refused foreign volume is not imported into the cluster.
     pub refused: Vec<String>,
-    /// Where heartbeats contradict the cluster state.
+    /// A message for each volume report that contradicts the cluster state.
     pub contradictions: Vec<String>,
     /// The latest events, newest first.
     pub events: Vec<EventView>,
@@ -66,19 +66,20 @@ pub struct HealthView {
     volumes: BTreeMap<&'static str, usize>,
 }
 
-/// What both views show beside the verdict.
+/// The details of the cluster that both the status page and the health response show, besides the
+/// verdict.
 #[derive(Serialize)]
 pub struct Information {
-    /// None before it is founded.
+    /// The cluster's id, or `None` until the cluster is initialized.
     pub cluster: Option<ClusterId>,
-    /// Empty without a leader.
+    /// The leader's public address, or an empty string if there is no leader.
     leader: String,
     is_leader: bool,
     term: u64,
     pub masters: Vec<MasterReport>,
     pub unreachable_masters: Vec<String>,
     pub servers: Vec<ServerView>,
-    /// The addresses of those that have not reported to this master.
+    /// The addresses of the volume servers that have not reported to this master.
     unreported_servers: Vec<String>,
     pub safety: Safety,
     space: Space,
@@ -106,14 +107,14 @@ pub struct Sums {
     pub volumes: usize,
     #[serde(flatten)]
     pub(super) left: Capacity,
-    /// New data that fits at the default replication.
+    /// How much new data fits at the default replication.
     pub usable_bytes: u64,
     pub live_needles: u64,
     pub live_bytes: u64,
     pub garbage_bytes: u64,
-    /// Volumes that lack a replica.
+    /// The number of volumes that lack a replica.
     pub under_replicated: usize,
-    /// Volumes that cannot be read.
+    /// The number of volumes that cannot be read.
     pub unavailable: usize,
     pub repairs: Repairs,
 }
@@ -128,29 +129,32 @@ pub struct ServerView {
     pub cluster_url: String,
     pub data_center: String,
     pub rack: String,
-    /// Both, without default names.
+    /// The data center and rack for display, omitting default names.
     #[serde(skip)]
     pub location: String,
     pub version: String,
     pub is_alive: bool,
     /// Deprecated in favour of `state`.
     is_stopping: bool,
-    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
+    /// The server's state: `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
     pub state: &'static str,
-    /// Its drain or maintenance, in words.
+    /// A description of the server's drain or maintenance period, or an empty string if it has
+    /// neither.
     pub plan: String,
-    /// It is dead, and another server has or had its address.
+    /// Whether this server is dead, and another server has or had the same address.
     #[serde(skip)]
     pub shares_address: bool,
-    /// Otherwise this master knows only its address, and what the cluster state places on it.
+    /// Whether the server has reported to this master. If not, only its address and what the
+    /// cluster state assigns to it are known.
     #[serde(skip)]
     pub has_reported: bool,
     pub heard_secs_ago: f64,
-    /// Once it is down, only those whose replica or shard on it has not been replaced.
+    /// The number of volumes on the server. If it is down, only those count whose replica or shard
+    /// on it has not been replaced.
     pub volumes: usize,
     pub max_volumes: u64,
     pub free_slots: u64,
-    /// The volumes that it reports at an older epoch than the committed one.
+    /// The number of volumes that the server reports at an older epoch than the committed one.
     pub volumes_behind: usize,
     pub dirs: Vec<DirReport>,
 }
@@ -182,19 +186,20 @@ pub struct VolumeView {
     pub state: &'static str,
     #[doc(hidden)]
     pub reason: String,
-    /// The colour of its state.
+    /// The CSS class that sets the colour of the volume's state.
     #[serde(skip)]
     #[doc(hidden)]
     pub shade: &'static str,
-    /// The replicas on live servers.
+    /// The number of replicas on live servers.
     #[doc(hidden)]
     pub copies: usize,
-    /// The replicas that it should have. After a failover it has fewer members.
+    /// The number of replicas that the volume should have. After a failover it has fewer members
+    /// than this.
     #[serde(skip)]
     #[doc(hidden)]
     pub wanted_copies: usize,
-    /// Whether any server has reported it to this master. The figures below are from the last
-    /// report.
+    /// Whether any server has reported the volume to this master. The sizes and counts come from
+    /// the last report.
     #[doc(hidden)]
     pub is_known: bool,
     #[doc(hidden)]
@@ -211,7 +216,7 @@ pub struct VolumeView {
     pub servers: Vec<String>,
 }
 
-/// The current status, without the list of volumes.
+/// Builds the data of the status page, without the list of volumes.
 pub async fn status_view(state: &HttpState, events: Scope) -> StatusView {
     let assessment = state.assessor.current().await;
     let layouts = state.cluster.layouts();
@@ -241,7 +246,7 @@ pub fn event_views(state: &HttpState, most: usize, scope: Scope) -> Vec<EventVie
     state.cluster.events.newest(most, scope).into_iter().map(view).collect()
 }
 
-/// The same without volumes, for frequent polling.
+/// Builds the cluster's health view. It omits the list of volumes, so it is cheap enough to poll.
 pub async fn health_view(state: &HttpState) -> HealthView {
     let assessment = state.assessor.current().await;
     state.cluster.rebuild_if_stale();
@@ -311,7 +316,8 @@ fn sums(
     }
 }
 
-/// Usually 0, because a server catches up within a heartbeat.
+/// The number of volumes that `server` reports at an older epoch than the committed one. It is
+/// usually 0, because a server catches up within a heartbeat.
 fn volumes_behind(server: &VolumeServer, replicated: &ClusterState) -> usize {
     let is_behind = |report: &&VolumeReport| {
         replicated.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
@@ -363,7 +369,8 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         dirs: server.dirs.clone(),
     };
     let servers = topology.by_place(|server| {
-        // A drained server is listed until a master that never knew it takes over, or it is forgotten.
+        // A drained server is listed until it is forgotten, or a master that never heard from it
+        // takes over.
         let is_over = is_forgotten(replicated, topology, server.id)
             || (server.seq == 0 && has_left(replicated, topology, server));
         !server.url.is_empty() && !is_over
@@ -371,7 +378,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
     servers.into_iter().map(view).collect()
 }
 
-/// All volumes as of now.
+/// Builds a view of every volume in the cluster.
 pub fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
     let layouts = state.cluster.layouts();
     state.cluster.read(|replicated, topology| {
@@ -422,13 +429,13 @@ pub fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts
     }
 }
 
-/// The message for a status, with the cause that a member reports.
+/// The message for a volume's status, followed by the cause that a member reports.
 fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
     let sentence = match status {
         VolumeStatus::OnServer(Condition::Full) => {
             "serves reads and deletes, and takes no new needles"
         }
-        // That advice is for a client whose upload was refused.
+        // Drop the advice that is meant for a client whose upload was refused.
         _ => status.sentence().trim_end_matches("request a new fid from the master"),
     };
     let sentence = sentence.trim_end_matches(", or ").trim_end_matches(": ");
@@ -451,13 +458,13 @@ fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
     refused.collect()
 }
 
-/// A collection's name on a page.
+/// A collection's name for display, which is `(default)` for the empty name.
 pub fn collection_label(name: &str) -> &str {
     if name.is_empty() { "(default)" } else { name }
 }
 
 impl EventView {
-    /// When it happened, for people.
+    /// How long ago the event happened, in words.
     pub fn ago(&self) -> String {
         format!("{} ago", in_words(self.secs_ago))
     }
@@ -469,7 +476,7 @@ impl ServerView {
         if self.state == "gone" { "unreachable" } else { self.state }
     }
 
-    /// The age of its last heartbeat, in words.
+    /// The age of the server's last heartbeat, in words.
     pub fn last_contact(&self) -> String {
         if !self.has_reported {
             return "last contact unknown".to_owned();
@@ -484,7 +491,7 @@ impl VolumeView {
         collection_label(&self.collection)
     }
 
-    /// Its state, for people.
+    /// The volume's state for display, with spaces instead of underscores.
     #[doc(hidden)]
     pub fn state_words(&self) -> String {
         self.state.replace('_', " ")

@@ -16,7 +16,7 @@ use dulse_shared::{
 use super::{LocationFilter, PlacementError, pending::reserves_slot};
 use crate::topology::{Topology, VolumeServer, host_of};
 
-/// Without `--max-volumes`, a server with this much space for a new volume has a free slot.
+/// The free space with which a server has a free volume slot, unless `--max-volumes` limits it.
 pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 
 /// The capacity of a server that accepts new volumes, on its disks of one type.
@@ -24,41 +24,45 @@ pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 pub struct ServerCapacity {
     pub server: ServerId,
     pub incarnation: Incarnation,
-    /// `host:port` of its public listener.
+    /// The server's public `host:port`.
     pub url: String,
     pub(crate) data_center: String,
     pub(crate) rack: String,
-    /// The machines in its rack with disks of this type, including those that are down or full.
+    /// The number of machines in the server's rack with disks of this type, including those that
+    /// are down or full.
     pub(crate) rack_machines: usize,
     pub free_slots: u64,
-    /// The free bytes in its directories that are not low on space.
+    /// The free bytes in the server's directories that are not low on space.
     pub(crate) free_bytes: u64,
-    /// The largest new or moved replica that fits.
+    /// The size of the largest new or moved replica that fits.
     pub new_replica_bytes: u64,
-    /// The same for a lost replica or shard. Uploads have filled its old disk that far, so a new disk of the same
-    /// size could otherwise not replace it.
+    /// The size of the largest replacement for a lost replica or shard that fits. It allows as much
+    /// as uploads do, or a new disk could not replace a full one of the same size.
     pub(crate) repair_bytes: u64,
-    /// The slots for those, which include the slots of directories that are low on space.
+    /// The volume slots available for replacing lost replicas, including those in directories that
+    /// are low on space.
     pub(crate) repair_slots: u64,
-    /// The bytes for stubs, and for shards that replace larger files. It includes most of the reserve.
+    /// The space available for stubs, and for shards that replace larger files. It includes most of
+    /// the reserve.
     pub(crate) reclaim_bytes: u64,
-    /// Of the disk that would get a new replica.
+    /// The status of the disk that would get a new replica.
     pub(crate) disk: DiskStatus,
 }
 
 impl ServerCapacity {
-    /// The machine it runs on: the host part of its address.
+    /// The machine that the server runs on: the host part of its address.
     pub(crate) fn host(&self) -> &str {
         host_of(&self.url)
     }
 
-    /// Whether replicas in its rack must be on separate machines: they must where enough exist. Otherwise an
-    /// outage or a full machine would leave volumes that depend on one machine for good.
+    /// Whether replicas in this server's rack must be on separate machines, which they must if the
+    /// rack has enough. Otherwise an outage or a full machine would create volumes that permanently
+    /// depend on one machine.
     pub(crate) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
         self.rack_machines > usize::from(placement.same_rack())
     }
 
-    /// Whether it may be the primary under `location`.
+    /// Whether the server matches `location`, and so may be the primary.
     pub(crate) fn matches(&self, location: &LocationFilter) -> bool {
         location.matches(&self.data_center, &self.rack, &self.url)
     }
@@ -74,7 +78,7 @@ impl ServerCapacity {
     }
 }
 
-/// Whether a server may get new volumes, capacity aside.
+/// Whether a server may get new volumes, regardless of its capacity.
 pub fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
     server.takes_writes() && !state.leaving.contains(&server.id)
 }
@@ -82,14 +86,15 @@ pub fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
 /// Whether an operator has given up a server that is not running.
 pub fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
     match topology.server(server) {
-        // It has returned since.
+        // The server has returned since it was forgotten.
         _ if topology.roster().entry(server).is_some() => false,
         Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
         None => state.forgotten.contains_key(&server),
     }
 }
 
-/// Whether the cluster does not wait for a server: it was forgotten, or has stopped after a complete drain.
+/// Whether a server has left the cluster for good: it was forgotten, or has stopped after a
+/// complete drain.
 pub fn has_left(state: &ClusterState, topology: &Topology, server: &VolumeServer) -> bool {
     let is_drained = || {
         state.leaving.contains(&server.id)
@@ -98,14 +103,17 @@ pub fn has_left(state: &ClusterState, topology: &Topology, server: &VolumeServer
     !server.is_alive && (is_forgotten(state, topology, server.id) || is_drained())
 }
 
-/// Whether a server is part of the cluster's shape, running or not: it was neither drained nor forgotten.
+/// Whether a server still belongs to the cluster, running or not: it is neither drained nor
+/// forgotten.
 pub(crate) fn is_staying(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
     !state.leaving.contains(&server) && !is_forgotten(state, topology, server)
 }
 
-/// The disk type for requests that name none: `hdd`, unless the cluster has no such disk. Then it is the type
-/// that most servers have. A server that is merely down counts, so an outage moves no uploads to another type.
-/// Nor do the first `hdd` servers, while they are too few for the replicas that the volumes have.
+/// The disk type for requests that specify none: `hdd`, or the most common type if the cluster has
+/// no `hdd` disk.
+///
+/// A server that is merely down counts, so an outage does not move uploads to another type. Newly
+/// added `hdd` servers take over only once there are enough for the volumes' replication.
 pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
     let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
     for server in topology.servers().filter(|server| is_staying(state, topology, server.id)) {
@@ -114,7 +122,7 @@ pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskTyp
         }
     }
     let hdd = DiskType::default();
-    // After a master's restart, only its volumes tell of a server that has not reported yet.
+    // After a master's restart, a server that has not reported yet is known only from its volumes.
     let is_awaited = |id| !topology.has_reported(id) && is_staying(state, topology, id);
     let on_hdd = || state.configs().filter(|it| it.disk == hdd);
     let needed = match on_hdd().next() {
@@ -141,7 +149,7 @@ pub fn capacities(
     Ok(capacities)
 }
 
-/// Like [`capacities`], with the disks that hang. Never empty.
+/// Like [`capacities`], but includes the servers whose disks hang. The result is never empty.
 pub(crate) fn all_capacities(
     topology: &Topology,
     state: &ClusterState,
@@ -181,7 +189,8 @@ pub(crate) fn all_capacities(
     Ok(capacities)
 }
 
-/// The hosts of the servers with disks of this type that were neither drained nor forgotten.
+/// For each data center and rack, the machines that have disks of this type. Drained and forgotten
+/// servers are left out.
 fn machines_by_rack<'a>(
     topology: &'a Topology,
     state: &ClusterState,
@@ -197,13 +206,14 @@ fn machines_by_rack<'a>(
     machines
 }
 
-/// The slots on each server that are promised to volumes which its directories do not count yet.
+/// For each server, the number of slots that are promised to volumes which its reported counts do
+/// not include yet.
 fn reserved_slots(
     topology: &Topology,
     state: &ClusterState,
     disk: &DiskType,
 ) -> HashMap<ServerId, u64> {
-    // Only these can reserve a slot, and they are few.
+    // Only these volumes can reserve a slot, and they are few.
     let unserved = topology.alive().flat_map(|server| &server.unserved).map(|volume| volume.id);
     let uncounted = topology.alive().flat_map(|server| server.uncounted_volumes());
     let ids: BTreeSet<VolumeId> =

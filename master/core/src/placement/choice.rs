@@ -32,7 +32,8 @@ struct Sites<'a> {
     racks: BTreeMap<RackName<'a>, Vec<usize>>,
 }
 
-/// Every write waits for the slowest replica.
+/// The maximum number of replicas of a volume. It is low because every write waits for the slowest
+/// replica.
 const MAX_REPLICAS: usize = 5;
 /// The number of server sets that are drawn for a volume. The one that overlaps least with the
 /// earlier volumes' wins, so that the loss of one server leaves some volume writable.
@@ -49,8 +50,8 @@ pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
     }
 }
 
-/// Draws the servers for up to `count` volumes. Returns fewer if the slots run out, but at least
-/// one.
+/// Randomly chooses the servers for up to `count` new volumes. Returns fewer if the slots run out,
+/// and fails if not even one fits.
 pub fn place_volumes(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -84,7 +85,7 @@ pub fn place_volumes(
     if placed.is_empty() { Err(obstacle(placement, location, capacities, rng)) } else { Ok(placed) }
 }
 
-/// Whether [`place_volumes`] would place a volume anywhere.
+/// Whether [`place_volumes`] would succeed without a location filter.
 pub(crate) fn can_place(placement: ReplicaPlacement, capacities: &[ServerCapacity]) -> bool {
     let sites = Sites::of(capacities);
     sites.racks.keys().any(|rack| sites.suffice(placement, *rack))
@@ -108,8 +109,8 @@ fn obstacle(
     }
 }
 
-/// Chooses the server for one more replica of `bytes` beside `others`, and takes a slot and that
-/// space from it.
+/// Chooses the server for one more replica of `bytes`, given that `others` hold the other replicas.
+/// Charges a slot and the space to that server's capacity.
 pub fn place_replica(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
@@ -126,8 +127,9 @@ pub fn place_replica(
     Some(capacity.server)
 }
 
-/// Of the servers that the placement allows beside `others`, the one with the most free space. A machine
-/// without a replica comes first, and then a disk that is not stalled.
+/// Chooses the server for one more replica, among those that the placement allows together with
+/// `others`. It prefers a machine without a replica, then a disk that is not stalled, and then the
+/// most free space.
 pub(crate) fn choose_server<'a>(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
@@ -180,13 +182,14 @@ fn is_allowed(placement: ReplicaPlacement, main: RackName<'_>, racks: &[RackName
         && is_apart(&mut elsewhere, placement.other_data_centers())
 }
 
-/// A new volume's final size is unknown. Charging it some space steers the next one elsewhere.
+/// Charges a new volume to a server, and returns that server's id and run. The volume's final size
+/// is unknown, so an eighth of the free space is charged, which steers the next one elsewhere.
 fn take_slot(capacity: &mut ServerCapacity) -> (ServerId, Incarnation) {
     capacity.take_slot(capacity.free_bytes / 8);
     (capacity.server, capacity.incarnation)
 }
 
-/// The servers of one volume, as indexes into `capacities`.
+/// Randomly chooses the servers for one volume, as indexes into `capacities`, the primary first.
 fn place_one(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -312,7 +315,8 @@ impl<R: Rng> Choice<'_, R> {
         Some(drawn)
     }
 
-    /// Every server can be drawn, even one that reports no free bytes.
+    /// Draws a server from `pool` with a probability proportional to its free bytes. Even one
+    /// without free bytes has a small chance.
     fn draw_by_free_bytes(&mut self, pool: &[usize]) -> Option<usize> {
         let bytes =
             |index: &usize| self.capacities.get(*index).map_or(0, |capacity| capacity.free_bytes);

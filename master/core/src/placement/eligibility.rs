@@ -1,4 +1,5 @@
-//! The servers that a replica placement can use at all, by their racks and data centers. Capacity plays no part.
+//! Finds the servers that a replica placement can use at all, given their racks and data centers.
+//! Capacity is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,8 @@ use dulse_shared::id::ReplicaPlacement;
 
 use crate::topology::VolumeServer;
 
-/// Those of `servers` that can hold a replica of a volume whose other replicas are among them too.
+/// Returns those `servers` that can be part of some replica set that satisfies `placement` and
+/// consists only of `servers`.
 pub(crate) fn eligible_servers<'a>(
     placement: ReplicaPlacement,
     servers: impl Iterator<Item = &'a VolumeServer>,

@@ -17,10 +17,10 @@ pub enum PlacementError {
          or omit the `disk` parameter"
     )]
     NoSuchDisk(String),
-    /// All slots are taken or all disks are low.
+    /// Every server has run out of volume slots or is low on space.
     #[error("no writable volumes: every volume server is full; add one or free disk space")]
     Full,
-    /// The same, in the requested location.
+    /// Every server in the requested location has run out of volume slots or is low on space.
     #[error(
         "no writable volumes: every volume server with {0} is full; add one there, free disk \
          space, or request a different location"

@@ -1,12 +1,14 @@
 //! The location that a request asks for: a data center, a rack, a volume server, or a combination.
 //!
-//! It constrains only the primary. The replica placement decides where the other replicas go.
+//! The location constrains only the primary. The replica placement decides where the other replicas
+//! go.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The names that a server must match. `None` matches any.
+/// The data center, rack and address that a volume's primary must have. A field that is `None`
+/// matches any server.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LocationFilter {
@@ -17,7 +19,7 @@ pub struct LocationFilter {
 }
 
 impl LocationFilter {
-    /// Whether it matches every server.
+    /// Whether the filter is empty, and so matches every server.
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
@@ -31,7 +33,7 @@ impl LocationFilter {
     }
 }
 
-/// As request parameters: `dataCenter=dc1 and rack=r1`.
+/// Formats the filter as request parameters, such as `dataCenter=dc1 and rack=r1`.
 impl fmt::Display for LocationFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = [

@@ -1,8 +1,8 @@
 //! Chooses the servers for new volumes and for further replicas, by the rules of a replica
 //! placement.
 //!
-//! Pure: capacities and randomness are passed in. A placement is found whenever one exists. Whether
-//! anything should be created is decided in `plan`.
+//! The code is pure: capacities and randomness are passed in. A placement is found whenever one
+//! exists. Whether anything should be created is decided in `plan`.
 
 mod capacity;
 mod choice;

@@ -11,37 +11,40 @@ use dulse_shared::{
 use super::{ServerCapacity, capacities, choose_server, place_replica};
 use crate::topology::{Topology, VolumeServer};
 
-/// The concurrent transfers to one server. A few at a time finish soon, while the others wait.
+/// The maximum number of concurrent replica transfers to one server. A low limit lets each finish
+/// soon, while the others wait.
 const TRANSFERS_AT_ONCE: usize = 2;
-/// Allows five replicas in one rack, or in as many racks of one data center.
+/// A permissive replication setting for placing stubs: up to five in one rack, or in as many racks
+/// of one data center.
 const ANY_RACKS: ReplicaPlacement = ReplicaPlacement::from_byte(44);
 
 /// Where a missing replica can be created. The public API calls it `Room`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ReplicaTarget {
-    /// Not yet: the missing member may still return.
+    /// No target is chosen yet, because the missing member may still return.
     Later,
-    /// Not now: the servers with capacity are receiving other replicas, or the missing member is in
-    /// maintenance. The volume is readable meanwhile.
+    /// No target is available now: the servers with capacity are receiving other replicas, or the
+    /// missing member is in maintenance. The volume is readable meanwhile.
     Busy,
     /// No server has capacity.
     Nowhere,
-    /// On this server, which has no replica yet.
+    /// Create the replica on this server, which has none yet.
     On(ServerId),
 }
 
-/// Tracks the remaining capacity during one plan. Each target that it finds is charged for the
-/// replica.
+/// Finds target servers for replicas during one round of planning. Each replica is charged to its
+/// target's remaining capacity.
 pub struct TargetFinder<'a> {
     state: &'a ClusterState,
     topology: &'a Topology,
     by_disk: HashMap<DiskType, Vec<ServerCapacity>>,
-    /// The running transfers to each server.
+    /// The number of running transfers to each server.
     transfers: HashMap<ServerId, usize>,
 }
 
 impl<'a> TargetFinder<'a> {
-    /// Starts with the transfers that are already running for the `degraded` volumes.
+    /// Creates a finder that counts the transfers which are already running for the `degraded`
+    /// volumes.
     pub fn new(
         state: &'a ClusterState,
         topology: &'a Topology,
@@ -59,7 +62,8 @@ impl<'a> TargetFinder<'a> {
         Self { state, topology, by_disk: HashMap::new(), transfers }
     }
 
-    /// Takes the space for all the replicas that a volume would lack under `placement`. Whether they fit.
+    /// Reserves `bytes` for each replica that a volume would lack under `placement`, and returns
+    /// whether they all fit.
     pub(crate) fn reserve_for(
         &mut self,
         config: &VolumeConfig,
@@ -149,9 +153,11 @@ impl<'a> TargetFinder<'a> {
     }
 }
 
-/// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the
-/// data center, once they span as many racks as that setting asks for. Deletes depend on them, so they need no
-/// free slot and may use the reserve.
+/// Chooses the server for another stub of an erasure-coded volume, which has more stubs than its
+/// replication setting has replicas.
+///
+/// Stubs may be anywhere in the data center, once they span as many racks as that setting asks for.
+/// Deletes depend on them, so they need no free slot and may use the reserve.
 fn place_stub(
     config: &VolumeConfig,
     others: &[&VolumeServer],

@@ -11,16 +11,17 @@ use dulse_shared::{
 
 use crate::topology::{Topology, VolumeServer, replicas::may_be_replica};
 
-/// The decision on one file.
+/// Whether a foreign volume, whose files no cluster has claimed, is imported into this cluster.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Admission {
     Admit(Command),
-    /// It is already admitted, and only lacks its configuration.
+    /// The volume is already imported, and its server only lacks this configuration.
     Admitted(VolumeConfig),
     Refused(RefusedVolume),
 }
 
-/// Decides on one foreign volume of a server.
+/// Decides whether to import a foreign volume that `server` reports, whose files no cluster has
+/// claimed.
 pub(crate) fn plan_admission(
     state: &ClusterState,
     topology: &Topology,

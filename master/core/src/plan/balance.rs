@@ -16,7 +16,7 @@ use crate::{
 
 /// Servers are balanced when their usage differs by less than this fraction of their capacity.
 pub(crate) const TOLERANCE: f64 = 0.05;
-/// Moves in one plan. Usage is measured again before the next.
+/// The maximum number of moves in one plan. Disk usage is measured again before the next plan.
 pub(crate) const MAX_MOVES: usize = 100;
 
 /// The usage of a server's disks of one type.
@@ -39,7 +39,8 @@ impl Load {
     }
 }
 
-/// The next moves. Empty if the servers are balanced.
+/// Plans the next replica moves that even out disk usage. The list is empty if the servers are
+/// balanced.
 pub fn plan_moves(
     state: &ClusterState,
     topology: &Topology,
@@ -60,7 +61,8 @@ pub fn plan_moves(
     moves
 }
 
-/// Shards count for every kind of disk that their server has.
+/// The disk usage of each server that takes volumes and has disks of type `disk`. A server's shards
+/// count towards each of its disk types.
 pub(crate) fn loads(
     state: &ClusterState,
     topology: &Topology,
@@ -95,8 +97,8 @@ pub(crate) fn loads(
     load.collect()
 }
 
-/// Moves the fullest server's largest replica that fits on another server without making that one
-/// the fuller. If there is none, tries the next fullest server.
+/// Plans a move of the fullest server's largest replica that fits on another server without making
+/// that server the fuller of the two. If there is none, tries the next fullest server.
 fn next_move(
     state: &ClusterState,
     finder: &mut TargetFinder<'_>,

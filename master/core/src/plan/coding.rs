@@ -1,13 +1,15 @@
-//! The next step of a volume between replicas and shards, and which shards are no longer needed.
+//! Decides the next step in converting a volume between replicas and shards, and which shards are
+//! no longer needed.
 //!
 //! 1. *Encoding.* One server process encodes, and another member verifies. Any failure abandons the
-//!    generation.
-//! 2. *Switching* begins when the generation is verified and every holder has its shard.
-//! 3. *Coded* begins when every member of a writable epoch uses the generation. Older ones are dropped.
+//!    shard generation.
+//! 2. *Switching* begins when the shard generation is verified and every holder has its shard.
+//! 3. *Coded* begins when every member of a writable epoch uses the shard generation. Older ones
+//!    are dropped.
 //! 4. *Decoding* ends when every member of a writable epoch is a full replica.
 //!
-//! Dropping a generation deletes nothing. Its shards are discarded once the members have confirmed, in the
-//! current epoch, that they do not use it and that its successor is complete.
+//! Dropping a shard generation deletes nothing. Its shards are discarded once the members have
+//! confirmed, in the current epoch, that they do not use it and that its successor is complete.
 
 use std::collections::BTreeMap;
 
@@ -36,14 +38,14 @@ pub struct VolumeFacts {
     pub jobs: Vec<(ServerId, CodingJob)>,
 }
 
-/// What the leader does next.
+/// The leader's next step in the erasure coding of one volume.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CodingStep {
-    /// Orders a task for the pending generation.
+    /// Orders `server` to run a task for the pending shard generation.
     Order { server: ServerId, task: CodingTask },
     /// Commits the next coding state.
     Advance(Option<Coding>),
-    /// Commits the coding state without the pending generation.
+    /// Gives up the pending shard generation, by committing a coding state without it.
     Abandon { coding: Option<Coding>, reason: String },
 }
 
@@ -62,7 +64,8 @@ pub fn plan_coding(view: &CodingView<'_>) -> Option<CodingStep> {
     }
 }
 
-/// The coding state that begins to encode `generation`, if the volume is replicated or coded.
+/// The coding state that starts encoding the shard generation `generation`. `None` if the volume is
+/// already being converted.
 pub fn begin_encoding(config: &VolumeConfig, generation: Generation) -> Option<Coding> {
     let mut generations = match config.coding.as_deref() {
         None => Vec::new(),
@@ -73,14 +76,16 @@ pub fn begin_encoding(config: &VolumeConfig, generation: Generation) -> Option<C
     Some(Coding { stage: CodingStage::Encoding, generations })
 }
 
-/// The coding state that begins to decode. A first encoding is abandoned instead.
+/// The coding state that starts decoding a volume. `None` if its first encoding is unfinished,
+/// which is abandoned instead.
 pub fn begin_decoding(coding: &Coding) -> Option<Coding> {
     let generations = coding.committed().to_vec();
     (!generations.is_empty()).then_some(Coding { stage: CodingStage::Decoding, generations })
 }
 
-/// The coding state in which `server` holds a shard that it has rebuilt in this very epoch. A discard that
-/// was decided since an earlier epoch may still be on its way.
+/// The coding state in which `server` becomes the holder of a shard that it has rebuilt. `None`
+/// unless it was rebuilt in the current epoch, because a discard decided since an earlier epoch may
+/// still be on its way.
 pub fn adopt_shard(view: &CodingView<'_>, server: ServerId, shard: &ShardReport) -> Option<Coding> {
     let mut coding = view.config.coding.as_deref()?.clone();
     let position = coding.committed().iter().position(|known| known.id == shard.id.generation)?;
@@ -92,7 +97,8 @@ pub fn adopt_shard(view: &CodingView<'_>, server: ServerId, shard: &ShardReport)
     Some(coding)
 }
 
-/// The shards that may go to the trash by a decision of this epoch.
+/// The reported shards that the volume no longer needs, and that may be moved to the trash as of
+/// the current epoch.
 pub fn plan_discards<'a>(view: &CodingView<'a>) -> Vec<&'a (ServerId, ShardReport)> {
     let coding = view.config.coding.as_deref();
     let is_unneeded = |(server, shard): &&(ServerId, ShardReport)| {
@@ -111,7 +117,7 @@ pub fn plan_discards<'a>(view: &CodingView<'a>) -> Vec<&'a (ServerId, ShardRepor
 }
 
 impl<'a> CodingView<'a> {
-    /// A shard, if its holder has reported it.
+    /// The report of shard `number` of a shard generation, if its assigned holder has reported it.
     pub fn shard(&self, generation: &Generation, number: usize) -> Option<&'a ShardReport> {
         let holder = generation.holders.get(number)?;
         let mut reported = self.facts.shards.iter().filter(|(server, _)| server == holder);
@@ -127,7 +133,8 @@ impl<'a> CodingView<'a> {
         numbers.all(|number| self.shard(generation, number).is_some_and(ShardReport::is_intact))
     }
 
-    /// Whether the volume needs no other copy of its data than its members and their shards.
+    /// Whether all members and all shards are confirmed intact and current, so that the volume
+    /// needs no other copy of its data.
     pub fn is_settled(&self) -> bool {
         let active = self.config.coding.as_deref().and_then(Coding::active);
         self.all_members_use(active.map(|generation| generation.id))
@@ -152,7 +159,8 @@ impl<'a> CodingView<'a> {
             && self.facts.replicas.values().all(|replica| replica.epoch <= self.config.epoch)
     }
 
-    /// Restored masters may not know the generation that a replica uses.
+    /// Whether the shards of a dropped shard generation may be discarded. The replicas are checked
+    /// too, because restored masters may not know which one a replica uses.
     fn is_retired(&self, generation: GenerationId) -> bool {
         self.is_settled()
             && self.is_current()
@@ -189,7 +197,7 @@ impl<'a> CodingView<'a> {
                 }
             }
         }
-        // A verification read all shards before it ended. One that is missing now was lost since.
+        // Verification read all shards, so one that is missing now has been lost since.
         if !self.is_complete(pending) {
             return abandon("a shard was lost or became unreachable during encoding".to_owned());
         }
@@ -197,7 +205,8 @@ impl<'a> CodingView<'a> {
         Some(CodingStep::Advance(Some(Coding { stage: CodingStage::Switching, generations })))
     }
 
-    /// Whether a member has accepted this epoch, and every upload of earlier epochs is committed or cut.
+    /// Whether `server` has accepted the current, writable epoch, so that every upload of earlier
+    /// epochs is committed or truncated.
     fn is_open_on(&self, server: ServerId) -> bool {
         let replica = self.facts.replicas.get(&server);
         self.config.state == VolumeState::Writable

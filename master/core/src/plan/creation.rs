@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Creation {
     pub(crate) config: VolumeConfig,
     pub(crate) member: Member,
-    /// `host:port` of its cluster listener.
+    /// The server's cluster address, as `host:port`.
     pub(crate) cluster_url: String,
 }
 
@@ -31,7 +31,8 @@ pub(crate) fn fully_created(state: &ClusterState, topology: &Topology) -> Vec<Vo
     made.map(|config| config.id).collect()
 }
 
-/// The deletion of a volume that one member has refused to create, if no member can hold a needle of it.
+/// Plans the deletion of a new volume that one member has refused to create. `None` if any member
+/// may hold a needle of it.
 pub(crate) fn plan_abandonment(
     state: &ClusterState,
     topology: &Topology,
@@ -68,9 +69,11 @@ pub(crate) fn creations_of(
     lacking.map(creation).collect()
 }
 
-/// Up to `limit` pending creations. A server with a failed directory is skipped: the volume may be
-/// in that directory, created too recently to have been recorded. So is one with a disk that hangs, where each
-/// attempt would block another thread.
+/// Returns up to `limit` pending replica creations.
+///
+/// A server with a failed directory is skipped, because the volume may be in that directory,
+/// created too recently to have been recorded. So is a server with a hung disk, where each attempt
+/// would block another thread.
 pub(crate) fn plan_creations(
     state: &ClusterState,
     topology: &Topology,

@@ -14,10 +14,10 @@ use crate::{
     topology::{Topology, replicas::has_other_replicas},
 };
 
-/// Deletions in one command. The rest follow in the next round.
+/// The maximum number of volume deletions in one command. The rest follow in the next round.
 const MAX_AT_ONCE: usize = 256;
 
-/// The volumes to delete now.
+/// Returns the volumes to delete now, because all their needles have expired or they stayed empty.
 pub(crate) fn plan_deletions(
     state: &ClusterState,
     topology: &Topology,

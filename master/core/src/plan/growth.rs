@@ -19,24 +19,25 @@ use crate::{
     volume_layout::{LayoutKey, VolumeCounts, Writable},
 };
 
-/// Once some volumes are nearly full, a layout keeps at least this many that are not.
+/// The minimum number of volumes with space that a layout keeps, once some of its volumes are
+/// nearly full.
 const MIN_WITH_SPACE: usize = 2;
-/// With more volumes than this that are not nearly full, assigned bytes alone cause no growth.
+/// The number of volumes with space above which assigned bytes alone no longer make a layout grow.
 const ENOUGH_WITH_SPACE: usize = 14;
-/// The most volumes that one request may ask for.
+/// The maximum number of new volumes that one request may ask for.
 pub const MAX_REQUESTED: usize = 1_000;
 
 /// How urgently a layout needs volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Need {
     None,
-    /// It will soon have too few. No assignment waits.
+    /// The layout will soon have too few volumes with space. No assignment is waiting yet.
     Soon,
-    /// It has no writable volume.
+    /// The layout has no writable volume.
     Now,
 }
 
-/// Whether a layout with these writable volumes needs more.
+/// How urgently a layout with these counts of writable volumes needs more.
 pub(crate) fn need_of(counts: VolumeCounts) -> Need {
     match (counts.volumes, counts.volumes.saturating_sub(counts.nearly_full)) {
         (0, _) => Need::Now,
@@ -45,7 +46,8 @@ pub(crate) fn need_of(counts: VolumeCounts) -> Need {
     }
 }
 
-/// The same, counting bytes that were assigned but are not reported yet.
+/// How urgently a layout needs more volumes, counting the bytes that were assigned but are not
+/// reported yet.
 pub(crate) fn expected_need_of(
     writable: &Writable,
     counts: VolumeCounts,
@@ -87,8 +89,9 @@ pub(crate) fn idle_server<'a>(
     idle.max_by_key(|server| server.free_bytes(disk))
 }
 
-/// The idle servers that get a volume even if the layout is not busy: those that are empty, and for the default
-/// collection and S3's, those without a volume of it. Other collections may be many, and stay small.
+/// The servers that should get a volume of a layout even if it is not busy: empty servers and, for
+/// the default and S3 collections, servers without a volume of that collection. Other collections
+/// are not spread, because they may be numerous and small.
 pub(crate) fn newcomers<'a>(
     state: &ClusterState,
     topology: &'a Topology,
@@ -126,8 +129,8 @@ fn idle_servers<'a>(
     })
 }
 
-/// Whether the process of the volume server at `url` may keep its uploads there. Not once that server has less
-/// than half of the average free space.
+/// Whether uploads from the process of the volume server at `url` may prefer that server. They may
+/// not once it has less than half of the average free space.
 pub(crate) fn may_be_preferred(
     state: &ClusterState,
     topology: &Topology,

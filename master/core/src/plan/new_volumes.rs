@@ -1,5 +1,5 @@
-//! Where the next volumes of a layout go, or why there can be none. Assignments and the health assessment both
-//! ask here, so they cannot disagree.
+//! Decides where a layout's next volumes go, or why there can be none. Assignments and the health
+//! assessment both use this code, so they cannot disagree.
 
 use std::collections::HashSet;
 
@@ -17,9 +17,9 @@ use crate::{
     volume_layout::{LayoutKey, Layouts},
 };
 
-/// Servers named in one message.
+/// The maximum number of servers that one message names.
 const MAX_NAMED: usize = 5;
-/// With this many empty volumes in the cluster, a layout without volumes gets none.
+/// The number of empty volumes in the cluster at which new layouts are refused their first volume.
 const MAX_UNUSED: usize = 1_000;
 
 /// Why a layout cannot grow.
@@ -28,16 +28,17 @@ pub(crate) enum GrowthError {
     /// The servers that the replication needs do not exist, or are down.
     #[error(transparent)]
     NoServers(PlacementError),
-    /// They exist, but too many of them are full.
+    /// The servers that the replication needs exist, but too many of them are full.
     #[error("{0}; after a server was added, see `dulse status`: data may have to move first")]
     NoSpace(PlacementError),
-    /// Enough of them have space, but not a free slot.
+    /// Enough servers have disk space, but too few have a free volume slot.
     #[error(
         "no writable volumes: the volume limit is reached on {0}, where disk space is free; raise \
          --max-volumes there, or add a volume server"
     )]
     NoSlots(String),
-    /// Enough of them have space and slots, but recently failed to create a volume.
+    /// Enough servers have space and slots, but too many of them recently failed to create a
+    /// volume.
     #[error(
         "no writable volumes: volume creation is failing on {failing} of {all} volume servers; see their logs"
     )]
@@ -50,7 +51,7 @@ impl From<GrowthError> for Problem {
     }
 }
 
-/// One growth of a layout.
+/// A request to add volumes to one layout, at one location.
 pub(crate) struct Growth<'a> {
     pub(crate) key: &'a LayoutKey,
     pub(crate) location: &'a LocationFilter,
@@ -88,7 +89,8 @@ impl Growth<'_> {
         })
     }
 
-    /// Keeps creations from piling up on a disk that hangs, or on a stalled one that has not finished the last.
+    /// Fails if a new volume would need a hung disk, or a stalled one that has not finished the
+    /// previous creation. This keeps creations from piling up there.
     pub(crate) fn check_disks(
         &self,
         state: &ClusterState,
@@ -106,7 +108,8 @@ impl Growth<'_> {
         }
     }
 
-    /// The status of the worst disk that a new volume needs. `None` if no volume can be placed.
+    /// The status of the worst disk that a new volume would have to use. `None` if no volume can be
+    /// placed.
     pub(crate) fn needed_disk(
         &self,
         state: &ClusterState,
@@ -134,7 +137,8 @@ impl Growth<'_> {
         self.failing.contains(&Member { server: capacity.server, run: capacity.incarnation })
     }
 
-    /// Lifts one limit after the other, until a volume could be placed.
+    /// Finds out why a placement failed, by lifting one limit after another until a volume could be
+    /// placed.
     fn diagnose(&self, error: PlacementError, mut capacities: Vec<ServerCapacity>) -> GrowthError {
         let failing = capacities.iter().filter(|capacity| self.is_failing(capacity)).count();
         if failing > 0 && self.is_placeable(&capacities) {
@@ -163,8 +167,8 @@ impl Growth<'_> {
     }
 }
 
-/// Any client that may assign can name new collections. This keeps unused ones from exhausting
-/// memory.
+/// Refuses a new layout while the cluster has too many empty volumes. Any client that may assign
+/// can name new collections, and unused ones must not exhaust memory.
 pub(crate) fn check_unused(layouts: &Layouts, key: &LayoutKey) -> Result<(), Problem> {
     if layouts.unused < MAX_UNUSED || layouts.layouts.contains_key(key) {
         return Ok(());
@@ -183,7 +187,7 @@ pub(crate) fn waiting_for_disk() -> Problem {
     Problem::new(Code::NoWritableVolume, message)
 }
 
-/// Addresses for a message, up to a limit.
+/// Sorts and joins addresses for a message, naming only the first few.
 pub(crate) fn listed(mut urls: Vec<String>) -> String {
     urls.sort_unstable();
     dulse_shared::plural::listed(&urls, MAX_NAMED, ", ")

@@ -1,4 +1,4 @@
-//! Plans what empty masters take over from the volume servers' sidecars. Pure.
+//! Plans what empty masters recover from the volume servers' sidecars. Does no I/O.
 //!
 //! The lost masters may have allocated ids that no server has stored, so allocation resumes far
 //! above the highest ones found. Of several configurations of a volume, the highest epoch wins. Two
@@ -27,8 +27,8 @@ pub struct RecoveryPlan {
     pub report: RecoveryReport,
 }
 
-/// Plans the recovery of masters with `state`, from the volumes that the servers at these addresses
-/// hold.
+/// Plans the recovery of masters whose state is `state`. `held` lists each volume server's address
+/// and the volumes that it holds.
 pub fn plan_recovery(
     state: &ClusterState,
     held: &[(String, HeldVolumes)],
@@ -71,19 +71,21 @@ pub fn plan_recovery(
     Ok(RecoveryPlan { recovery, volumes, report })
 }
 
-/// What becomes of the default of `--erasure-coding`.
+/// What a recovery does with the cluster's default for `--erasure-coding`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodingDefault {
-    /// The masters have it, or it is off.
+    /// Nothing changes: the masters already know the default, or it is off.
     Settled,
-    /// It was on, and the masters do not know that.
+    /// The default was on, and is restored because the masters do not know that.
     Restored,
-    /// No server has stored it. It is off afterwards, because coding that nobody asked for would move all data.
+    /// No server has stored the default. It is left off, because unwanted erasure coding would move
+    /// all data.
     Unknown,
 }
 
 impl CodingDefault {
-    /// From what the servers of `cluster` have `stored`, and the highest feature level that they have reached.
+    /// Decides the default from the values that the servers of `cluster` have `stored`, and the
+    /// highest feature `level` that they have reached.
     pub fn plan(
         state: &ClusterState,
         cluster: ClusterId,
@@ -141,9 +143,9 @@ fn compare(state: &ClusterState, held: &VolumeConfig) -> Comparison {
     Comparison::Known
 }
 
-/// Where id allocation resumes. Masters that already belong to the cluster know what they
-/// allocated. They skip keys only if they learn of new volumes, whose keys other masters may have
-/// allocated.
+/// Decides where the allocation of volume ids and needle keys resumes. Masters that already belong
+/// to the cluster know what they allocated. They skip keys only if they learn of new volumes, whose
+/// keys other masters may have allocated.
 fn recovery(
     state: &ClusterState,
     cluster: ClusterId,
@@ -162,7 +164,8 @@ fn recovery(
     }
 }
 
-/// The old masters, if they still run, would keep allocating ids beside the new ones.
+/// Fails if a volume server still reports to an old master, which would keep allocating ids
+/// alongside the new masters.
 fn refuse_beside_living_masters(held: &[(String, HeldVolumes)]) -> Result<(), Problem> {
     let living = held.iter().find_map(|(address, held)| Some((address, held.masters.first()?)));
     living.map_or(Ok(()), |(address, master)| {
@@ -201,7 +204,7 @@ fn common_cluster(held: &[(String, HeldVolumes)]) -> Result<ClusterId, Problem> 
     })
 }
 
-/// A server that was listed under two addresses counts once.
+/// Removes duplicates from `held`, in which a server may be listed under two addresses.
 fn each_once(held: &[(String, HeldVolumes)]) -> Vec<(&str, &HeldVolumes)> {
     let mut seen = BTreeSet::new();
     let first = held.iter().filter(|(_, held)| seen.insert(held.server));
@@ -252,7 +255,8 @@ pub fn highest_epochs(
     found.into_iter().map(|(id, (_, config))| (id, config.clone())).collect()
 }
 
-/// Replication is raised without a new epoch, so a member that got its configuration late may differ.
+/// Whether two configurations are equal apart from their replication. It is raised without a new
+/// epoch, so members may disagree on it.
 fn is_same_but_placement(one: &VolumeConfig, other: &VolumeConfig) -> bool {
     VolumeConfig { placement: other.placement, ..one.clone() } == *other
 }

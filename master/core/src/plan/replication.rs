@@ -54,7 +54,7 @@ pub struct CopyView {
     pub is_leaving: bool,
     /// Whether the server may still hold a read lease, from this leader or an earlier one.
     pub may_have_lease: bool,
-    /// Its latest log position.
+    /// The replica's latest reported log position.
     pub report: Option<LogReport>,
 }
 
@@ -79,7 +79,8 @@ pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
     plan_epoch_with_stale(view, &[])
 }
 
-/// The same, if the reports of the servers `stale` said that their replicas are stale.
+/// The next epoch of a volume, if one is due. `stale` lists the servers that have reported their
+/// replicas as stale.
 #[doc(hidden)]
 pub fn plan_epoch_with_stale(volume: &VolumeView<'_>, stale: &[ServerId]) -> Option<VolumeChange> {
     let view = View { volume, stale };
@@ -96,7 +97,8 @@ pub fn plan_epoch_with_stale(volume: &VolumeView<'_>, stale: &[ServerId]) -> Opt
 }
 
 impl View<'_> {
-    /// A report from before the epoch that made a replica a member may predate the end of its repair.
+    /// Whether a member has reported its replica as stale. A report from before the epoch that made
+    /// it a member is ignored, because it may predate the end of its repair.
     fn is_stale(&self, member: Member) -> bool {
         let report = self.copies.get(&member.server).and_then(|replica| replica.report);
         self.stale.contains(&member.server)
@@ -106,7 +108,7 @@ impl View<'_> {
             })
     }
 
-    /// Whether a member still runs, with all acknowledged writes.
+    /// Whether a member is still running, and has all acknowledged writes.
     fn is_usable(&self, member: Member) -> bool {
         self.replica(member).is_some() && !self.is_stale(member)
     }
@@ -141,8 +143,8 @@ impl View<'_> {
         let members = &self.config.members;
         let is_writable = self.config.state == VolumeState::Writable;
         if is_writable && members.len() == 1 {
-            // There is nobody to fail over to. When the only member returns, `RenewEpochs` resumes
-            // the volume.
+            // There is no other member to fail over to. When the only member returns, `RenewEpochs`
+            // resumes the volume.
             return false;
         }
         let is_gone = members.iter().any(|member| !self.is_usable(*member));
@@ -189,8 +191,8 @@ impl View<'_> {
         is_due.then_some((members, NextEpoch::Repair { target }))
     }
 
-    /// The step after a seal or a repair. It waits for every member's log position, and orders them
-    /// like Raft: by the epoch of the last record, then by length.
+    /// Plans the epoch that follows a seal or a repair. It waits for every member's log position,
+    /// and orders them like Raft: by the epoch of the last record, then by length.
     fn repair_or_open(&self) -> Option<Next> {
         let now = &self.config.members;
         let tips: Option<Vec<LogTip>> = now.iter().map(|member| self.tip(*member)).collect();

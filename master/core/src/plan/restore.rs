@@ -14,14 +14,15 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// The decision on one volume.
+/// The decision on restoring one volume from a backup.
 pub enum RestorePlan {
-    /// The server at this address has a replica.
+    /// Nothing is restored, because the server at this address has a replica.
     Present(String),
     Assign(RestoredVolume),
 }
 
-/// Decides at `wall_ms`, in milliseconds since 1970.
+/// Decides whether a volume is restored from a backup, and on which server. `wall_ms` is the
+/// current time, in milliseconds since 1970.
 pub fn plan_restore(
     state: &ClusterState,
     topology: &Topology,
@@ -51,12 +52,14 @@ pub fn plan_restore(
     let raised = of_collection.filter(|placement| placement.copies() > volume.placement.copies());
     volume.placement = known.map(|known| known.placement).or(raised).unwrap_or(volume.placement);
     let epoch = match known {
-        // A reset: its epoch is also above those of masters that were rolled back.
+        // This is a reset, so its epoch must also exceed any that rolled-back masters have
+        // forgotten.
         Some(known) if state.feature_level >= FeatureLevel::MARKS => {
             Epoch(wall_ms.max(known.epoch.0.saturating_add(1)))
         }
         Some(known) => Epoch(known.epoch.0.saturating_add(1)),
-        // Its last epoch is not recorded. No volume has had an epoch for each millisecond since 1970.
+        // A deleted volume's last epoch is not recorded, but it is certainly below the time in
+        // milliseconds.
         None if state.deleted.contains(id) => Epoch(wall_ms),
         None => Epoch(1),
     };
@@ -103,7 +106,8 @@ fn refuse_unreachable_holders(
     })
 }
 
-/// A server with enough free space, from which the other replicas can be placed.
+/// Chooses the server for a restored volume: one with enough free space, and if possible in a
+/// location where the other replicas can be placed.
 fn choose_server(
     state: &ClusterState,
     topology: &Topology,

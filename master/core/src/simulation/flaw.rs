@@ -1,23 +1,23 @@
-//! Rules that a simulated cluster can be made to break, each to show that an invariant notices.
+//! Faults that can be injected into a simulated cluster, each to show that an invariant detects it.
 //!
-//! They are broken around the product's code, never in it.
+//! They are injected around the product's code, never in it.
 
-/// A rule that is broken.
+/// A fault that the simulation injects on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
     /// A volume's last replica goes to the server of its first.
     TwoReplicasOnOneServer,
     /// Replicas go to any servers with capacity, whatever the replica placement.
     AnyServerWillDo,
-    /// A placement that exists is given up as impossible.
+    /// A placement that exists is reported as impossible.
     GivesUpPlacing,
     /// A master restored from an old directory reuses volume ids.
     VolumeIdsAgain,
-    /// The same for needle keys.
+    /// A master restored from an old directory reuses needle keys.
     KeysAgain,
-    /// Deltas are applied whatever their base.
+    /// Incremental heartbeats are applied even if an earlier one was missed.
     GapsAreIgnored,
-    /// A report that comes twice counts twice: it makes the first master forget the server's other
+    /// A duplicated report is not ignored: it makes the first master forget the server's other
     /// volumes.
     RepeatsCount,
     /// One of the state machines misses a command.
@@ -28,10 +28,10 @@ pub(super) enum Flaw {
     StaleLayouts,
     /// Contradictions are not shown.
     ContradictionsHidden,
-    /// A server's report is believed although it is no member.
+    /// A server's report is trusted although the server is not a member.
     ContradictionsBelieved,
-    /// What a plan asks for is never done.
+    /// Planned actions are never executed.
     NothingIsDone,
-    /// What is left is counted once for every volume server.
+    /// The remaining capacity is counted once for every volume server.
     CapacityCountedTwice,
 }

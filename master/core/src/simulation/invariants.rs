@@ -20,7 +20,7 @@ use crate::{
     volume_layout::Layouts,
 };
 
-/// What does not hold, and how.
+/// The name of an invariant that was violated, and the details.
 #[derive(Debug)]
 pub(super) struct Violation {
     pub(super) invariant: &'static str,
@@ -33,7 +33,7 @@ fn holds(invariant: &'static str, is_so: bool, detail: impl FnOnce() -> String) 
     if is_so { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }
 
-/// No server is a member of a volume twice.
+/// Checks that no server is a member of a volume twice.
 pub(super) fn replicas_are_on_different_servers(state: &ClusterState) -> Checked {
     for config in state.volumes.values() {
         let servers: BTreeSet<ServerId> = config.members.iter().map(|m| m.server).collect();
@@ -46,8 +46,8 @@ pub(super) fn replicas_are_on_different_servers(state: &ClusterState) -> Checked
     Ok(())
 }
 
-/// A placement satisfies the rules, the location filter and the slots. A refusal is correct, and
-/// gives the right cause.
+/// Checks that a placement satisfies the rules, the location filter and the slots, or that its
+/// refusal is correct and gives the right cause.
 pub(super) fn placement_is_right(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -84,7 +84,7 @@ pub(super) fn placement_is_right(
     Ok(())
 }
 
-/// An id that was used once is never given to another volume.
+/// Checks that a volume id is never given to a second volume.
 pub(super) fn volume_ids_are_used_once(
     used: &mut BTreeSet<VolumeId>,
     created: &[VolumeConfig],
@@ -99,7 +99,7 @@ pub(super) fn volume_ids_are_used_once(
     holds(name, again.is_none(), || format!("volume {again:?} was deleted and is there"))
 }
 
-/// Granted ranges of needle keys never overlap.
+/// Checks that granted ranges of needle keys never overlap.
 pub(super) fn keys_are_granted_once(granted: &mut Vec<(u64, u64)>, new: (u64, u64)) -> Checked {
     let overlaps = |range: &&(u64, u64)| range.0 < new.0 + new.1 && new.0 < range.0 + range.1;
     let other = granted.iter().find(overlaps).copied();
@@ -108,18 +108,18 @@ pub(super) fn keys_are_granted_once(granted: &mut Vec<(u64, u64)>, new: (u64, u6
     Ok(())
 }
 
-/// The same commands give the same state, with or without a snapshot.
+/// Checks that the same commands give the same state, with or without a snapshot.
 pub(super) fn machines_agree(machines: &[ClusterState]) -> Checked {
     let differs = machines.iter().position(|machine| *machine != machines[0]);
     holds("machines_agree", differs.is_none(), || format!("machine {differs:?} has another state"))
 }
 
-/// A topology that received every heartbeat twice equals the one that received it once.
+/// Checks that a topology which received every heartbeat twice equals one that received each once.
 pub(super) fn repeats_change_nothing(once: &Topology, twice: &Topology) -> Checked {
     holds("repeats_change_nothing", once == twice, || "a repeated report changed it".to_owned())
 }
 
-/// Once all servers have reported, every master's topology matches them.
+/// Checks that a master's topology matches the simulated servers, once all have reported.
 pub(super) fn topologies_show_what_is(topology: &Topology, servers: &[SimServer]) -> Checked {
     let name = "topologies_show_what_is";
     for server in servers {
@@ -140,7 +140,7 @@ pub(super) fn topologies_show_what_is(topology: &Topology, servers: &[SimServer]
     Ok(())
 }
 
-/// Whether a member would take a write, read off the definition.
+/// Whether a member would take a write, computed independently of the product's code.
 fn confirms(server: Option<&VolumeServer>, config: &VolumeConfig, limit_bytes: u64) -> bool {
     let is_ready = |report: &VolumeReport| {
         report.condition == Condition::Writable
@@ -154,7 +154,8 @@ fn confirms(server: Option<&VolumeServer>, config: &VolumeConfig, limit_bytes: u
     })
 }
 
-/// Exactly those volumes are writable that every member confirms at the committed epoch.
+/// Checks that exactly those volumes are writable that every member confirms at the committed
+/// epoch.
 pub(super) fn writable_is_confirmed(
     state: &ClusterState,
     topology: &Topology,
@@ -177,7 +178,7 @@ pub(super) fn writable_is_confirmed(
     holds("writable_is_confirmed", listed == due, || format!("{listed:?} for {due:?}"))
 }
 
-/// How a report contradicts the cluster state, by the definition.
+/// How a report contradicts the cluster state, computed independently of the product's code.
 fn disagreement(
     state: &ClusterState,
     server: &VolumeServer,
@@ -200,7 +201,8 @@ fn disagreement(
     }
 }
 
-/// A report that contradicts the cluster state is shown, and no client is sent to that replica.
+/// Checks that a report which contradicts the cluster state is shown, and that no client is sent to
+/// that replica.
 pub(super) fn contradictions_are_shown_and_not_believed(
     state: &ClusterState,
     topology: &Topology,
@@ -229,7 +231,7 @@ pub(super) fn contradictions_are_shown_and_not_believed(
     holds(name, shown == due, || format!("{shown:?} for {due:?}"))
 }
 
-/// What is left adds up, and nothing is counted that does not take writes.
+/// Checks that the remaining capacity adds up, and counts only what takes writes.
 pub(super) fn capacity_adds_up(
     topology: &Topology,
     layouts: &Layouts,
@@ -251,7 +253,7 @@ pub(super) fn capacity_adds_up(
     holds(name, is_possible, || format!("{capacity:?} with {listed} writable volumes"))
 }
 
-/// After so many rounds of doing what is planned nothing is left to do.
+/// Checks that executing the plans leaves nothing to do within a bounded number of rounds.
 pub(super) fn plans_reach_a_fixed_point(rounds: usize, left: &str) -> Checked {
     const MAX_ROUNDS: usize = 40;
     holds("plans_reach_a_fixed_point", rounds < MAX_ROUNDS, || format!("still planned: {left}"))

@@ -29,13 +29,13 @@ use crate::{
     volume_layout::LayoutKey,
 };
 
-/// Creations that one round plans.
+/// The maximum number of replica creations in one round.
 const MAX_CREATIONS: usize = 64;
 
-/// Creations that failed, which are left for later.
+/// The replica creations that failed, and are left for later.
 pub(super) type Failed = BTreeSet<(VolumeId, ServerId)>;
 
-/// How much of each kind was planned in a round.
+/// The number of actions of each kind that one round planned.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(super) struct Done {
     created: usize,
@@ -46,7 +46,7 @@ pub(super) struct Done {
 }
 
 impl World {
-    /// Does all that is planned now; how much that was.
+    /// Executes everything that is planned now, and returns the number of actions of each kind.
     pub(super) fn plan_and_do(&mut self, failed: &mut Failed) -> Result<Done, Violation> {
         let mut done = Done {
             created: self.create(failed, MAX_CREATIONS),
@@ -66,7 +66,7 @@ impl World {
         Ok(done)
     }
 
-    /// Plans and does until nothing is planned.
+    /// Plans and executes rounds until nothing more is planned.
     pub(super) fn reach_fixed_point(&mut self) -> Checked {
         let mut failed = Failed::new();
         let mut rounds = 0;
@@ -244,7 +244,7 @@ impl World {
     }
 }
 
-/// What the leader knows of a volume. Nothing is ever written here, so that all logs are equal.
+/// Builds the leader's view of a volume. This simulation writes no records, so all logs are equal.
 fn view_of<'a>(config: &'a VolumeConfig, topology: &Topology) -> VolumeView<'a> {
     let copies = config.holders().filter_map(|member| {
         let (server, report) = topology.live_report(member.server, config.id)?;

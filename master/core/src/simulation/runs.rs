@@ -1,7 +1,8 @@
-//! The runs: many small clusters, some larger ones, and each invariant broken once.
+//! The tests of the simulation: many small clusters, some larger ones, and each invariant broken
+//! once.
 //!
-//! `DULSE_SIMULATION_SEEDS` says how many small clusters, `DULSE_SIMULATION_FIRST` from which seed
-//! on. The largest cluster runs with `-- --ignored simulation`.
+//! `DULSE_SIMULATION_SEEDS` sets the number of small clusters, and `DULSE_SIMULATION_FIRST` the
+//! first seed. The largest cluster runs with `-- --ignored simulation`.
 
 use super::{
     flaw::Flaw,
@@ -11,7 +12,7 @@ use super::{
 
 const SEEDS: u64 = 14;
 const EXHAUSTIVE_SEEDS: u64 = 250;
-/// Steps between two quiet periods, in which faults cease and all servers report.
+/// The number of steps between two quiet periods, in which faults cease and all servers report.
 const STEPS_BETWEEN_SETTLING: usize = 12;
 
 fn run(seed: u64, size: Size, flaw: Option<Flaw>) -> Checked {
@@ -86,7 +87,8 @@ fn they_hold_in_a_cluster_of_a_thousand_servers_and_a_hundred_thousand_volumes()
     world.reach_fixed_point().unwrap_or_else(|violation| panic!("{violation:?}"));
 }
 
-/// Breaks a rule in one cluster after another until an invariant notices: it has to be this one.
+/// Injects `flaw` into one cluster after another until an invariant fails, and asserts that it is
+/// the `expected` one.
 fn assert_noticed(flaw: Flaw, expected: &str) {
     for seed in 0..100 {
         if let Err(Violation { invariant, detail }) = run(seed, small(seed), Some(flaw)) {

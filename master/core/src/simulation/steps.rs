@@ -1,4 +1,4 @@
-//! What happens in a simulated cluster, one thing at a time, drawn by chance.
+//! The random events that happen to a simulated cluster, one at a time.
 
 use dulse_master_raft::cluster_state::Command;
 use dulse_shared::{
@@ -17,11 +17,12 @@ use crate::{
     testing::{LIMIT, foreign, report, report_of, volume},
 };
 
-/// Unused ids, for reports of volumes that the masters never committed.
+/// The first of the volume ids that are used for reports of volumes that the masters never
+/// committed.
 const UNKNOWN_IDS: u32 = 4_000_000_000;
 
 impl World {
-    /// One thing happens, and then everything is looked at.
+    /// Applies one random event, and then checks all invariants.
     pub(super) fn step(&mut self) -> Checked {
         let millis = self.rng.random_range(0..700);
         self.pass(millis);
@@ -122,7 +123,7 @@ impl World {
         (dir.is_low, dir.is_lost) = (is_low, is_lost);
     }
 
-    /// A server reports what cannot be, or stops doing so.
+    /// Makes a random server send false volume reports, or stop doing so.
     fn lie(&mut self) {
         let server = self.random_server();
         if self.rng.random_bool(0.4) {
@@ -161,7 +162,7 @@ impl World {
         }
     }
 
-    /// The time of a volume with a ttl is over, on all that have it or on some.
+    /// Marks a random volume with a TTL as expired, on all or some of its servers.
     fn expire_a_volume(&mut self) {
         let with_ttl: Vec<VolumeId> = {
             let volumes = self.machines[0].volumes.values();

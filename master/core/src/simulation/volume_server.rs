@@ -9,7 +9,7 @@ use dulse_shared::{
 
 use crate::testing::{dir, heartbeat, report_of, server};
 
-/// What a report lists.
+/// The volume reports that a full heartbeat lists, by volume id.
 pub(super) type View = BTreeMap<VolumeId, VolumeReport>;
 
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(super) struct SimServer {
     pub(super) rack: String,
     pub(super) host: u32,
     pub(super) dirs: Vec<SimDir>,
-    /// Its volumes and the directory of each.
+    /// The server's volumes, each with the index of its directory.
     pub(super) volumes: BTreeMap<VolumeId, (VolumeReport, usize)>,
     pub(super) foreign: Vec<ForeignVolume>,
     /// False reports, which replace or supplement the true ones.
@@ -35,7 +35,7 @@ pub(super) struct SimServer {
 pub(super) struct SimDir {
     pub(super) slots: u32,
     pub(super) is_low: bool,
-    /// Unmounted: nothing in it is there.
+    /// Whether the directory is unmounted, so that its volumes are missing.
     pub(super) is_lost: bool,
 }
 
@@ -65,7 +65,7 @@ impl SimServer {
         }
     }
 
-    /// Another run, with everything that is on its disks.
+    /// Restarts the server as a new run, keeping everything on its disks.
     pub(super) fn restart(&mut self) {
         self.incarnation = Incarnation(self.incarnation.0 + 1);
         (self.is_up, self.is_stopping) = (true, false);
@@ -73,7 +73,7 @@ impl SimServer {
         self.links.fill(Link::default());
     }
 
-    /// What it reports now, lies included.
+    /// The server's current volume reports, including the false ones.
     pub(super) fn view(&self) -> View {
         let there = self.volumes.values().filter(|(_, dir)| !self.dirs[*dir].is_lost);
         let mut view: View = there.map(|(report, _)| (report.id, report.clone())).collect();
@@ -81,7 +81,8 @@ impl SimServer {
         view
     }
 
-    /// The next report to a master: what changed since the last one that it acknowledged.
+    /// Builds the next heartbeat for a master, with the changes since the last one that it
+    /// acknowledged.
     pub(super) fn beat(&mut self, master: usize) -> Heartbeat {
         let view = self.view();
         let link = &mut self.links[master];
@@ -126,7 +127,7 @@ impl SimServer {
         self.dirs.iter().enumerate().map(report).collect()
     }
 
-    /// Volumes in a directory, foreign ones included.
+    /// The number of volumes in a directory, including foreign ones.
     fn held(&self, index: usize) -> u32 {
         let own = self.volumes.values().filter(|(_, dir)| *dir == index).count();
         let foreign = if index == 0 { self.foreign.len() } else { 0 };
@@ -151,7 +152,8 @@ impl SimServer {
             return None;
         }
         if let Some((report, dir)) = self.volumes.get(&config.id) {
-            // It remembers what was in a directory that it lost.
+            // The server remembers the volumes of an unmounted directory, and does not create them
+            // again.
             return (!self.dirs[*dir].is_lost).then(|| report.clone());
         }
         let dir = self.dir_with_space()?;
@@ -160,7 +162,7 @@ impl SimServer {
         Some(report)
     }
 
-    /// Takes over a configuration: of a foreign file, that it is no longer one.
+    /// Applies a volume's configuration. A foreign file with that id becomes a regular volume.
     pub(super) fn take_over(&mut self, config: &VolumeConfig) {
         if let Some(at) = self.foreign.iter().position(|foreign| foreign.id == config.id) {
             self.foreign.remove(at);

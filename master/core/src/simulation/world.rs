@@ -1,5 +1,5 @@
-//! A simulated cluster: volume servers, a network that loses, delays and repeats, two masters'
-//! topologies and three state machines.
+//! A simulated cluster: volume servers, a network that loses, delays and repeats messages, two
+//! masters' topologies and three state machines.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,11 +23,11 @@ use crate::{
     volume_layout::{LayoutKey, Layouts, ServerLocation},
 };
 
-/// The leader, and a follower that receives its own heartbeats.
+/// The number of simulated masters: the leader, and a follower that receives its own heartbeats.
 pub(super) const MASTERS: usize = 2;
 pub(super) const LEADER: usize = 0;
 
-/// How large a cluster is drawn.
+/// The size of a simulated cluster, and the length of its run.
 #[derive(Clone, Copy)]
 pub(super) struct Size {
     pub(super) servers: u128,
@@ -42,11 +42,11 @@ pub(super) struct World {
     pub(super) now: BootTime,
     pub(super) servers: Vec<SimServer>,
     pub(super) topologies: Vec<Topology>,
-    /// Receives each of the leader's heartbeats twice.
+    /// A topology that receives each of the leader's heartbeats twice.
     pub(super) echo: Topology,
-    /// Reports on their way for longer.
+    /// The delayed heartbeats, each with the index of the master that it is for.
     pub(super) late: Vec<(usize, Heartbeat)>,
-    /// State machines; the second is a snapshot now and then.
+    /// The replicated state machines. The second is occasionally restored from a snapshot.
     pub(super) machines: Vec<ClusterState>,
     pub(super) layouts: Layouts,
     pub(super) keys: Vec<LayoutKey>,
@@ -104,7 +104,8 @@ impl World {
         self.now = self.now.plus(Duration::from_millis(millis));
     }
 
-    /// A new server; a machine has one rack and sometimes runs two of them.
+    /// Adds a new server on a random machine. A machine is in one rack, and may run several
+    /// servers.
     pub(super) fn join(&mut self) {
         let number = self.servers.len() as u128 + 1;
         let machines = u32::try_from(self.size.servers).unwrap();
@@ -125,7 +126,7 @@ impl World {
 
     /// Commits a command on every state machine.
     pub(super) fn commit(&mut self, command: &Command) -> Result<Outcome, invariants::Violation> {
-        // Of a large state it takes a second.
+        // Snapshots of a large state are rare, because each takes a second.
         let snapshots = if self.machines[0].volumes.len() > 5_000 { 0.001 } else { 0.1 };
         if self.rng.random_bool(snapshots) {
             self.restore_from_snapshot();
@@ -168,7 +169,8 @@ impl World {
         }
     }
 
-    /// Every server that runs reports to every master; with `faults`, not all of it arrives.
+    /// Sends a heartbeat from every running server to every master. With `faults`, some are lost,
+    /// delayed or repeated.
     pub(super) fn beat(&mut self, faults: bool) {
         for index in 0..self.servers.len() {
             for master in 0..MASTERS {
@@ -197,7 +199,7 @@ impl World {
         }
     }
 
-    /// A report arrives; what the master then acknowledges.
+    /// Delivers a heartbeat to a master, and returns the sequence number that it acknowledges.
     fn deliver(&mut self, master: usize, mut report: Heartbeat) -> Option<u64> {
         let known = self.topologies[master].server(report.server);
         let newest = known.map_or(0, |known| known.seq);
@@ -207,7 +209,7 @@ impl World {
         let received = self.topologies[master].receive(report.clone(), self.now);
         if master == LEADER {
             for _ in 0..2 {
-                // The repeat of what was turned away is turned away.
+                // A rejected heartbeat is rejected again when it is repeated.
                 let _ = self.echo.receive(report.clone(), self.now);
             }
             if self.flawed(Flaw::RepeatsCount) {
@@ -222,7 +224,7 @@ impl World {
         received.ok().map(|received| received.acknowledged)
     }
 
-    /// A master starts anew: it knows of no server.
+    /// Restarts a random master, which then knows no server.
     pub(super) fn restart_master(&mut self) {
         let master = self.rng.random_range(0..MASTERS);
         self.topologies[master] = Topology::default();
@@ -231,7 +233,7 @@ impl World {
         }
     }
 
-    /// A late report arrives at last.
+    /// Delivers one of the delayed heartbeats.
     pub(super) fn deliver_late(&mut self) {
         if self.late.is_empty() {
             return;
@@ -296,7 +298,8 @@ impl World {
         }
     }
 
-    /// No faults for longer than the silence that means death: everybody knows everything.
+    /// Runs without faults for longer than the heartbeat timeout, so that every master's topology
+    /// is current.
     pub(super) fn settle(&mut self) {
         for _ in 0..6 {
             self.pass(400);
@@ -309,7 +312,7 @@ impl World {
         self.servers.get_mut(usize::try_from(id.as_u128()).ok()?.checked_sub(1)?)
     }
 
-    /// What has to hold at any moment.
+    /// Checks the invariants that must hold at any moment.
     pub(super) fn check(&self) -> Checked {
         let state = self.state();
         let topology = &self.topologies[LEADER];
@@ -321,7 +324,7 @@ impl World {
         invariants::capacity_adds_up(topology, &self.layouts, LIMIT)
     }
 
-    /// The invariants that hold once all servers have reported.
+    /// Checks the invariants that must hold once all servers have reported.
     pub(super) fn check_settled(&self) -> Checked {
         for topology in &self.topologies {
             invariants::topologies_show_what_is(topology, &self.servers)?;

@@ -1,4 +1,4 @@
-//! Resolves the name by which an operator means one volume server, or all those of a machine.
+//! Resolves the name that an operator gives for one volume server, or for all those of a machine.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,11 @@ use dulse_shared::{
 
 use crate::topology::{Topology, VolumeServer, full_address, host_of};
 
-/// The servers, running or not, that have or had this name.
+/// The volume servers, running or not, that `name` refers to.
 ///
-/// A server's id and its own addresses name that server. A host names all servers of the machine, and the public
-/// address of a process names all its disks. A public address that several machines share names nothing.
+/// A server's id and its own addresses name that server. A host names all servers of the machine,
+/// and the public address of a process names all its disks. A public address that several machines
+/// share names nothing.
 pub fn servers_at<'a>(topology: &'a Topology, name: &str) -> Vec<&'a VolumeServer> {
     let matching = |is_match: &dyn Fn(&VolumeServer) -> bool| -> Vec<&'a VolumeServer> {
         topology.servers().filter(|server| !server.url.is_empty() && is_match(server)).collect()
@@ -33,7 +34,8 @@ pub fn servers_at<'a>(topology: &'a Topology, name: &str) -> Vec<&'a VolumeServe
     if is_one_machine { shared } else { Vec::new() }
 }
 
-/// The servers with this name, by address. Of several that have had one address, the live or most recent one.
+/// The volume servers that `name` refers to, sorted by address. Where several have had the same
+/// address, only the live or most recent one is returned. Fails if there are none.
 pub fn find_servers<'a>(
     topology: &'a Topology,
     name: &str,
@@ -61,7 +63,8 @@ pub fn find_servers<'a>(
     Ok(latest.into_values().collect())
 }
 
-/// The server with this name. Of a machine's several servers, the one with a replica of `volume`.
+/// The volume server that `name` refers to. If it refers to several, returns the only one with a
+/// replica of `volume`.
 pub fn find_holder<'a>(
     topology: &'a Topology,
     name: &str,

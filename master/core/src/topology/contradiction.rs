@@ -1,4 +1,4 @@
-//! Finds the heartbeat reports that contradict the cluster state. Pure.
+//! Finds the heartbeat reports that contradict the cluster state. Does no I/O.
 //!
 //! Nothing is repaired here. The cluster state is authoritative, and operators learn of a
 //! contradiction from the status pages of the masters and of that server.
@@ -13,7 +13,7 @@ use dulse_shared::{
 
 use super::{Topology, VolumeServer};
 
-/// More would be of the same kind, and a page must end.
+/// The maximum number of contradictions that are listed, to bound the size of the status page.
 const MAX_LISTED: usize = 1_000;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -75,7 +75,7 @@ impl fmt::Display for Contradiction {
     }
 }
 
-/// The contradictions of all live servers.
+/// Finds the volume reports of live servers that contradict the cluster state.
 pub(crate) fn find_contradictions(state: &ClusterState, topology: &Topology) -> Vec<Contradiction> {
     topology.alive().flat_map(|server| contradictions_of(state, server)).take(MAX_LISTED).collect()
 }
@@ -106,8 +106,9 @@ fn contradictions_of<'a>(
     })
 }
 
-/// Whether a non-member's replica is sent the volume's epochs, and is removed without an operator once the volume has
-/// all its members. Its server compares the logs first, and sets it aside if it has records that the members lack.
+/// Whether the replica on a server that is not a member is removed automatically, once the volume
+/// has all its members. Such a replica is also sent the volume's epochs. Its server compares the
+/// logs first, and sets it aside if it has records that the members lack.
 pub(crate) fn is_removable(
     state: &ClusterState,
     config: &VolumeConfig,

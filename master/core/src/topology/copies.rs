@@ -14,18 +14,19 @@ use dulse_shared::{
 
 use super::{server::entry_of, ticks::Ticks};
 
-/// A refused server tries again every second.
+/// How long a refused server stays listed after its last heartbeat. It retries every second.
 const SILENCE_LIMIT: Duration = Duration::from_secs(4);
-/// Further ones are refused too, but not listed.
+/// The maximum number of refused servers that are listed. Further ones are refused too.
 const MAX_COPIES: usize = 64;
 
-/// What a server says about its directories, so that a refusal can name the right remedy.
+/// What a server reports about its data directories, so that a refusal can name the right remedy.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct DirectoryFacts {
     pub(crate) is_beside_master: bool,
-    /// If there are any, only their files are older, and not the whole directory.
+    /// The volumes whose files are older than those that the server last had. If there are any, the
+    /// rest of the directory is not outdated.
     pub(crate) outdated_volumes: Vec<VolumeId>,
-    /// Those of which a member has every record.
+    /// The volumes whose records are all on a member too.
     pub(crate) redundant_volumes: BTreeSet<VolumeId>,
     pub(crate) set_aside: BTreeSet<VolumeId>,
 }
@@ -33,25 +34,27 @@ pub struct DirectoryFacts {
 #[derive(Clone, PartialEq, Debug)]
 pub struct RefusedCopy {
     pub server: ServerId,
-    /// What the roster would have if it were accepted.
+    /// The roster entry that the server would get if it were accepted.
     pub entry: RosterEntry,
     pub(crate) claim: Claim,
-    /// The paths of its data directories.
+    /// The paths of the refused server's data directories.
     pub dirs: Vec<String>,
     pub(crate) facts: DirectoryFacts,
-    /// Those of which it has files, unless they are known to be empty. A refused server sends only full reports.
+    /// The volumes of which the refused server has files, except those known to be empty. A refused
+    /// server sends only full reports.
     pub volumes: BTreeSet<VolumeId>,
     last_seen: BootTime,
 }
 
-/// Two running directories of one server. Each may have files that the other would deny, so neither is served.
+/// Two running copies of one server's directory that have diverged. Each may have files that the
+/// other lacks, so neither is served.
 pub(crate) struct Fork<'a> {
-    /// The one with the roster's token.
+    /// The copy that has the roster's token.
     pub(crate) recorded: &'a RefusedCopy,
     pub(crate) other: &'a RefusedCopy,
 }
 
-/// By address.
+/// The volume servers that are refused for running on a copy of a directory, by address.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct RefusedCopies(BTreeMap<String, RefusedCopy>);
 
@@ -82,7 +85,7 @@ impl RefusedCopies {
         }
     }
 
-    /// The server at this address was accepted.
+    /// Removes the entry for `url`, because the server at that address was accepted.
     pub(super) fn clear(&mut self, url: &str) {
         self.0.remove(url);
     }
@@ -91,15 +94,16 @@ impl RefusedCopies {
         self.0.retain(|_, copy| !ticks.is_silent(copy.last_seen, SILENCE_LIMIT));
     }
 
-    /// Another copy of the same directory that has more of its history.
+    /// Finds another copy of the same directory that has more of its history than `copy`.
     pub(crate) fn newer_than(&self, copy: &RefusedCopy) -> Option<&RefusedCopy> {
-        // Outdated volumes hide the generation.
+        // A copy with outdated volumes does not report its true roster generation.
         let generation =
             Some(copy.claim.generation).filter(|_| copy.facts.outdated_volumes.is_empty())?;
         self.iter().find(|other| other.server == copy.server && other.claim.generation > generation)
     }
 
-    /// `copy` and another directory of its server, if they have diverged.
+    /// Finds another copy of the same server's directory that has diverged from `copy`, and returns
+    /// the pair.
     pub(crate) fn fork<'a>(
         &'a self,
         copy: &'a RefusedCopy,

@@ -1,12 +1,12 @@
 //! What the volume servers report: which are alive, their replicas and their free space.
 //!
 //! This is soft state. Each master rebuilds it from heartbeats within a second of starting, and
-//! never persists it. Only the replicated state says which servers belong to the cluster, and who is a
-//! member of a volume.
+//! never persists it. Only the replicated state says which servers belong to the cluster, and who
+//! is a member of a volume.
 //!
 //! A *run*, or incarnation, is one lifetime of a server's process. A restart begins a new one.
 //!
-//! Pure: time is passed in, and nothing here performs I/O.
+//! The code is pure: time is passed in, and nothing here performs I/O.
 
 pub mod addresses;
 pub(crate) mod contradiction;

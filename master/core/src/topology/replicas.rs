@@ -1,4 +1,5 @@
-//! Every replica of a volume that running servers have, in service or not. Findings and commands all go by this. Pure.
+//! Finds every replica of a volume on the running servers, whether in service or not. Health
+//! findings and operator commands all use this view. Does no I/O.
 
 use std::{
     collections::BTreeSet,
@@ -23,11 +24,14 @@ const END_OF_DATES_SECS: u64 = 253_402_300_799;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Standing<'a> {
-    /// A member of this epoch or of the last open one, with all acknowledged writes.
+    /// The replica belongs to a member of the current or the last writable epoch, and has all
+    /// acknowledged writes.
     Current,
-    /// A member of the last open epoch without them, or without the sidecar that would show them.
+    /// The replica belongs to a member of the last writable epoch, but lacks acknowledged writes,
+    /// or the sidecar that would prove it has them.
     Stale,
-    /// On another server, or of a lost volume. Even if it contains the mark, it may lack later writes.
+    /// The replica is on a server that is not a member, or belongs to a lost volume. Even if it
+    /// contains the mark, it may lack later writes.
     Unassigned,
     SetAside(&'a SetAsideReplica),
 }
@@ -38,7 +42,8 @@ pub struct FoundReplica<'a> {
     pub(crate) standing: Standing<'a>,
     pub contents: Contents,
     pub has_sidecar: bool,
-    /// It has tested itself against the mark, and failed.
+    /// Whether the replica has found that it lacks the volume's mark, and so some acknowledged
+    /// writes.
     lacks_mark: bool,
 }
 
@@ -57,7 +62,8 @@ impl<'a> FoundReplica<'a> {
         if let Standing::SetAside(replica) = self.standing { Some(replica) } else { None }
     }
 
-    /// What commands call it.
+    /// The name by which commands refer to this replica: its server's address, plus its own name if
+    /// it is set aside.
     pub fn name(&self) -> String {
         match self.set_aside() {
             Some(replica) => format!("{}/{}", self.server.url, replica.name),
@@ -65,18 +71,19 @@ impl<'a> FoundReplica<'a> {
         }
     }
 
-    /// Orders replicas by their last write. Epochs cannot, because two histories may reuse them.
+    /// A sort key that orders replicas by their last write. Epochs cannot do that, because two
+    /// histories may reuse them.
     pub(crate) fn recency(&self) -> (u64, u64, u64) {
         let Contents { modified_at_secs, records, live_needles, .. } = self.contents;
         (modified_at_secs, records, live_needles)
     }
 
-    /// Whether it has any record, or stands for the volume without one.
+    /// Whether the replica is worth listing: all are, except an unassigned one without records.
     fn counts(&self) -> bool {
         self.standing != Standing::Unassigned || self.recency() != (0, 0, 0)
     }
 
-    /// The higher, the more of the acknowledged writes it is likely to have.
+    /// A sort key that is higher for a replica that probably has more of the acknowledged writes.
     pub fn rank(&self) -> impl Ord + use<> {
         let contains_mark = self.has_sidecar && !self.lacks_mark && self.set_aside().is_none();
         (self.is_current(), contains_mark, self.recency())
@@ -86,7 +93,7 @@ impl<'a> FoundReplica<'a> {
 impl fmt::Display for FoundReplica<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Contents { live_needles, records, modified_at_secs, .. } = self.contents;
-        // It has records, but has not learned that they are committed.
+        // The replica has records, but has not learned that they are committed.
         if (live_needles, records) == (0, 0) && modified_at_secs > 0 {
             write!(f, "{} (an unknown number of files", self.name())?;
         } else {
@@ -105,7 +112,7 @@ impl fmt::Display for FoundReplica<'_> {
     }
 }
 
-/// The usable replicas of a volume that exists or is lost, the best first.
+/// Finds the usable replicas of an existing or lost volume, best first.
 pub fn find_replicas<'a>(
     state: &ClusterState,
     topology: &'a Topology,
@@ -118,7 +125,8 @@ pub fn find_replicas<'a>(
     found
 }
 
-/// Those that are set aside. They outlast their volume.
+/// Finds the set-aside replicas of a volume on the running servers. They remain even after the
+/// volume is deleted.
 pub fn find_set_aside(topology: &Topology, id: VolumeId) -> Vec<FoundReplica<'_>> {
     let of_each = topology.alive().flat_map(|server| {
         let replicas = server.set_aside.iter().filter(move |replica| replica.volume == id);
@@ -177,7 +185,8 @@ fn in_place<'a>(
     Some(FoundReplica { server, standing, contents, has_sidecar, lacks_mark })
 }
 
-/// Whether a holder was not in the last open epoch. It calls itself stale until it learns that its repair has ended.
+/// Whether `server` was not a member of the last writable epoch. Its replica reports itself as
+/// stale until it learns that its repair has ended.
 fn is_joining(config: &VolumeConfig, server: &VolumeServer) -> bool {
     let last = config.last_writable.as_ref();
     last.is_some_and(|last| last.members.iter().all(|member| member.server != server.id))
@@ -187,13 +196,15 @@ fn is_holder(state: &ClusterState, config: &VolumeConfig, server: &VolumeServer)
     state.volume(config.id).is_some() && config.holders().any(|holder| holder.server == server.id)
 }
 
-/// Whether files without a sidecar can be of this volume: dulse wrote them, or the volume was imported.
+/// Whether files without a sidecar can belong to this volume: their id, collection and TTL match,
+/// and either dulse wrote them or the volume was imported.
 pub(crate) fn may_be_replica(config: &VolumeConfig, file: &ForeignVolume) -> bool {
     (config.id, &config.collection, config.ttl) == (file.id, &file.collection, file.ttl)
         && (config.closed || file.is_own)
 }
 
-/// Whether a volume's mark is in its log, where only a sidecar can show that files contain it.
+/// Whether a replica of the volume needs its sidecar to be trusted: the volume has a mark in its
+/// log, and only a sidecar can show that files contain it.
 pub fn needs_sidecar(marks: &Marks, id: VolumeId) -> bool {
     marks.of(id).position.tip.epoch > Epoch::default()
 }
@@ -220,7 +231,7 @@ pub(crate) fn has_other_replicas(topology: &Topology, config: &VolumeConfig) -> 
     })
 }
 
-/// The volumes of a refused directory of which no running server has a current replica.
+/// The volumes in a refused directory for which no running server has a current replica.
 pub fn needed_from(
     state: &ClusterState,
     topology: &Topology,

@@ -26,36 +26,39 @@ use dulse_shared::{
 const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
 const DEFAULT_RACK: &str = "DefaultRack";
 
-/// The larger of the two formats.
+/// The size of an index entry, in the larger of the two index formats.
 const INDEX_ENTRY_BYTES: u64 = 17;
 
-/// What a report has changed, which decides how soon the layouts are rebuilt.
+/// What a heartbeat has changed, which decides how soon the layouts are rebuilt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Change {
     None,
-    /// Only sizes, needle counts and free space.
+    /// Only sizes, needle counts or free space have changed.
     Sizes,
-    /// Replicas, their epochs and conditions, addresses, or whether a server accepts writes.
+    /// Something that affects the layouts has changed: replicas, their epochs and conditions,
+    /// addresses, or whether a server accepts writes.
     Layout,
 }
 
 /// Why a server was declared dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
-    /// A probe found its process gone.
+    /// A probe found that the server's process is gone.
     Died,
-    /// Its heartbeats timed out.
+    /// The server's heartbeats timed out.
     Silent,
 }
 
-/// What only operators are shown. Earlier releases report none of it.
+/// Facts about a volume server that are only shown to operators. Earlier releases report none of
+/// them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ServerDetails {
-    /// For each directory. Unlike in its [`DirReport`], the trash does not count as free.
+    /// The free bytes in each directory. Unlike in a [`DirReport`], the trash does not count as
+    /// free.
     pub(crate) free_bytes: Vec<u64>,
     pub(crate) trash_bytes: u64,
     pub(crate) certificate_expires_at_secs: Option<u64>,
-    /// The kernel within which the server's device numbers are unique.
+    /// The boot id of the server's kernel, within which its device numbers are unique.
     pub(crate) boot_id: Option<String>,
 }
 
@@ -63,68 +66,75 @@ pub(crate) struct ServerDetails {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unreachable {
     pub(crate) reason: String,
-    /// Otherwise only its public port is affected.
+    /// Whether the cluster port is unreachable. If not, only the public port is.
     pub(crate) is_cluster_port: bool,
 }
 
 /// A volume server that has reported, or is in the roster.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VolumeServer {
-    /// Its identity, which does not change with its address.
+    /// The server's id, which does not change with its address.
     pub id: ServerId,
     pub incarnation: Incarnation,
     pub version: String,
-    /// `host:port` of its public listener, for the cluster.
+    /// The server's public `host:port`, as the rest of the cluster reaches it.
     pub url: String,
-    /// The address for clients. `{host}` is replaced by the advertised host.
+    /// The server's address for clients, with any `{host}` placeholder replaced by the advertised
+    /// host.
     pub public_url: String,
-    /// Whether it had that placeholder.
+    /// Whether `public_url` had the `{host}` placeholder, so that each client gets the host of its
+    /// own request.
     pub follows_request_host: bool,
-    /// `host:port` of its cluster listener.
+    /// The `host:port` of the server's cluster port.
     pub cluster_url: String,
-    /// Never empty.
+    /// The server's data center, or a default name. Never empty.
     pub(crate) data_center: String,
-    /// Never empty.
+    /// The server's rack, or a default name. Never empty.
     pub(crate) rack: String,
     /// The sequence number of the last applied report. 0 until this run's first full report.
     pub seq: u64,
     pub dirs: Vec<DirReport>,
     /// The device number of each directory's file system. Empty if the server does not report them.
     pub file_systems: Vec<u64>,
-    /// The progress in each directory that has not failed. Earlier releases do not report it.
+    /// Whether each working directory's disk makes progress or is stalled. Earlier releases do not
+    /// report it.
     pub(crate) disks: Vec<DiskState>,
     pub(crate) details: ServerDetails,
     pub volumes: BTreeMap<VolumeId, VolumeReport>,
-    /// Those that lack their mark, each with the epoch in which that was found.
+    /// The volumes whose replica here lacks acknowledged writes, each with the epoch in which that
+    /// was found.
     pub(super) stale: BTreeMap<VolumeId, Epoch>,
     pub set_aside: Vec<SetAsideReplica>,
     /// Volume files that belong to no cluster.
     pub foreign: Vec<ForeignVolume>,
-    /// Volumes whose files it has but cannot serve.
+    /// The volumes whose files the server has but cannot serve.
     pub(crate) unserved: Vec<UnservedVolume>,
-    /// Its warnings about its clock and its disks.
+    /// The server's warnings about its clock and its disks.
     pub(crate) warnings: Vec<Warning>,
-    /// Its request counters.
+    /// The server's request counters.
     pub(crate) traffic: Traffic,
-    /// It is shutting down.
+    /// Whether the server is shutting down.
     pub stopping: bool,
-    /// When its last heartbeat arrived.
+    /// When the server's last heartbeat arrived.
     pub last_seen: BootTime,
-    /// Its full report was applied, and it has not been declared dead since its last heartbeat.
+    /// Whether the server's full report was applied, and it has not been declared dead since its
+    /// last heartbeat.
     pub is_alive: bool,
-    /// Why it was declared dead.
+    /// Why the server was declared dead, if it was.
     pub(crate) loss: Option<Loss>,
     pub(crate) unreachable: Option<Unreachable>,
-    /// Its cluster port is unreachable while others' are not, so the fault is its own and it gets no uploads.
+    /// Whether the server gets no uploads, because its cluster port is unreachable while those of
+    /// other servers are not.
     pub(crate) is_avoided: bool,
-    /// Volumes whose creation it has confirmed, and that no heartbeat has listed yet.
+    /// The volumes whose creation the server has confirmed, but that no heartbeat has listed yet,
+    /// and since when.
     unmentioned: BTreeMap<VolumeId, BootTime>,
     /// Volumes that this run once reported, and no longer has.
     withdrawn: BTreeSet<VolumeId>,
 }
 
 impl VolumeServer {
-    /// An empty entry, to which the first report is then applied.
+    /// Creates an empty entry for a server, to which its first report is then applied.
     pub(super) fn new(id: ServerId, incarnation: Incarnation, now: BootTime) -> Self {
         Self {
             id,
@@ -159,7 +169,7 @@ impl VolumeServer {
         }
     }
 
-    /// A server of the roster that has not reported to this master.
+    /// Creates the entry for a server that is in the roster, but has not reported to this master.
     pub(super) fn absent(id: ServerId, entry: &RosterEntry, now: BootTime) -> Self {
         Self {
             url: entry.url.clone(),
@@ -171,7 +181,7 @@ impl VolumeServer {
         }
     }
 
-    /// Applies a report. The caller has checked its sequence number and its base.
+    /// Applies a heartbeat. The caller has checked its sequence number, and the base of a delta.
     pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> Change {
         let about_server = self.describe(&heartbeat);
         let Heartbeat {
@@ -221,7 +231,8 @@ impl VolumeServer {
         (texts, self.stopping)
     }
 
-    /// A full report lists all volumes, except those that were created while it was in transit.
+    /// Applies the volume list of a full report. Volumes that were created while the report was in
+    /// transit are kept.
     fn replace_volumes(&mut self, volumes: Vec<VolumeReport>, now: BootTime) -> Change {
         if self.volumes.is_empty() && !volumes.is_empty() {
             // A map that is collected at once is packed. Single inserts would leave its nodes half
@@ -293,12 +304,12 @@ impl VolumeServer {
         self.unmentioned.get(&id).is_some_and(|since| now.since(*since) < super::SILENCE_LIMIT)
     }
 
-    /// Whether the slots that its directories report include this volume's.
+    /// Whether the used slots that the server's directories report include this volume.
     pub(crate) fn counts_in_slots(&self, id: VolumeId) -> bool {
         self.volumes.contains_key(&id) && !self.unmentioned.contains_key(&id)
     }
 
-    /// The volumes that it has created since its directories last reported their slots.
+    /// The volumes that the server has created since its directories last reported their slots.
     pub(crate) fn uncounted_volumes(&self) -> impl Iterator<Item = VolumeId> {
         self.unmentioned.keys().copied()
     }
@@ -308,59 +319,64 @@ impl VolumeServer {
         self.volumes.contains_key(&id) || self.withdrawn.contains(&id)
     }
 
-    /// Whether its replica lacks acknowledged writes. A report from before the last open epoch may predate a repair.
+    /// Whether the server's replica lacks acknowledged writes. A report from before the last
+    /// writable epoch is ignored, because it may predate a repair.
     pub fn is_stale(&self, config: &VolumeConfig) -> bool {
         let opened = config.last_writable.as_ref().map(|last| last.epoch);
         self.stale.get(&config.id).is_some_and(|found_in| Some(*found_in) >= opened)
     }
 
-    /// Why it does not serve a volume whose files it has.
+    /// Why the server cannot serve a volume whose files it has. `None` if it reports no such
+    /// problem.
     pub(crate) fn unserved_reason(&self, id: VolumeId) -> Option<&str> {
         let volume = self.unserved.iter().find(|volume| volume.id == id)?;
         Some(&volume.reason)
     }
 
-    /// Whether it has files of this volume id that are unserved or foreign.
+    /// Whether the server has files with this volume id that it cannot serve, or that belong to no
+    /// cluster.
     pub fn has_unusable_files(&self, id: VolumeId) -> bool {
         self.unserved_reason(id).is_some() || self.foreign.iter().any(|foreign| foreign.id == id)
     }
 
-    /// Its addresses, for other volume servers.
+    /// The server's addresses, in the form that other volume servers receive.
     pub(crate) fn as_neighbour(&self) -> Neighbour {
         Neighbour { server: self.id, url: self.url.clone(), cluster_url: self.cluster_url.clone() }
     }
 
-    /// Whether new volumes and writes may be sent there.
+    /// Whether new volumes and writes may be sent to this server.
     pub(crate) fn takes_writes(&self) -> bool {
         self.is_alive && !self.stopping && !self.is_avoided
     }
 
-    /// Whether the two are known to have a file system in common.
+    /// Whether this server and `other` are known to share a file system.
     pub(crate) fn shares_disk_with(&self, other: &Self) -> bool {
         host_of(&self.url) == host_of(&other.url)
             && self.file_systems.iter().any(|device| other.file_systems.contains(device))
     }
 
-    /// Its data center and rack, for people. Names that nobody chose are left out.
+    /// The server's data center and rack for display, omitting default names.
     pub(crate) fn named_location(&self) -> String {
         let names = [(&self.data_center, DEFAULT_DATA_CENTER), (&self.rack, DEFAULT_RACK)];
         let chosen = names.into_iter().filter(|(name, default)| name != default);
         chosen.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    /// The volume limit, over all directories.
+    /// The server's volume limit, summed over all directories.
     pub(crate) fn max_volumes(&self) -> u64 {
         self.dirs.iter().map(|dir| u64::from(dir.max_volumes)).sum()
     }
 
-    /// The empty volume slots in directories that are not low on space, of one disk type or of all.
+    /// The number of empty volume slots in directories that are not low on space, of one disk type
+    /// or of all.
     pub(crate) fn empty_slots(&self, disk: Option<&DiskType>) -> u64 {
         self.dirs_with_space(disk)
             .map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes)))
             .sum()
     }
 
-    /// Empty slots in the working directories of this kind, whether or not they are low on space.
+    /// The number of empty volume slots in the working directories of this disk type, even those
+    /// that are low on space.
     pub(crate) fn repair_slots(&self, disk: &DiskType) -> u64 {
         let dirs = self.dirs.iter().filter(|dir| dir.disk == *disk && dir.trouble.is_none());
         dirs.map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes))).sum()
@@ -371,7 +387,7 @@ impl VolumeServer {
         self.dirs_with_space(Some(disk)).map(|dir| dir.free_bytes).sum()
     }
 
-    /// The most that one directory of this kind may take for `work`.
+    /// The most bytes that `work` may use in any one directory of this disk type.
     pub(crate) fn usable_bytes(&self, disk: &DiskType, work: Work) -> u64 {
         let dirs = self.dirs.iter().filter(|dir| dir.disk == *disk);
         dirs.map(|dir| usable_bytes(dir, work)).max().unwrap_or(0)
@@ -400,7 +416,7 @@ pub(super) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
     }
 }
 
-/// What `work` may take in a directory. Nothing in one that has failed.
+/// The bytes that `work` may use in a directory. 0 if the directory has failed.
 pub(crate) fn usable_bytes(dir: &DirReport, work: Work) -> u64 {
     match work {
         _ if dir.trouble.is_some() => 0,
@@ -409,12 +425,14 @@ pub(crate) fn usable_bytes(dir: &DirReport, work: Work) -> u64 {
     }
 }
 
-/// What a volume server claims for `record_bytes` of records and their index.
+/// The disk space that a volume server claims for `record_bytes` of records plus their index
+/// entries.
 pub(crate) const fn with_index(record_bytes: u64, needles: u64) -> u64 {
     record_bytes.saturating_add(needles.saturating_mul(INDEX_ENTRY_BYTES))
 }
 
-/// The space that another replica takes. A deleted needle has two index entries.
+/// The disk space that another replica of the volume would take. A deleted needle has two index
+/// entries.
 pub(crate) const fn replica_bytes(report: &VolumeReport) -> u64 {
     with_index(
         report.size_bytes,
@@ -422,7 +440,8 @@ pub(crate) const fn replica_bytes(report: &VolumeReport) -> u64 {
     )
 }
 
-/// Bounds the memory that one server's report can take.
+/// Truncates the list of unserved volumes and their reasons, to bound the memory that one server's
+/// report can take.
 fn bounded(unserved: Vec<UnservedVolume>) -> Vec<UnservedVolume> {
     let short = |volume: UnservedVolume| UnservedVolume {
         reason: bounded_sentence(&volume.reason),

@@ -23,15 +23,17 @@ use super::{
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
-/// Long enough that an operator still sees a dead server the next morning.
+/// How long a dead server that is not in the roster stays listed, so that an operator still sees it
+/// the next morning.
 const REMEMBER_DEAD: Duration = Duration::from_secs(24 * 3600);
-/// Including dead ones. It bounds the memory that a stranger on the cluster port can take.
+/// The maximum number of servers in the topology, including dead ones. It bounds the memory that a
+/// stranger on the cluster port can take.
 const MAX_SERVERS: usize = 10_000;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Topology {
     servers: BTreeMap<ServerId, VolumeServer>,
-    /// As last applied.
+    /// The roster of volume servers, as of the last applied Raft entry.
     roster: Arc<Roster>,
     pub copies: RefusedCopies,
     ticks: Ticks,
@@ -40,7 +42,7 @@ pub struct Topology {
 /// The result of recording a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Received {
-    /// The sequence number of the last applied report. 0 asks for a full one.
+    /// The sequence number of the last applied report. 0 asks the server for a full report.
     pub acknowledged: u64,
     pub change: Change,
 }
@@ -94,7 +96,8 @@ impl Topology {
         Ok(received)
     }
 
-    /// Takes over the applied roster. Its servers are listed from now on, whether or not they report.
+    /// Adopts the roster from the Raft state. Its servers are listed from now on, whether or not
+    /// they report.
     pub(crate) fn follow_roster(&mut self, roster: &Arc<Roster>, now: BootTime) {
         if Arc::ptr_eq(&self.roster, roster) {
             return;
@@ -119,7 +122,7 @@ impl Topology {
         }
     }
 
-    /// Records the outcomes of calls to these runs.
+    /// Records whether probes could reach these server runs, and updates which servers are avoided.
     pub(crate) fn note_reachability(
         &mut self,
         outcomes: impl IntoIterator<Item = (Member, Option<Unreachable>)>,
@@ -134,7 +137,8 @@ impl Topology {
         let is_cut_off = |server: &VolumeServer| {
             server.unreachable.as_ref().is_some_and(|it| it.is_cluster_port)
         };
-        // If all are, the fault is probably this master's, and avoiding them would help nobody.
+        // If all servers are unreachable, the fault is probably this master's, and avoiding them
+        // would not help.
         let reaches_one = !self.alive().all(is_cut_off);
         let mut change = Change::None;
         for server in self.servers.values_mut() {
@@ -221,7 +225,7 @@ impl Topology {
         }
     }
 
-    /// A server, dead or alive.
+    /// Looks up a server by id, whether it is dead or alive.
     pub fn server(&self, id: ServerId) -> Option<&VolumeServer> {
         self.servers.get(&id)
     }
@@ -242,7 +246,7 @@ impl Topology {
         self.servers.values()
     }
 
-    /// The selected servers, sorted by data center, rack and address.
+    /// The servers for which `is_shown` holds, sorted by data center, rack and address.
     pub fn by_place(&self, is_shown: impl Fn(&VolumeServer) -> bool) -> Vec<&VolumeServer> {
         let mut servers: Vec<_> = self.servers().filter(|server| is_shown(server)).collect();
         servers.sort_by(|a, b| {
@@ -255,7 +259,7 @@ impl Topology {
         self.servers().filter(|server| server.is_alive)
     }
 
-    /// A live server's report of a volume.
+    /// A server and its report of a volume. `None` unless the server is alive and has a replica.
     pub fn live_report(
         &self,
         server: ServerId,

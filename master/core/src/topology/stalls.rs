@@ -1,7 +1,8 @@
-//! What follows from the [status](DiskStatus) of the volume servers' disks.
+//! How the [status](DiskStatus) of the volume servers' disks affects placement and failover.
 //!
-//! A stalled disk is the last choice for new data, and nothing else: its replicas stay members, and its space counts.
-//! A replica on a disk that hangs leaves its volume like a dead server's, but only for one whose disk works.
+//! A stalled disk is only the last choice for new data: its replicas stay members, and its space
+//! counts. A replica on a hung disk leaves its volume like a dead server's, but only if another
+//! replica's disk works.
 
 use dulse_protocol::{disk_progress::DiskStatus, heartbeat::DiskState};
 use dulse_shared::{
@@ -12,7 +13,8 @@ use dulse_shared::{
 use super::{Topology, VolumeServer, has_healthy_replica};
 
 impl Topology {
-    /// Whether a volume waits for a member whose disk hangs, because no other can take its place.
+    /// Whether a volume must wait for `server`, whose disk hangs, because no other replica can take
+    /// its place.
     pub(crate) fn waits_for_disk(&self, config: &VolumeConfig, server: &VolumeServer) -> bool {
         let has_failed = server.volumes.get(&config.id).is_none_or(|report| {
             matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
@@ -30,12 +32,12 @@ impl Topology {
 }
 
 impl VolumeServer {
-    /// Whether none of its disks works.
+    /// Whether all of the server's disks are stalled or hung.
     pub fn is_stalled(&self) -> bool {
         self.best_disk() > DiskStatus::Working
     }
 
-    /// The number of its disks that are stalled or hang.
+    /// The number of the server's disks that are stalled or hung.
     pub(crate) fn stalled_disks(&self) -> usize {
         self.disks.iter().filter(|disk| disk.is_stalled).count()
     }
@@ -44,12 +46,13 @@ impl VolumeServer {
         self.disks.iter().filter(|disk| disk.hangs).count()
     }
 
-    /// Whether its replica of the volume is on a disk that hangs, or would be.
+    /// Whether the server's replica of the volume is on a hung disk, or would be if it had one.
     pub(crate) fn has_hung_replica(&self, id: VolumeId) -> bool {
         self.disk_of(id) == DiskStatus::Hung
     }
 
-    /// The status of the disk that has its replica of the volume, or else of its best disk.
+    /// The status of the disk that holds the server's replica of the volume, or of its best disk if
+    /// it has none.
     pub(crate) fn disk_of(&self, id: VolumeId) -> DiskStatus {
         if self.stalled_disks() == 0 {
             return DiskStatus::Working;
@@ -59,7 +62,7 @@ impl VolumeServer {
             .map_or_else(|| self.best_disk(), |report| self.status_of(report.device))
     }
 
-    /// The status of the disk on which it would create a replica.
+    /// The status of the disk on which the server would create a replica.
     pub(crate) fn disk_for_new_replica(&self, disk: &DiskType) -> DiskStatus {
         let dirs = self.dirs.iter().zip(&self.file_systems);
         let usable = dirs

@@ -1,13 +1,15 @@
-//! Silence counts only while this master runs. A master that was suspended has heard nobody, which says nothing
-//! about the others.
+//! Measures a server's silence only while this master runs. A master that was suspended has
+//! received no heartbeats, which says nothing about the servers.
 //!
-//! Ticks only delay a verdict on others. Leases go by the boot clock alone, because they must end during a pause.
+//! Ticks only delay declaring a server dead. Leases use the boot clock alone, because they must
+//! expire during a pause.
 
 use std::time::Duration;
 
 use dulse_shared::clock::BootTime;
 
-/// As many as fit into the heartbeat timeout, so that they delay nothing while the master runs.
+/// The number of ticks without a heartbeat that are needed to declare a server dead. They fit into
+/// the heartbeat timeout, so they add no delay while the master runs.
 pub(crate) const SILENT_TICKS: usize = 4;
 
 /// The times of the master's latest ticks, oldest first.

@@ -29,8 +29,8 @@ use crate::{
 pub(crate) const NEARLY_FULL_PERCENT: u64 = 90;
 /// The expected needle size in a layout that has none yet.
 const UNSEEN_NEEDLE_BYTES: u64 = 8 << 10;
-/// The expected needle size is at most the volume size divided by this, so that a few unused fids
-/// change nothing.
+/// Caps the expected needle size at `1 / MAX_NEEDLE_SHARE` of the volume size limit, so that a few
+/// unused fids change nothing.
 const MAX_NEEDLE_SHARE: u64 = 100;
 
 impl Layouts {
@@ -57,11 +57,11 @@ impl Layouts {
     }
 }
 
-/// What is computed once per server, and shared by all its volumes.
+/// The per-server values that are computed once in a build, and shared by all the server's volumes.
 struct ServerEntry<'a> {
     server: &'a VolumeServer,
     place: Arc<ServerLocation>,
-    /// The holder list of a volume that has only this member.
+    /// The holder list for a volume whose only member is this server.
     alone: Arc<[Arc<ServerLocation>]>,
     /// The free bytes above the reserve, by disk type.
     free_bytes: HashMap<&'a str, u64>,
@@ -71,9 +71,10 @@ struct ServerEntry<'a> {
 struct MemberView<'a> {
     id: ServerId,
     seen: Option<&'a ServerEntry<'a>>,
-    /// Only if the server is alive and has this volume, and it is not stale.
+    /// The member's report of the volume. `None` unless the server is alive and has a replica that
+    /// is not stale.
     report: Option<&'a VolumeReport>,
-    /// It reports a different volume under this id.
+    /// Whether the member reports a volume with this id but a different collection or TTL.
     is_other_kind: bool,
     disk: DiskStatus,
 }
@@ -242,7 +243,8 @@ fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<ServerLocation>]> {
     }
 }
 
-/// How much a volume can still take, and where its primary is. `None` unless all members report it.
+/// How much a volume can still take, and the disk and location of its primary. `None` unless all
+/// members report it.
 fn writable_volume(
     config: &VolumeConfig,
     members: &[MemberView<'_>],
@@ -266,7 +268,7 @@ fn writable_volume(
     Some((volume, DiskId { server: first.id, device }, first.seen?.place.clone()))
 }
 
-/// The number and size of the needles in a file, including garbage.
+/// The number and total size of the needles in a replica, including garbage.
 fn needles_in(report: &VolumeReport) -> (u64, u64) {
     let needles = report.live_needles.saturating_add(report.garbage_needles);
     (needles, report.live_bytes.saturating_add(report.garbage_bytes))

@@ -15,19 +15,19 @@ use crate::{
     topology::{Topology, VolumeServer, host_of, usable_bytes},
 };
 
-/// The totals over all servers that accept writes.
+/// The cluster's free capacity, summed over the servers that accept writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Capacity {
-    /// The volume limits of all live servers, whatever their free space.
+    /// The sum of all live servers' volume limits, whatever their free space.
     pub(crate) max_volumes: u64,
-    /// Volumes that can still be created; never more than `max_volumes`.
+    /// The number of free volume slots. Never more than `max_volumes`.
     pub free_slots: u64,
     /// Free bytes above the reserve, in directories that are not low on space. Directories on one
     /// file system count once.
     pub(crate) free_disk_bytes: u64,
     /// Bytes that still fit into the writable volumes.
     pub(crate) writable_bytes: u64,
-    /// The volumes that assignments pick from.
+    /// The number of volumes that assignments pick from.
     pub(crate) writable_volumes: u64,
 }
 
@@ -52,11 +52,12 @@ impl Capacity {
     }
 }
 
-/// What can still be stored when every byte is replicated, on the servers that the placement can use.
+/// How much can still be stored, after replication, on the servers that a replication setting can
+/// use.
 #[derive(Clone, Copy)]
 pub(crate) struct Usable {
     pub(crate) bytes: u64,
-    /// The new volumes that have slots for all their replicas.
+    /// The number of new volumes for which there are slots for all replicas.
     pub(crate) volumes: u64,
 }
 
@@ -78,7 +79,8 @@ impl Usable {
     }
 }
 
-/// How many bytes or volumes fit. A placement that stays within a rack or a data center fills each separately.
+/// How many bytes or volumes fit after replication, given each server's `free` amount. A placement
+/// that stays within a rack or a data center fills each separately.
 fn replicated(free: Vec<(&VolumeServer, u64)>, placement: ReplicaPlacement) -> u64 {
     let spans_centers = placement.other_data_centers() > 0;
     let spans_racks = spans_centers || placement.other_racks() > 0;
@@ -96,7 +98,7 @@ fn replicated_within(free: &[(&VolumeServer, u64)], placement: ReplicaPlacement)
     let per_center = per_rack + u64::from(placement.other_racks());
     let replicas = per_center + u64::from(placement.other_data_centers());
     let machines = free_by(free, |server| host_of(&server.url));
-    // Replicas share a machine only where there are too few.
+    // Replicas share a machine only if there are too few machines.
     let separate = if machines.len() as u64 >= replicas {
         machines
     } else {
@@ -109,8 +111,8 @@ fn replicated_within(free: &[(&VolumeServer, u64)], placement: ReplicaPlacement)
         .min(usable(centers, per_center, replicas))
 }
 
-/// What each server has for new data, on disks of one type or of all. Directories on one file system have
-/// equal shares of it.
+/// Each server's free bytes for new data, on disks of one type or of all. Directories on one file
+/// system get equal shares of it.
 fn free_bytes<'a>(
     servers: impl Iterator<Item = &'a VolumeServer>,
     disk: Option<&DiskType>,
@@ -150,7 +152,9 @@ fn free_by<'a, K: Eq + Hash>(
     sums.into_values().collect()
 }
 
-/// However large a domain is, it takes only `per_domain` replicas: the rest must fit into the smaller ones.
+/// How much data fits into failure domains with these `free` amounts, with `replicas` copies and at
+/// most `per_domain` in each. However large a domain is, the remaining copies must fit into the
+/// smaller ones.
 fn usable(mut free: Vec<u64>, per_domain: u64, mut replicas: u64) -> u64 {
     free.sort_unstable();
     let mut usable = u64::MAX;

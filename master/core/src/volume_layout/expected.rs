@@ -14,14 +14,15 @@ use dulse_shared::{clock::BootTime, id::VolumeId};
 
 /// The number of counters, a power of two.
 const SLOTS: usize = 4_096;
-/// Two heartbeat intervals.
+/// The half-life of the estimate of assigned bytes: two heartbeat intervals.
 const HALF_LIFE_MILLIS: u64 = 1_000;
-/// A counter has the time of its last change in its upper bits.
+/// The bit offset at which a counter stores the time of its last change.
 const TIME_SHIFT: u32 = 44;
-/// The lower bits hold the bytes, up to 16 TiB.
+/// The mask for a counter's lower bits, which hold the bytes, up to 16 TiB.
 const BYTES_MASK: u64 = (1 << TIME_SHIFT) - 1;
 
-/// The estimate for each volume.
+/// For each volume, a decaying estimate of the bytes that were assigned to it but are not in its
+/// reported size yet.
 pub(crate) struct ExpectedBytes {
     slots: Box<[AtomicU64]>,
 }
@@ -44,7 +45,7 @@ impl ExpectedBytes {
         let _ = self.slot(volume).fetch_update(Ordering::Relaxed, Ordering::Relaxed, added);
     }
 
-    /// The current estimate for a volume.
+    /// The estimated bytes that were assigned to a volume but are not in its reported size yet.
     pub(crate) fn of(&self, volume: VolumeId, now: BootTime) -> u64 {
         bytes_at(self.slot(volume).load(Ordering::Relaxed), period_of(now))
     }

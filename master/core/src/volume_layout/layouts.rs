@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{Capacity, Writable};
 use crate::topology::contradiction::Contradiction;
 
-/// The identity of a layout.
+/// Identifies a layout: the volumes that share a collection, replication, TTL and disk type.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct LayoutKey {
     pub collection: Collection,
@@ -28,17 +28,17 @@ pub struct LayoutKey {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub enum VolumeStatus {
     Writable,
-    /// Imported: it gets no new fids, but reads, deletes and overwrites work.
+    /// The volume was imported. It gets no new fids, but reads, deletes and overwrites work.
     Closed,
-    /// Committed, but not yet created on every member.
+    /// The volume is committed, but not yet created on every member.
     Creating,
-    /// A member is shutting down, or the disk of one of several hangs.
+    /// A member is shutting down, or a member of a replicated volume has a hung disk.
     Stopping,
-    /// A member reports another epoch than the current one.
+    /// A member reports a different epoch from the current one.
     Behind,
-    /// It has too few replicas, or is sealed or under repair.
+    /// The volume has too few replicas, or is sealed or under repair.
     MissingCopies,
-    /// The condition that a member reports.
+    /// A member reports this condition of its replica.
     OnServer(Condition),
     /// Two replicas at the same log position have different contents.
     Diverged,
@@ -53,7 +53,7 @@ pub enum VolumeStatus {
 }
 
 impl VolumeStatus {
-    /// The name in JSON responses.
+    /// The status's name in JSON responses.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Writable => "writable",
@@ -71,7 +71,7 @@ impl VolumeStatus {
         }
     }
 
-    /// A message for operators: what it means, and what to do.
+    /// A message for operators that says what the status means, and what to do.
     pub(crate) const fn sentence(self) -> &'static str {
         match self {
             Self::Writable => "accepts new needles",
@@ -116,11 +116,11 @@ impl VolumeStatus {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServerLocation {
     pub server: ServerId,
-    /// `host:port` for the cluster.
+    /// The server's public `host:port`, as the rest of the cluster reaches it.
     pub url: String,
     /// The address for clients.
     pub public_url: String,
-    /// Whether each client gets the host of its own request in it.
+    /// Whether the host in `public_url` is replaced by the host of each client's request.
     #[serde(default)]
     pub follows_request_host: bool,
     pub data_center: String,
@@ -135,9 +135,9 @@ pub struct PlacedVolume {
     /// The live members that have a replica.
     pub holders: Arc<[Arc<ServerLocation>]>,
     /// Whether the current epoch is writable and has all its members, and each is healthy and
-    /// reports that epoch. If not, the replication loop attends to a replicated volume.
+    /// reports that epoch. If not, the replication loop repairs a replicated volume.
     pub is_in_sync: bool,
-    /// Whether a member's disk is stalled. Assignments then pick it only as a last resort.
+    /// Whether a member's disk is stalled. Assignments then pick the volume only as a last resort.
     pub(crate) is_stalled: bool,
 }
 
@@ -149,12 +149,12 @@ pub struct Repairs {
     pub total_bytes: u64,
 }
 
-/// The volumes of one layout.
+/// The writable volumes of one layout, and the statistics that assignments need.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VolumeLayout {
     /// The volumes that assignments pick from.
     pub(crate) writable: Writable,
-    /// The bytes that still fit into them.
+    /// The bytes that still fit into the writable volumes.
     pub(crate) remaining_bytes: u64,
     /// The mean record size, which an assignment of unknown size is expected to take.
     pub(crate) needle_bytes: u64,
@@ -164,14 +164,15 @@ pub struct VolumeLayout {
     pub(crate) returning: usize,
 }
 
-/// An immutable snapshot of all volumes.
+/// An immutable snapshot of every volume's status and location, and of each layout's writable
+/// volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Layouts {
     /// Every volume of the cluster state.
     pub volumes: HashMap<VolumeId, PlacedVolume>,
-    /// By layout; one exists as soon as it has a volume.
+    /// Every layout that has at least one volume.
     pub layouts: HashMap<LayoutKey, VolumeLayout>,
-    /// Where heartbeats and cluster state disagree.
+    /// The volume reports that contradict the cluster state.
     pub contradictions: Vec<Contradiction>,
     /// The number of volumes with each status.
     pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
@@ -192,7 +193,7 @@ impl Layouts {
         self.volumes.get(&id).is_some_and(|volume| volume.is_stalled)
     }
 
-    /// The number of volumes whose status is selected.
+    /// The number of volumes whose status satisfies `is_counted`.
     pub fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
         let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));
         counted.map(|(_, count)| count).sum()
@@ -200,7 +201,7 @@ impl Layouts {
 }
 
 impl LayoutKey {
-    /// Whether the volume belongs to it.
+    /// Whether the volume belongs to this layout.
     pub(crate) fn is_of(&self, config: &VolumeConfig) -> bool {
         self.placement == config.placement
             && self.ttl == config.ttl

@@ -24,18 +24,21 @@ use rand::{Rng, RngExt};
 use super::ServerLocation;
 use crate::placement::LocationFilter;
 
-/// The length of a turn: much longer than it takes to use a fid, and short compared with a large
-/// upload.
+/// How long all of a layout's assignments on one disk go to the same volume. It is much longer than
+/// it takes to use a fid, and short compared with a large upload.
 const TURN: Duration = Duration::from_millis(20);
-/// How many volumes a pick examines for one that is not expected to be full. If all are, the layout
-/// is already growing for a burst, and the next heartbeats bring the real sizes.
+/// The maximum number of volumes that a pick examines in search of one that is not expected to be
+/// full. If all are, the layout is already growing for a burst, and the next heartbeats bring the
+/// real sizes.
 const MAX_LOOKED_AT: usize = 16;
 /// 2⁶⁴ divided by the golden ratio. Any number of its multiples are evenly spread modulo 2⁶⁴.
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
-/// Weights count space in this unit, so that their sums cannot overflow.
+/// The unit, in bytes, in which free space is counted for weighted picks, so that the sums cannot
+/// overflow.
 const WEIGHT_UNIT: u64 = 1 << 10;
 
-/// A number that increases by one every [`TURN`].
+/// The number of the current time slice, which increases every [`TURN`] and selects each disk's
+/// active volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Turn(pub(crate) u64);
 
@@ -43,7 +46,7 @@ pub(crate) struct Turn(pub(crate) u64);
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct DiskId {
     pub server: ServerId,
-    /// The device number in its reports.
+    /// The file system's device number, as the server reports it.
     pub(crate) device: u64,
 }
 
@@ -51,14 +54,14 @@ pub struct DiskId {
 pub struct WritableVolume {
     pub id: VolumeId,
     pub(crate) remaining_bytes: u64,
-    /// 0 if it is nearly full already.
+    /// The bytes that the volume can take before it is nearly full, or 0 if it already is.
     pub(crate) until_nearly_full_bytes: u64,
 }
 
 /// The writable volumes of a layout.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Writable {
-    /// In insertion order.
+    /// The ids of the writable volumes, in insertion order.
     ids: Vec<VolumeId>,
     disks: Vec<Disk>,
     /// The cumulative weights of `disks`.
@@ -76,28 +79,28 @@ struct Disk {
     nearly_full: usize,
 }
 
-/// The number of writable volumes.
+/// The number of writable volumes, and how many of them are nearly full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct VolumeCounts {
     pub(crate) volumes: usize,
     pub(crate) nearly_full: usize,
 }
 
-/// The constraints on a pick within a layout.
+/// The constraints on picking a volume within a layout.
 pub struct Wanted<'a> {
     /// Volumes that have just refused a write.
     pub(crate) avoid: &'a [VolumeId],
-    /// Where the primary must be.
+    /// Restricts the location of the volume's primary.
     pub location: &'a LocationFilter,
     pub(crate) turn: Turn,
-    /// The bytes that were assigned to a volume and are not in its size yet.
+    /// Returns the bytes that were assigned to a volume and are not in its reported size yet.
     pub(crate) expected_bytes: &'a dyn Fn(VolumeId) -> u64,
 }
 
 impl Turn {
     pub(crate) fn at(now: BootTime) -> Self {
         let turns = now.since(BootTime::default()).as_millis() / TURN.as_millis();
-        // It fits for any real uptime, and any other number would do as well.
+        // The count fits for any real uptime, and any other number would do as well.
         Self(u64::try_from(turns).unwrap_or_default())
     }
 }
@@ -106,7 +109,7 @@ impl Turn {
 #[derive(Default)]
 pub(super) struct WritableBuilder {
     writable: Writable,
-    /// The position of each in `writable.disks`.
+    /// Each disk's index in `writable.disks`.
     known_disks: HashMap<DiskId, usize>,
 }
 
@@ -212,7 +215,7 @@ impl Disk {
         self.volumes.push(volume);
     }
 
-    /// The total weight of its volumes.
+    /// The total weight of the disk's volumes, which is proportional to their remaining space.
     fn weight(&self) -> u64 {
         self.weight_up_to.last().copied().unwrap_or(0)
     }
@@ -222,7 +225,7 @@ impl Disk {
         location.matches(data_center, rack, url)
     }
 
-    /// All volumes, starting with the one whose turn it is.
+    /// The disk's volumes, starting with the one whose turn it is.
     fn in_turn(&self, Turn(turn): Turn) -> impl Iterator<Item = &WritableVolume> {
         let (before, from) = self.volumes.split_at(at_share(&self.weight_up_to, spread(turn)));
         from.iter().chain(before)
@@ -236,7 +239,8 @@ fn total_counts<'a>(disks: impl Iterator<Item = &'a Disk>) -> VolumeCounts {
     })
 }
 
-/// The first acceptable volume, in the order of `disks`.
+/// Picks the first allowed volume that is not expected to be full, in the order of `disks`. Falls
+/// back to the first allowed one.
 fn pick_among<'a>(
     disks: impl Iterator<Item = &'a Disk>,
     wanted: &Wanted<'_>,

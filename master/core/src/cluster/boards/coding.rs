@@ -1,5 +1,6 @@
-//! What this master knows about shards: the latest poll, and on the leader recent failures and planned moves.
-//! None of it is replicated. Its lock comes after those of the topology and the cluster state.
+//! This master's in-memory state for erasure coding: the latest poll of the servers and, on the
+//! leader, recent failures and planned moves. None of it is replicated. Take its locks after those
+//! of the topology and the cluster state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,13 +22,14 @@ use tokio::sync::Notify;
 
 use crate::plan::coding::{CodingView, VolumeFacts};
 
-/// The longest pause between two attempts on a volume.
+/// The maximum backoff between two attempts at erasure coding work on a volume.
 const MAX_PAUSE: Duration = Duration::from_secs(20 * 60);
 
-/// The pause after an attempt that could not begin. It cost nothing, and space may be free any moment.
+/// The pause after an attempt that could not begin. It is short, because such an attempt costs
+/// nothing and space may be freed at any moment.
 const OBSTACLE_PAUSE: Duration = Duration::from_secs(3);
 
-/// The flags of this master.
+/// The erasure coding settings from this master's command line.
 #[derive(Clone, Copy, Debug)]
 pub struct CodingSettings {
     pub policy: Option<ErasurePolicy>,
@@ -44,7 +46,8 @@ impl From<MasterOptions> for CodingSettings {
 }
 
 impl CodingSettings {
-    /// The policy in force.
+    /// Returns the effective erasure coding policy, given the flag, the cluster's default and its
+    /// feature level.
     pub(crate) fn policy(&self, state: &ClusterState) -> ErasurePolicy {
         match self.policy {
             _ if state.feature_level < FeatureLevel::ERASURE_CODING => ErasurePolicy::Off,
@@ -55,15 +58,15 @@ impl CodingSettings {
     }
 }
 
-/// The responses to one poll.
+/// The shards, coding jobs and replicas that the volume servers reported in one poll.
 #[derive(Debug, Default)]
 pub struct Survey {
-    /// Every server that was alive.
+    /// The run of every server that was alive at the time of the poll.
     pub(crate) runs: BTreeMap<ServerId, Incarnation>,
     pub(crate) responded: BTreeSet<ServerId>,
-    /// Servers with a data directory that cannot be used. Its shards may return.
+    /// The servers that have an unusable data directory, whose shards may still come back.
     pub(crate) troubled: BTreeSet<ServerId>,
-    /// Of the volumes that are coded, or have shards or jobs.
+    /// What was reported about each volume that is erasure-coded, or has shards or coding jobs.
     pub volumes: BTreeMap<VolumeId, VolumeFacts>,
     pub shard_bytes: BTreeMap<ServerId, u64>,
     nothing: VolumeFacts,
@@ -123,8 +126,9 @@ impl Survey {
         shards.map(|(_, shard)| shard.size_bytes).sum()
     }
 
-    /// Whether a replica that is no member may go to the trash. It may be the last full one. A stub goes during a
-    /// decoding too, which may need its server for a full replica.
+    /// Whether the replica on `server`, which is not a member, may be moved to the trash. It may be
+    /// the last full replica, so it stays until the members and their shards are confirmed intact.
+    /// A stub may also be dropped during decoding, which may need its server for a full replica.
     pub(crate) fn may_drop_replica(&self, config: &VolumeConfig, server: ServerId) -> bool {
         let (Some(coding), view) = (config.coding.as_deref(), self.view(config)) else {
             return true;
@@ -140,8 +144,8 @@ impl Survey {
         active.is_some_and(|generation| spare_shards(&self.view(config), generation).is_some())
     }
 
-    /// Whether the replica on `server` may replace all others. A stub of incomplete shards may not replace one
-    /// that has other data.
+    /// Whether the replica on `server` may replace all other replicas. A stub whose shards are
+    /// incomplete may not replace a replica that has different data.
     pub fn may_keep_only(&self, config: &VolumeConfig, server: ServerId) -> bool {
         let view = self.view(config);
         let Some(base) = view.facts.replicas.get(&server).and_then(|replica| replica.base) else {
@@ -152,9 +156,9 @@ impl Survey {
             || view.facts.replicas.values().all(|replica| replica.base == Some(base))
     }
 
-    /// Whether a coded volume can never be read again: more shards than it can lose are missing from running
-    /// servers or lie on those that are `gone`, and no full replica is known. The poll may still list a server
-    /// that is gone.
+    /// Whether an erasure-coded volume can never be read again: no full replica is known, and more
+    /// shards than its code tolerates are missing from running servers or are on servers that are
+    /// `gone`. The poll may still list a server that is gone.
     pub fn is_lost(&self, config: &VolumeConfig, gone: impl Fn(ServerId) -> bool) -> bool {
         let view = self.view(config);
         let coded = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
@@ -174,14 +178,15 @@ impl Survey {
     }
 }
 
-/// Why the last attempt on a volume failed.
+/// When and why the last attempt at erasure coding work on a volume failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub at: BootTime,
     pub error: String,
-    /// Failures before this one, in a row.
+    /// The number of consecutive failures before this one.
     repeats: u32,
-    /// Whether work was done and lost.
+    /// Whether the attempt had started work, which is now lost. Only such failures increase the
+    /// backoff.
     had_begun: bool,
 }
 
@@ -190,9 +195,9 @@ pub struct CodingBoard {
     settings: OnceLock<CodingSettings>,
     survey: Mutex<Arc<Survey>>,
     pub failures: Mutex<BTreeMap<VolumeId, Failure>>,
-    /// Where a balance wants shards to be.
+    /// The planned shard moves: the target server of each shard.
     pub moves: Mutex<BTreeMap<ShardId, ServerId>>,
-    /// Ends the coordinator's pause.
+    /// Wakes the erasure coding coordinator for an immediate round.
     pub wake: Notify,
 }
 
@@ -213,13 +218,14 @@ impl CodingBoard {
         *self.survey.lock() = survey;
     }
 
-    /// Has a shard rebuilt on another server.
+    /// Requests that a shard be rebuilt on the server `to`, and wakes the coordinator.
     pub(crate) fn move_shard(&self, shard: ShardId, to: ServerId) {
         self.moves.lock().insert(shard, to);
         self.wake.notify_one();
     }
 
-    /// Whether a volume may be tried again: `pause` after one failure, and twice as long after each further one.
+    /// Whether a volume's backoff has elapsed. The backoff is `pause` after one failure, and
+    /// doubles with each further one.
     pub(crate) fn has_rested(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
         self.failures.lock().get(&volume).is_none_or(|failure| {
             let backoff = pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE);
@@ -227,17 +233,17 @@ impl CodingBoard {
         })
     }
 
-    /// Remembers an attempt that began and failed.
+    /// Records the failure of an attempt that had started work.
     pub(crate) fn note_failure(&self, volume: VolumeId, error: String, at: BootTime) {
         self.note(volume, error, at, true);
     }
 
-    /// Remembers why an attempt could not begin.
+    /// Records why an attempt could not begin. This does not increase the backoff.
     pub fn note_obstacle(&self, volume: VolumeId, error: String, at: BootTime) {
         self.note(volume, error, at, false);
     }
 
-    /// Logs the error unless it repeats the last one.
+    /// Records a failed attempt, and logs the error unless it repeats the volume's previous one.
     fn note(&self, volume: VolumeId, error: String, at: BootTime, had_begun: bool) {
         let mut failures = self.failures.lock();
         let repeats = failures
@@ -251,7 +257,8 @@ impl CodingBoard {
     }
 }
 
-/// The shards beyond the k that are needed. `None` if there are too few to rebuild any.
+/// How many more shards are present than are needed to read the data. `None` if there are too few
+/// to rebuild any.
 pub(crate) fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize> {
     let numbers = 0..generation.code.total_shards();
     let present = numbers.filter(|number| view.shard(generation, *number).is_some()).count();

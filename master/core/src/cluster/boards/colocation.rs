@@ -1,4 +1,5 @@
-//! Which volume servers share a process or a disk with this master, and which master may move now.
+//! Tracks which volume servers share a process or a disk with this master, and which master may
+//! move to another disk now.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +12,23 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Colocation {
-    /// Its disk can be removed, and the masters keep running.
+    /// The volume server's disk can be removed without stopping a master.
     Separate,
-    /// The master stops with it.
+    /// A master runs in the same process, and stops with the volume server.
     SameProcess {
-        /// As in `--peers`.
+        /// The master's address, as listed in `--peers`.
         master: String,
     },
-    /// The master's state is on its disk.
+    /// A master stores its state on the volume server's disk.
     SameDisk {
-        /// As in `--peers`.
+        /// The master's address, as listed in `--peers`.
         master: String,
-        /// Whether another disk can take the master.
+        /// Whether the master's state can move to another disk.
         has_spare: bool,
     },
 }
 
-/// Of the volume servers in one process.
+/// What each volume server of one process shares with a master.
 pub type Colocations = BTreeMap<ServerId, Colocation>;
 
 #[derive(Default)]
@@ -38,7 +39,8 @@ pub struct ColocationBoard {
 
 pub struct Permission {
     pub address: String,
-    /// The node that is being replaced. The move is over once it is no member.
+    /// The Raft node that is being replaced. The master's move is over once that node has left the
+    /// Raft group.
     pub node: String,
     pub renewed: BootTime,
 }

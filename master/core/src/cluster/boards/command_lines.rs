@@ -1,7 +1,8 @@
-//! The lines of commands, on their way to a gateway's access log.
+//! Queues the log lines of operator commands until a gateway writes them to its access log.
 //!
-//! A line is offered to one gateway at a time, and is kept until that has confirmed it. So it is logged twice rather than
-//! never if a report is lost. Lines wait even if no gateway is known to have a log, because one may be starting.
+//! A line is offered to one gateway at a time, and is kept until that gateway confirms it. If a
+//! report is lost, the line is therefore logged twice rather than never. Lines wait even if no
+//! gateway is known to have a log, because one may be starting.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -9,13 +10,17 @@ use dulse_shared::{clock::BootTime, wire::GatewayReport};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// How long a line waits for a gateway, and how long a gateway's log is remembered.
+/// How long a log line waits for a gateway, and how long the master remembers that a gateway has an
+/// access log.
 const RETENTION: Duration = Duration::from_secs(600);
-/// A gateway's report takes at most two seconds.
+/// How long a gateway has to confirm a log line before the line is offered again. A gateway's
+/// report takes at most two seconds.
 const CONFIRMATION_LIMIT: Duration = Duration::from_secs(3);
-/// Of all waiting lines. The oldest make space for a new one.
+/// The maximum total size of the waiting log lines. The oldest are dropped to make space for a new
+/// one.
 const MAX_BYTES: usize = 4 << 20;
-/// In one response, so that their ids fit the next report.
+/// The maximum number of log lines in one response, so that their ids fit in the gateway's next
+/// report.
 const MAX_OFFERED: usize = 256;
 
 struct WaitingLine {
@@ -36,7 +41,8 @@ struct State {
 pub struct CommandLines(Mutex<State>);
 
 impl CommandLines {
-    /// The receiver completes once a gateway has taken the line, and fails if the line is given up.
+    /// Queues a log line. The receiver completes once a gateway has confirmed the line, and fails
+    /// if the line is dropped.
     pub fn add(&self, text: String, now: BootTime) -> oneshot::Receiver<()> {
         let (confirmation, confirmed) = oneshot::channel();
         let lines = &mut self.0.lock().lines;
@@ -51,12 +57,14 @@ impl CommandLines {
         confirmed
     }
 
-    /// How long ago a gateway with an access log has reported, if one has recently.
+    /// The time since a gateway with an access log last reported. `None` if none has reported
+    /// recently.
     pub fn log_silence(&self, now: BootTime) -> Option<Duration> {
         self.0.lock().log_reported_at.map(|at| now.since(at)).filter(|age| *age < RETENTION)
     }
 
-    /// Removes the lines that a gateway confirms, and returns those that it is to take next.
+    /// Removes the log lines that the gateway's report confirms, and returns the next lines for it
+    /// to write, with their ids.
     pub(crate) fn exchange(&self, report: &GatewayReport, now: BootTime) -> Vec<(u64, String)> {
         let mut state = self.0.lock();
         state.lines.retain(|line| now.since(line.added_at) < RETENTION);

@@ -1,5 +1,5 @@
-//! The reported commit positions that marks do not cover yet. Followers keep them too, in case they are elected.
-//! Its lock comes after that of the cluster state.
+//! Holds the reported commit positions that the volumes' marks do not cover yet. Followers keep
+//! them too, in case they are elected. Take this lock after that of the cluster state.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use dulse_protocol::marks::CommitReport;
 use dulse_shared::{clock::BootTime, id::VolumeId, wire::FeatureLevel};
 use parking_lot::Mutex;
 
-/// For each volume, the latest report, and since when its mark lags.
+/// For each volume, the latest reported commit position, and the time since which the volume's mark
+/// has lagged behind.
 #[derive(Debug, Default)]
 pub struct CommitBoard(Mutex<BTreeMap<VolumeId, (CommitReport, BootTime)>>);
 
@@ -32,7 +33,8 @@ impl CommitBoard {
         }
     }
 
-    /// The reports that raise a mark now, those that have waited longest first. It drops the obsolete ones.
+    /// Returns the reports that would raise a volume's mark now, longest waiting first. Discards
+    /// obsolete reports.
     pub(crate) fn due(&self, state: &ClusterState, marks: &Marks) -> Vec<CommitReport> {
         let mut pending = self.0.lock();
         pending.retain(|_, (report, _)| may_raise(state, marks, report));
@@ -57,7 +59,8 @@ impl CommitBoard {
     }
 }
 
-/// A follower may apply the report's epoch later.
+/// Whether `report` can raise its volume's mark, now or later. A follower may not have applied the
+/// report's epoch yet.
 fn may_raise(state: &ClusterState, marks: &Marks, report: &CommitReport) -> bool {
     let config = state.volume(report.volume);
     config.is_some_and(|config| report.raises(&marks.of(config.id), config.epoch.max(report.epoch)))

@@ -1,4 +1,5 @@
-//! This master's flags, and what it has seen of uploads. None of it is replicated.
+//! The inputs of convergence that are not replicated: this master's flags, and the assignments that
+//! it has seen.
 
 use std::{
     collections::HashMap,
@@ -23,12 +24,13 @@ pub struct Settings {
 #[derive(Debug, Default)]
 pub struct ConvergenceBoard {
     settings: OnceLock<Settings>,
-    /// The default replication as last applied.
+    /// The default replication that is recorded in the Raft state, as of the last applied entry.
     pub(in crate::cluster) recorded: Mutex<Option<DefaultReplication>>,
-    /// Only layouts that have volumes, so that made-up requests neither fill it nor affect the verdict.
+    /// When an assignment was last requested in each layout. Layouts without volumes are left out,
+    /// so that arbitrary requests neither fill the map nor affect the health verdict.
     pub(crate) requested_at: Mutex<HashMap<LayoutKey, BootTime>>,
     refused_assigns: AtomicU64,
-    /// The voters whose default replication differs from this master's.
+    /// The voting masters whose default replication differs from this master's.
     pub(crate) dissenters: Mutex<Vec<String>>,
 }
 
@@ -41,8 +43,8 @@ impl ConvergenceBoard {
         self.settings.get().copied().unwrap_or_default()
     }
 
-    /// The replication of an assignment that names none: the recorded one, unless this master's
-    /// `--default-replication` asks for more replicas.
+    /// The replication for assignments that specify none: the cluster's recorded default, unless
+    /// this master's `--default-replication` asks for more replicas.
     pub fn default_replication(&self) -> ReplicaPlacement {
         let own = self.settings().default_replication;
         let prevails = |recorded: &DefaultReplication| {
@@ -51,7 +53,8 @@ impl ConvergenceBoard {
         self.recorded.lock().filter(prevails).unwrap_or(own).placement
     }
 
-    /// Notes an assignment that was requested in a layout with volumes.
+    /// Records that an assignment was requested in a layout. Call it only for layouts that have
+    /// volumes.
     pub(crate) fn note_request(&self, key: &LayoutKey, now: BootTime) {
         let mut requested_at = self.requested_at.lock();
         match requested_at.get_mut(key) {
@@ -64,7 +67,8 @@ impl ConvergenceBoard {
         self.refused_assigns.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The assignments that this master has refused, for lack of a writable volume or a leader.
+    /// The number of assignments that this master has refused for lack of a writable volume or a
+    /// leader.
     pub(crate) fn refused_assigns(&self) -> u64 {
         self.refused_assigns.load(Ordering::Relaxed)
     }

@@ -19,7 +19,7 @@ use crate::{
     topology::Topology,
 };
 
-/// In each of the two lists.
+/// The maximum number of events in each of the two lists, released events and activity.
 const MAX_EVENTS: usize = 1_000;
 
 /// Which kinds of events a reader gets.
@@ -36,14 +36,14 @@ enum Kind {
     Activity(Activity),
 }
 
-/// In JSON, a superset of [`ClusterEvent`].
+/// An event with its sequence number. Its JSON is a superset of that of [`ClusterEvent`].
 #[derive(Clone, Serialize)]
 pub struct NumberedEvent {
     pub(crate) at_ms: u64,
     kind: Kind,
     server: String,
     pub text: String,
-    /// Counts from 1 in its list, at each start of the master.
+    /// The event's sequence number in its list. Numbers restart at 1 when the master starts.
     number: u64,
 }
 
@@ -86,12 +86,12 @@ pub struct EventBoard {
 }
 
 impl EventBoard {
-    /// The events of the volume servers since the last call. The caller records them, in order.
+    /// Returns the volume server events since the last call. The caller must record them, in order.
     pub(crate) fn observe_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
         self.observer.lock().observe_servers(topology)
     }
 
-    /// The same for the leadership.
+    /// Returns an event if the leader has changed since the last call. The caller must record it.
     pub(crate) fn observe_leader(&self, leadership: &Leadership) -> Vec<ClusterEvent> {
         self.observer.lock().observe_leader(leadership).into_iter().collect()
     }
@@ -105,7 +105,8 @@ impl EventBoard {
         }
     }
 
-    /// Does not log it: the code that does the work has. `server` may be empty.
+    /// Records an activity event without logging it, because the code that did the work has logged
+    /// it. `server` may be empty.
     pub fn record_activity(&self, kind: Activity, server: &str, text: String, at_ms: u64) {
         self.lists.lock().push(Kind::Activity(kind), server.to_owned(), text, at_ms);
     }
@@ -123,7 +124,7 @@ impl EventBoard {
         events
     }
 
-    /// The last `count`, newest first.
+    /// Returns the last `count` events, newest first.
     pub(crate) fn newest(&self, count: usize, scope: Scope) -> Vec<NumberedEvent> {
         self.since(0, scope).into_iter().rev().take(count).collect()
     }

@@ -1,4 +1,5 @@
-//! The S3 gateways that report to this master, and the signatures that wait for their verdict.
+//! Tracks the S3 gateways that report to this master, and the signatures that wait for a gateway to
+//! verify them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +17,15 @@ use tokio::sync::oneshot;
 
 use super::{command_lines::CommandLines, masters::ProcessInfo};
 
-/// A gateway reports every second, or every three while another master does not respond.
+/// The silence after which a gateway is considered down. A gateway reports every second, or every
+/// three while another master does not respond.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
-/// Gateways hold no data and need not return, so an unreachable one is listed only for this long.
+/// How long an unreachable gateway stays listed. Gateways hold no data, and need not return.
 const RETENTION: Duration = Duration::from_secs(600);
-/// Further gateways work, but are not listed.
+/// The maximum number of gateways that are tracked. Further gateways work, but are not listed.
 const MAX_GATEWAYS: usize = 1_000;
-/// Anybody can ask for a check, which costs every gateway a catalog read.
+/// The maximum number of pending signature checks. Anyone can request one, and it costs every
+/// gateway a catalog read.
 const MAX_CHECKS: usize = 64;
 
 #[derive(Serialize)]
@@ -31,7 +34,7 @@ pub struct GatewayView {
     pub is_alive: bool,
     #[serde(flatten)]
     pub info: ProcessInfo,
-    /// Since its start, like the errors.
+    /// The number of requests since the gateway started. The error counts cover the same period.
     pub requests: u64,
     pub client_errors: u64,
     pub server_errors: u64,
@@ -40,7 +43,8 @@ pub struct GatewayView {
 
 struct PendingCheck {
     check: SignatureCheck,
-    /// The gateways that have not refused it. Each may have a root key of its own.
+    /// The gateway runs that have not rejected the signature yet. Each may have a different root
+    /// key.
     undecided: BTreeSet<u64>,
     verdict: oneshot::Sender<bool>,
 }
@@ -50,14 +54,14 @@ struct PendingCheck {
 struct Measurement {
     run: u64,
     reported_at: BootTime,
-    /// When it was reported.
+    /// The age of the measurement at the time it was reported.
     age: Duration,
     totals: Option<S3Totals>,
 }
 
 #[derive(Default)]
 pub struct GatewayBoard {
-    /// The last report of each run, and when it arrived.
+    /// The last report of each gateway run, and when it arrived.
     reports: Mutex<BTreeMap<u64, (GatewayReport, BootTime)>>,
     traffic: Mutex<Traffic>,
     latest: Mutex<Option<Measurement>>,
@@ -78,7 +82,7 @@ impl GatewayBoard {
         let mut reports = self.reports.lock();
         // Traffic from before this master first saw the gateway is not new.
         let before = reports.remove(&report.run).map_or(report.traffic, |(last, _)| last.traffic);
-        // A report that was overtaken must not look like a restart.
+        // A report that arrives out of order must not look like a restart.
         if requests(&report.traffic) < requests(&before) {
             report.traffic = before;
         }
@@ -101,7 +105,7 @@ impl GatewayBoard {
             let Some(mut pending) = checks.remove(&id) else { continue };
             pending.undecided.remove(&report.run);
             if is_accepted || pending.undecided.is_empty() {
-                // Its request may have ended.
+                // The request that asked for the check may have ended.
                 let _ = pending.verdict.send(is_accepted);
             } else {
                 checks.insert(id, pending);
@@ -111,7 +115,8 @@ impl GatewayBoard {
         open.map(|pending| pending.check.clone()).collect()
     }
 
-    /// Has the gateways check a signature. The verdict comes once one accepts it, or all refuse it.
+    /// Asks the gateways to verify a signature. The receiver gets `true` once one gateway accepts
+    /// it, or `false` once all have rejected it.
     pub fn submit(
         &self,
         check: SignatureCheck,
@@ -146,13 +151,13 @@ impl GatewayBoard {
         self.latest.lock().map(|latest| now.since(latest.reported_at).saturating_add(latest.age))
     }
 
-    /// Whether the gateway that made that measurement still runs.
+    /// Whether the gateway that last measured the status of S3's background work is still running.
     pub(crate) fn is_measuring(&self, now: BootTime) -> bool {
         let latest = *self.latest.lock();
         latest.is_some_and(|latest| self.live_runs(now).contains(&latest.run))
     }
 
-    /// The buckets and objects as of that measurement.
+    /// The totals of buckets and objects from the latest measurement by any gateway.
     pub(crate) fn totals(&self) -> Option<S3Totals> {
         self.latest.lock().and_then(|latest| latest.totals)
     }
@@ -162,7 +167,7 @@ impl GatewayBoard {
         *self.traffic.lock()
     }
 
-    /// Sorted by address.
+    /// Returns the gateways that have reported recently, sorted by address.
     pub(crate) fn views(&self, now: BootTime) -> Vec<GatewayView> {
         let view = |(report, heard): &(GatewayReport, BootTime)| GatewayView {
             address: bounded_sentence(&report.address),

@@ -1,4 +1,4 @@
-//! The version and the certificate of each master, as this master last heard them.
+//! Tracks the version and the certificate expiry that each master last reported to this one.
 
 use std::{collections::BTreeMap, sync::OnceLock};
 
@@ -6,10 +6,10 @@ use dulse_shared::{net::public_tls::PublicTls, version, wire::MasterReport};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// What a process says about itself.
+/// The version and the certificate expiry that a process reports.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ProcessInfo {
-    /// `None` if it is unreachable, or of a release that does not tell.
+    /// The process's version. `None` if it is unreachable, or too old to report its version.
     pub version: Option<String>,
     pub(crate) certificate_expires_at_secs: Option<u64>,
 }

@@ -1,7 +1,7 @@
-//! Which server may stop next in a rolling restart.
+//! Tracks which server may stop next in a rolling restart.
 //!
-//! A turn only bridges the time from its grant until the server is down: health findings take over from
-//! there. It is therefore short, and not replicated.
+//! A turn covers only the time from its grant until the server is down, after which health findings
+//! block further stops. It is therefore short, and not replicated.
 
 use std::time::Duration;
 
@@ -9,28 +9,29 @@ use dulse_shared::{clock::BootTime, id::ServerId, wire::Member};
 
 use crate::cluster::Cluster;
 
-/// A server that has not stopped this long after its grant loses the turn.
+/// How long a server's permission to stop in a rolling restart lasts.
 const TURN: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct StopTurns {
-    /// The term of the last request, and when the first one in that term arrived.
+    /// The Raft term of the last request to stop, and when the first request of that term arrived.
     pub term: Option<(u64, BootTime)>,
     pub current: Option<StopTurn>,
 }
 
 pub struct StopTurn {
-    /// The server as the operator named it.
+    /// The server's address, as the operator gave it.
     pub address: String,
-    /// Its run at that time. The turn ends with the next one.
+    /// The server and its run when the turn was granted. The turn ends when the server restarts.
     pub(crate) holder: Member,
-    /// All volume servers of its process: one for each disk.
+    /// All volume servers of the process that will stop: one for each disk.
     pub servers: Vec<ServerId>,
     pub(crate) granted_at: BootTime,
 }
 
 impl StopTurns {
-    /// The current turn, unless it has ended.
+    /// Returns the current permission to stop, after discarding it if it has expired or its server
+    /// has restarted.
     pub fn open(&mut self, cluster: &Cluster) -> Option<&StopTurn> {
         self.current.take_if(|turn| !turn.is_open(cluster));
         self.current.as_ref()

@@ -1,6 +1,6 @@
-//! The roster's rules until an upgrade to feature level 5 is finalized. Without marks, the token must judge a whole
-//! directory: an old copy is accepted only if other servers have all its volumes, and two that have diverged are both
-//! refused.
+//! The roster's rules until an upgrade to feature level 5 is finalized. Without marks, the token
+//! decides for a whole directory: an old copy is accepted only if other servers have all its
+//! volumes, and two copies that have diverged are both refused.
 
 use dulse_master_raft::{
     cluster_state::{ClusterState, roster::RosterEntry},
@@ -17,7 +17,7 @@ use crate::{
     topology::{Fork, RefusedCopy, Topology, has_healthy_replica},
 };
 
-/// Why the directory `copy` is refused, if it is.
+/// Returns why the data directory `copy` is refused, or `None` if it is accepted.
 pub(super) fn refusal(
     state: &ClusterState,
     topology: &Topology,
@@ -33,7 +33,8 @@ pub(super) fn refusal(
     (!is_accepted).then(|| older_files(copy).unwrap_or_else(|| outdated(known, copy)))
 }
 
-/// On the leader, after a refusal. Otherwise whichever side of a fork returned first after a restart would win.
+/// Records in the roster that two copies of a server's directory have diverged. Otherwise whichever
+/// returned first after a restart would win. The leader calls this after refusing a heartbeat.
 pub(crate) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(), Problem> {
     let enrollment = cluster.read(|_, topology| {
         let known = topology.roster().entry(server)?;
@@ -54,7 +55,7 @@ pub(crate) async fn record_fork(cluster: &Cluster, server: ServerId) -> Result<(
     }
 }
 
-/// Why `copy` is refused, if it is one side of a fork.
+/// The refusal message for `copy`, which is one of two copies of a directory that have diverged.
 pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
     let url = &copy.entry.url;
     let recorded = &fork.recorded.entry.url;
@@ -67,7 +68,8 @@ pub(crate) fn diverged(copy: &RefusedCopy, fork: &Fork<'_>) -> String {
     )
 }
 
-/// Why a server is refused, if only some of its volumes are older copies.
+/// The refusal message for a server in which only some volumes are outdated copies. `None` if it
+/// reports no such volume.
 pub(crate) fn older_files(copy: &RefusedCopy) -> Option<String> {
     let url = &copy.entry.url;
     let volumes = &copy.facts.outdated_volumes;

@@ -35,12 +35,12 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause while no volume needs work. A change of the layouts ends any pause.
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
-/// A volume that has been degraded for longer waits for something slow, such as a transfer or an
-/// operator.
+/// How long rounds stay fast for a degraded volume. After that it is waiting for something slow,
+/// such as a transfer or an operator.
 const BUSY: Duration = Duration::from_secs(30);
 /// How long a round waits for responses. Later ones count in a later round.
 const RESPONSE_WAIT: Duration = Duration::from_millis(50);
-/// The deadline of a poll. A server syncs each volume whose configuration it receives.
+/// The timeout for polling a server, which syncs each volume whose configuration it receives.
 const LIMIT: Duration = Duration::from_secs(10);
 
 type Polled = (ServerId, Vec<VolumeId>, Result<Vec<ReplicaStatus>, PeerError>);

@@ -1,4 +1,5 @@
-//! Predicates on the replicas of one volume, from the cluster state and the topology. Pure.
+//! Predicates on the replicas of one volume, computed from the cluster state and the topology
+//! without I/O.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,8 @@ pub fn is_move_complete(
     is_gone && !config.has_member(moved.from)
 }
 
-/// Whether a move is not under way, and its target has no capacity for the replica.
+/// Whether a replica move must be abandoned: it is not under way, and its target has no capacity
+/// for the replica.
 pub(super) fn is_move_impossible(
     moved: &Move,
     config: &VolumeConfig,
@@ -190,8 +192,8 @@ pub(super) fn is_in_maintenance(
         })
 }
 
-/// Whether a volume lacks members only because its code or its replication was raised. No server is
-/// missing, so the repair delay does not apply.
+/// Whether a volume lacks members only because its erasure code or its replication was raised. No
+/// server is missing, so the repair delay does not apply.
 pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |holder: Member| {
         let replica = topology.live_report(holder.server, config.id);

@@ -34,15 +34,16 @@ use crate::{
     topology::Topology,
 };
 
-/// Volumes in one round. More are served round-robin.
+/// The maximum number of volumes in one round. If more are degraded, they are served round-robin.
 const MAX_AT_ONCE: usize = 256;
-/// After this many stuck repair epochs, another target is chosen. This one cannot reach the
-/// members, or cannot store what they send.
+/// The number of stuck repair epochs after which another target is chosen. The current target then
+/// cannot reach the members, or cannot store what they send.
 const MAX_STUCK: usize = 3;
 /// How long a target that failed is excluded from the volume's repair.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 
-/// The leader's soft state for repairs. It is discarded whenever the term changes.
+/// Plans failovers, repairs and moves on the leader. Its state is in memory only, and is discarded
+/// whenever the Raft term changes.
 pub(crate) struct RepairPlanner {
     cluster: Arc<Cluster>,
     /// How long a lost member is waited for before its replica is replaced.
@@ -54,7 +55,7 @@ pub(crate) struct RepairPlanner {
     last: Option<VolumeId>,
 }
 
-/// What a round has to do.
+/// What one round of the replication loop has to do.
 pub(crate) enum Round {
     Follower,
     /// This master has just started, and members that have not reported yet must not be treated as
@@ -65,7 +66,7 @@ pub(crate) enum Round {
 
 /// A volume that is degraded, read-only or being moved.
 struct Degraded {
-    /// When it was found. The repair delay counts from here.
+    /// When the volume was found to be degraded. The repair delay counts from then.
     since: BootTime,
     /// Each server's latest log position.
     reports: BTreeMap<ServerId, ReplicaStatus>,
@@ -98,7 +99,8 @@ impl RepairPlanner {
         Round::Due(cluster, self.next_due())
     }
 
-    /// Returns the next epochs, and the volumes whose move is complete or impossible.
+    /// Returns the next epoch to commit for each volume that needs one, and the volumes whose move
+    /// is complete or impossible.
     pub(crate) fn end_round(&mut self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
         let now = self.cluster.clock.boot();
         self.note_stuck(due, now);
@@ -107,7 +109,7 @@ impl RepairPlanner {
         (changes, ended)
     }
 
-    /// Whether a volume has needed attention for less than `age`.
+    /// Whether any volume became degraded less than `age` ago.
     pub(super) fn has_recent_work(&self, age: Duration) -> bool {
         let now = self.cluster.clock.boot();
         self.degraded.values().any(|degraded| now.since(degraded.since) < age)
@@ -139,9 +141,9 @@ impl RepairPlanner {
         }
     }
 
-    /// The steps of erasure coding follow each other before any heartbeat shows the volume in sync,
-    /// so its entry never ends. Restarting the timer gives a member that is lost after such a step
-    /// the full repair delay.
+    /// Restarts the repair delay of erasure-coded volumes that `changes` reopen with all their
+    /// members. Coding steps follow each other before any heartbeat shows the volume in sync, so a
+    /// member that is lost after such a step would otherwise not get the full delay.
     fn restart_delays(&mut self, changes: &[VolumeChange], now: BootTime) {
         for change in changes.iter().filter(|change| change.to == NextEpoch::Open) {
             let is_in_sync = |config: &VolumeConfig| {
@@ -176,8 +178,8 @@ impl RepairPlanner {
         })
     }
 
-    /// What is committed when these epochs begin: the common log of those that open, and otherwise what the first
-    /// member last reported.
+    /// The commit positions to record when these epochs begin: the members' common log for a volume
+    /// that opens, and otherwise what its first member last reported.
     pub(super) fn commits(&self, changes: &[VolumeChange]) -> Vec<CommitReport> {
         let commit = |change: &VolumeChange| {
             if change.to != NextEpoch::Open {

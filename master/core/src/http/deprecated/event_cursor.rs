@@ -3,7 +3,7 @@
 //! `RUN` identifies the master process, and `TIME` is the `at_ms` of the last event returned. The dot
 //! distinguishes a cursor, which waits for the next event, from a plain timestamp, which does not.
 
-/// Writes and reads the cursors of one master process.
+/// Formats and parses the event cursors of one master process.
 #[derive(Clone, Copy)]
 pub(in crate::http) struct EventCursors {
     run: u64,
@@ -18,7 +18,8 @@ impl EventCursors {
         format!("{:x}.{at_ms}", self.run)
     }
 
-    /// The time to continue after. A cursor from another process starts over, so no event is missed.
+    /// Returns the timestamp after which to continue, or `None` if `cursor` is malformed. A cursor
+    /// from another process starts over, so that no event is missed.
     pub(in crate::http) fn parse(self, cursor: &str) -> Option<u64> {
         let (run, at_ms) = cursor.split_once('.')?;
         let run = u64::from_str_radix(run, 16).ok()?;

@@ -12,9 +12,10 @@ use tokio::sync::Semaphore;
 
 use crate::http::params::{Params, bad_request};
 
-/// Leaves a quarter of a port's 20,000 connections to other requests.
+/// The maximum number of waiting requests. It leaves a quarter of a port's 20,000 connections to
+/// other requests.
 const MAX_WAITING: usize = 15_000;
-/// Below the usual timeouts of proxies and clients.
+/// The longest that a request is held, which is below the usual timeouts of proxies and clients.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

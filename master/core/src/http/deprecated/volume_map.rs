@@ -31,7 +31,8 @@ use crate::{
     topology::VolumeServer,
 };
 
-/// The latest snapshot. Requests share it, so many waiting clients cost one scan per interval.
+/// Caches the latest snapshot of the volume map, so that many waiting clients cost only one scan
+/// per interval.
 #[derive(Clone, Default)]
 pub(in crate::http) struct MapCache(Arc<Mutex<Option<Arc<Snapshot>>>>);
 
@@ -61,7 +62,8 @@ struct MappedServer {
     is_alive: bool,
 }
 
-/// Returns the map. With `since`, first waits until it differs from the one that the client has.
+/// Serves `/cluster/map`. With `since`, it first waits until the map differs from the one that the
+/// client has.
 pub(in crate::http) async fn map(
     State(state): State<HttpState>,
     Extension((long_poll, cache)): Extension<(LongPoll, MapCache)>,
@@ -84,7 +86,8 @@ pub(in crate::http) async fn map(
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-/// The version of the client's map, and its digest if that can be determined.
+/// Parses a cursor into the version of the client's map, and its digest if that can be determined.
+/// `None` if it is malformed.
 fn parse_cursor(cursor: &str, current: &Snapshot) -> Option<(u64, Option<u64>)> {
     let mut parts = cursor.split('.');
     let version = parts.next()?.parse().ok()?;
@@ -92,7 +95,7 @@ fn parse_cursor(cursor: &str, current: &Snapshot) -> Option<(u64, Option<u64>)> 
     match rest?[..] {
         [] => Some((version, (version == current.version).then_some(current.digest))),
         [digest] => Some((version, Some(digest))),
-        // Issued by 9d282af before an upgrade.
+        // Release 9d282af issued such cursors, before an upgrade.
         [_, _] | [_, _, _] => Some((0, None)),
         _ => None,
     }

@@ -1,4 +1,5 @@
-//! Uploads, reads and deletes. The leader says where they go, and the simulated servers decide whether they work.
+//! Simulated uploads, reads and deletes. The leader says where they go, and the simulated servers
+//! decide whether they work.
 
 use std::collections::HashSet;
 
@@ -96,7 +97,8 @@ impl World {
         members[0].iter().all(|(server, _)| self.fleet[*server].can_create(Work::Placement))
     }
 
-    /// Uploads up to `count` needles to one volume, as between two heartbeats. Whether any was acknowledged.
+    /// Uploads up to `count` needles to one volume, as if between two heartbeats. Returns whether
+    /// any was acknowledged.
     pub(super) fn upload(&mut self, key: &LayoutKey, count: usize) -> Checked<bool> {
         self.exchange_heartbeats();
         if self.pick(key).is_none() {

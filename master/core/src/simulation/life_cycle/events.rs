@@ -19,9 +19,10 @@ use super::{
 };
 use crate::plan::balance::plan_moves;
 
-/// A fill ends after this many bursts even if space is left, which bounds the cost of a seed.
+/// The maximum number of upload bursts in one fill, even if space is left. It bounds the cost of a
+/// seed.
 const MAX_BURSTS: usize = 40;
-/// The disk of a server that is added as a remedy: it could take all of the cluster's data.
+/// The disk size of a server that is added as a remedy. It could hold all of the cluster's data.
 const AMPLE_BYTES: u64 = 100 * VOLUME_BYTES;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +43,8 @@ pub(super) enum Event {
 }
 
 impl Event {
-    /// The more frequent ones are listed more than once.
+    /// The pool from which events are drawn at random. The more frequent ones are listed more than
+    /// once.
     pub(super) const DRAWN: [Self; 16] = [
         Self::Fill,
         Self::Fill,
@@ -89,7 +91,7 @@ impl World {
         Ok(())
     }
 
-    /// Uploads until the cluster refuses for good.
+    /// Uploads until the cluster refuses even after it has converged.
     fn fill(&mut self) -> Checked {
         let key = self.layout("");
         for _ in 0..MAX_BURSTS {
@@ -155,7 +157,7 @@ impl World {
         self.fleet.running().into_iter().filter(|id| !leaving.contains(id)).collect()
     }
 
-    /// As the command does, it refuses if too few servers would remain.
+    /// Drains a random server, unless too few would remain, which the real command refuses too.
     fn drain(&mut self) {
         let staying = self.staying();
         if staying.len() > self.default_replication.placement.copies()
@@ -186,7 +188,7 @@ impl World {
         self.observe();
         let mut victims = self.fleet.running();
         victims.shuffle(&mut self.rng);
-        // Any cluster can be restarted.
+        // A restart takes at least one server, because any cluster must survive that.
         victims
             .truncate(self.assess().tolerance.servers.unwrap_or(0).max(usize::from(!is_for_good)));
         for victim in &victims {
@@ -229,7 +231,8 @@ impl World {
         Ok(())
     }
 
-    /// A single server is restarted with `--peers`, which raises an implicit default.
+    /// Simulates restarting a single server with `--peers`, which raises an implicit default
+    /// replication.
     fn gain_peers(&mut self) {
         if self.default_replication.placement.copies() == 1 {
             self.default_replication =

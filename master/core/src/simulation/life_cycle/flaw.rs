@@ -1,6 +1,6 @@
-//! Faults that a simulated cluster can be given, each to show that an oracle notices it.
+//! Faults that can be injected into a simulated cluster, each to show that an oracle detects it.
 //!
-//! They are put around the product's code, never in it.
+//! They are injected around the product's code, never in it.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {

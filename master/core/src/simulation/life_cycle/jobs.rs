@@ -1,4 +1,5 @@
-//! What simulated volume servers do when they are told to, and by themselves: transfers, codes and vacuums.
+//! The work of simulated volume servers, on orders and by themselves: transfers, erasure coding and
+//! vacuums.
 
 use std::{
     collections::BTreeMap,
@@ -21,9 +22,9 @@ use super::server::{NEEDLE_BYTES, Needles, Replica, SimServer};
 #[derive(Default)]
 pub(super) struct Fleet {
     pub(super) servers: Vec<SimServer>,
-    /// The needles that each generation encodes.
+    /// The needles that each shard generation encodes.
     pub(super) generations: BTreeMap<GenerationId, Needles>,
-    /// Grows with every change on any server.
+    /// A counter that rises with every change on any server.
     pub(super) changes: u64,
     /// The bytes of all replicas and shards that were ever transferred.
     pub(super) transferred_bytes: u64,
@@ -52,7 +53,8 @@ impl Fleet {
         self.servers.iter().filter(|server| server.is_up).map(|server| server.id).collect()
     }
 
-    /// The assigned shards of a generation on the servers that `is_up` admits.
+    /// The number of a shard generation's assigned shards that are on servers for which `is_up`
+    /// holds.
     pub(super) fn count_shards(
         &self,
         volume: VolumeId,
@@ -76,7 +78,8 @@ impl Fleet {
         }
     }
 
-    /// Takes over a configuration, and creates the replica that it gives to this server.
+    /// Applies a volume's configuration on the server `at`, creates the replica if that server is a
+    /// repair target, and returns its log position.
     pub(super) fn configure(&mut self, at: ServerId, config: &VolumeConfig) -> Option<CopyReport> {
         let server = &mut self[at];
         let may_create = if config.has_stubs() {
@@ -101,7 +104,7 @@ impl Fleet {
         })
     }
 
-    /// One step of everything that servers do by themselves.
+    /// Runs one step of all the background work on every running server.
     pub(super) fn work(&mut self) {
         for at in self.running() {
             for volume in self[at].replicas.keys().copied().collect::<Vec<_>>() {
@@ -115,7 +118,8 @@ impl Fleet {
         }
     }
 
-    /// The target of a repair takes the log of the first member.
+    /// Copies the first member's log to the server `at`, if that is the target of a repair. `None`
+    /// if nothing changed.
     fn transfer(&mut self, at: ServerId, volume: VolumeId) -> Option<()> {
         let own = &self[at].replicas[&volume];
         // A stranded stub asks again whenever it is configured.
@@ -141,7 +145,8 @@ impl Fleet {
         Some(())
     }
 
-    /// A member becomes a stub or a full replica.
+    /// Converts the member `at` to a stub or a full replica, as its coding state requires. `None`
+    /// if nothing changed.
     fn convert(&mut self, at: ServerId, volume: VolumeId) -> Option<()> {
         let own = &self[at].replicas[&volume];
         let coding = own.config.coding.as_deref().filter(|_| own.config.has_member(at))?;

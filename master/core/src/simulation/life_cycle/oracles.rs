@@ -21,7 +21,8 @@ use crate::{
     coding::conversion::plan, convergence::served_layouts, placement::MIN_VOLUME_SPACE_BYTES,
 };
 
-/// Attempts on one finding: the upgrade, and a server for each shard of a volume.
+/// The maximum number of remedies tried for one finding: the upgrade, and a server for each shard
+/// of a volume.
 const MAX_REMEDIES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +55,7 @@ impl Oracle {
     }
 }
 
-/// Everything that holds once faults have stopped and the cluster has converged.
+/// Checks everything that must hold once faults have stopped and the cluster has converged.
 pub(super) fn check_converged(world: &mut World) -> Checked {
     world.converge()?;
     world.retire_drained();
@@ -68,7 +69,7 @@ pub(super) fn check_converged(world: &mut World) -> Checked {
     the_flags_are_met(world)
 }
 
-/// A generation that begins must fit where it is planned.
+/// Checks that the shards of a new shard generation fit on the servers planned for them.
 pub(super) fn shards_fit(world: &World, recoding: &Recoding) -> Checked {
     let was_pending = |config: &VolumeConfig| {
         config.coding.as_deref().and_then(|coding| coding.pending()).is_some()
@@ -102,7 +103,8 @@ fn nothing_is_lost(world: &World) -> Checked {
     Ok(())
 }
 
-/// Every volume survives every combination of as many losses as are reported.
+/// Checks that every volume survives every combination of as many losses as the cluster reports to
+/// tolerate.
 pub(super) fn the_tolerance_is_true(world: &World) -> Checked {
     let tolerance = world.assess().tolerance;
     let by_server: fn(&SimServer) -> u128 = |server| server.id.as_u128();
@@ -135,7 +137,8 @@ pub(super) fn the_tolerance_is_true(world: &World) -> Checked {
     Ok(())
 }
 
-/// The cluster is unavailable exactly if an upload or a read fails, and healthy only if nothing is amiss.
+/// Checks that the verdict is "unavailable" exactly if an upload or a read fails, and "healthy"
+/// only if nothing is wrong.
 pub(super) fn the_verdict_is_true(world: &mut World) -> Checked {
     world.observe();
     let health = world.assess().health;
@@ -163,7 +166,8 @@ pub(super) fn the_verdict_is_true(world: &mut World) -> Checked {
     })
 }
 
-/// Only a volume that lacks a full replica or a shard, with no server to take it, may keep its garbage.
+/// Checks that garbage is reclaimed. Only a volume that lacks a full replica or a shard, with no
+/// server to take it, may keep its garbage.
 fn deleting_frees_space(world: &World) -> Checked {
     let findings = world.assess().health.findings;
     let excused = ["VOLUME_UNDER_REPLICATED", "VOLUME_DEGRADED", "DRAIN_BLOCKED"];
@@ -202,7 +206,8 @@ fn cannot_be_decoded(world: &World, config: &VolumeConfig) -> bool {
     is_decoding && !can_move
 }
 
-/// Uploads with two replicas are not refused while moving one replica would leave two machines with capacity.
+/// Checks that uploads with two replicas are not refused while moving one replica would leave two
+/// machines with capacity.
 fn spare_capacity_is_used(world: &mut World) -> Checked {
     let key = world.layout("");
     let is_current = world.cluster().feature_level() >= FeatureLevel::CONVERGENCE;
@@ -246,7 +251,7 @@ fn spare_capacity_is_used(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// Emptying the trash must not let anything proceed.
+/// Checks that the trash blocks no work: emptying it must not let anything proceed.
 fn trash_blocks_nothing(world: &mut World) -> Checked {
     let findings = world.assess().health.findings;
     let before = world.fleet.transferred_bytes;
@@ -260,7 +265,8 @@ fn trash_blocks_nothing(world: &mut World) -> Checked {
     Oracle::Liveness.require(is_unchanged, || format!("the trash was in the way: {findings:?}"))
 }
 
-/// A healthy cluster has finished its drains. It has the replication and codes that it wants, or says why not.
+/// Checks that a healthy cluster has finished its drains, and has the replication and codes that it
+/// wants, or says why not.
 fn the_flags_are_met(world: &World) -> Checked {
     let assessment = world.assess();
     let desired = world.cluster().log.desired();
@@ -300,7 +306,8 @@ pub(super) fn remedies_work(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// Whether the message names a remedy.
+/// Applies the remedy that a finding names, and returns whether there was one that could be
+/// applied.
 fn apply_remedy(world: &mut World, Finding { sentence, commands, .. }: &Finding) -> bool {
     let is_old = world.cluster().feature_level() < FeatureLevel::HIGHEST;
     if sentence.contains("finalize-upgrade") && is_old {
@@ -323,7 +330,8 @@ fn apply_remedy(world: &mut World, Finding { sentence, commands, .. }: &Finding)
     true
 }
 
-/// `dulse volume decode`. If it names a server that needs more free space, that server gets it.
+/// Simulates `dulse volume decode`. If its error names a server that needs more free space, that
+/// server gets it. Returns `false` for any other error.
 fn decode(world: &mut World, volume: VolumeId) -> bool {
     match plan(world.cluster(), volume, ChangeCoding::Decode { volume }).unwrap() {
         Ok(recoding) => {
@@ -340,13 +348,14 @@ fn decode(world: &mut World, volume: VolumeId) -> bool {
     }
 }
 
-/// The volumes, if all commands decode one.
+/// The volumes that `commands` decode, or `None` unless all are `dulse volume decode` commands.
 fn decoded_by(commands: &[String]) -> Option<Vec<VolumeId>> {
     let id = |command: &String| command.strip_prefix("dulse volume decode ")?.parse().ok();
     commands.iter().map(id).collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty())
 }
 
-/// Only a cluster that refuses uploads may move data after its upgrade, in order to take them again.
+/// Checks that an upgrade moves no data, unless the cluster refuses uploads or has an empty coded
+/// volume to recycle.
 pub(super) fn an_upgrade_moves_nothing(world: &mut World) -> Checked {
     check_converged(world)?;
     let has_emptied = world.configs().iter().any(|config| {

@@ -1,6 +1,7 @@
-//! The runs: many seeds without a flaw, and each flaw until its oracle notices it.
+//! The tests of the life cycle simulation: many seeds without a flaw, and each flaw until its
+//! oracle detects it.
 //!
-//! `DULSE_LIFE_CYCLE_SEEDS` says how many seeds, and `DULSE_LIFE_CYCLE_FIRST` from which one on.
+//! `DULSE_LIFE_CYCLE_SEEDS` sets the number of seeds, and `DULSE_LIFE_CYCLE_FIRST` the first one.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -23,7 +24,8 @@ const SEEDS: u64 = 8;
 const EXHAUSTIVE_SEEDS: u64 = 200;
 const EVENTS: usize = 6;
 
-/// One to seven servers, on one machine or on one each, with or without a limit on their volumes.
+/// Builds a random cluster of one to seven servers, on one machine or on one each, with or without
+/// a limit on their volumes.
 fn drawn_world(seed: u64, flaw: Option<Flaw>) -> World {
     let mut rng = SmallRng::seed_from_u64(!seed);
     let servers = rng.random_range(1..=7);
@@ -141,7 +143,8 @@ fn assert_satisfied(first: u64, end: u64) {
     assert!(found.is_empty());
 }
 
-/// Each drains several servers at once. Most leave a stub where the full replica does not fit.
+/// Each of these seeds drains several servers at once. Most leave a stub where the full replica
+/// does not fit.
 #[test]
 fn drains_of_several_servers_converge_on_full_disks() {
     for seed in [703, 710, 1426, 3689, 14501, 14944, 16654, 39417] {
@@ -149,7 +152,8 @@ fn drains_of_several_servers_converge_on_full_disks() {
     }
 }
 
-/// In each, a full disk keeps one member from vacuuming, and only the smaller replicas fit on the other machine.
+/// In each of these seeds, a full disk keeps one member from vacuuming, and only the smaller
+/// replicas fit on the other machine.
 #[test]
 fn no_separation_begins_unless_the_largest_replica_fits() {
     for seed in [1683, 2807, 5405, 9581] {

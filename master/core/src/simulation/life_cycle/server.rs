@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub(super) const NEEDLE_BYTES: u64 = 700 << 10;
-/// Six needles fill a volume.
+/// The volume size limit in the simulation, which six needles reach.
 pub(super) const VOLUME_BYTES: u64 = 4 << 20;
 pub(super) const RESERVE_BYTES: u64 = 9 << 20;
 const SUPERBLOCK_BYTES: u64 = 8;
@@ -27,14 +27,14 @@ pub(super) type Needles = BTreeSet<u32>;
 
 #[derive(Clone)]
 pub(super) struct Replica {
-    /// The last configuration that it accepted.
+    /// The last configuration that the replica accepted.
     pub(super) config: VolumeConfig,
     pub(super) log_end: u64,
     pub(super) live: Needles,
     pub(super) garbage_needles: u64,
-    /// The generation of which it is a stub.
+    /// The shard generation of which this replica is a stub. `None` for a full replica.
     pub(super) base: Option<GenerationId>,
-    /// It could not store what it was sent in this epoch.
+    /// Whether the replica could not store what it was sent in this epoch.
     pub(super) is_stuck: bool,
 }
 
@@ -50,7 +50,8 @@ impl Replica {
         }
     }
 
-    /// A stub whose shards were retired. It counts as no replica, however far its log goes.
+    /// Whether this is a stub whose shards were retired. It then counts as no replica, however long
+    /// its log is.
     pub(super) fn is_stranded(&self) -> bool {
         Conversion::of(self.config.coding.as_deref(), self.base) == Conversion::Stranded
     }
@@ -73,18 +74,18 @@ pub(super) struct SimServer {
     pub(super) total_bytes: u64,
     pub(super) max_volumes: Option<u32>,
     pub(super) trash_bytes: u64,
-    /// What another program has stored on its disk.
+    /// The bytes that another program has stored on the server's disk.
     pub(super) foreign_bytes: u64,
     pub(super) replicas: BTreeMap<VolumeId, Replica>,
     pub(super) shards: BTreeMap<ShardId, ShardReport>,
     pub(super) jobs: Vec<CodingJob>,
-    /// False only with a flaw.
+    /// Whether the trash is purged when its space is needed. Only an injected flaw turns this off.
     pub(super) purges_on_demand: bool,
     seq: u64,
 }
 
 impl SimServer {
-    /// It has `data_bytes` beyond its reserve.
+    /// Creates a server whose disk has `data_bytes` beyond its reserve.
     pub(super) fn new(
         number: usize,
         machine: u32,
@@ -133,19 +134,21 @@ impl SimServer {
         self.is_up && bytes <= work.usable_bytes(self.available_bytes(), RESERVE_BYTES)
     }
 
-    /// A shard that replaces a replica or an older shard may borrow from the reserve.
+    /// The kind of work that storing a shard counts as. One that replaces a replica or an older
+    /// shard may borrow from the reserve.
     pub(super) fn work_for_shard(&self, volume: VolumeId, otherwise: Work) -> Work {
         let replaces = self.shards.keys().any(|shard| shard.volume == volume)
             || self.replicas.get(&volume).is_some_and(|replica| replica.base.is_none());
         if replaces { Work::Reclaim } else { otherwise }
     }
 
-    /// A server cannot tell whether a shard replaces a lost one.
+    /// Whether a shard of `bytes` fits. It counts as a repair, because a server cannot tell whether
+    /// a shard replaces a lost one.
     pub(super) fn can_take_shard(&self, volume: VolumeId, bytes: u64) -> bool {
         self.can_take(self.work_for_shard(volume, Work::Repair), bytes)
     }
 
-    /// Purges what later writes have displaced.
+    /// Purges the trash whose space later writes have taken.
     pub(super) fn purge_trash(&mut self) {
         let kept_bytes = if self.purges_on_demand { 0 } else { RESERVE_BYTES };
         self.trash_bytes =
@@ -156,7 +159,7 @@ impl SimServer {
         self.trash_bytes += self.replicas.remove(&volume).map_or(0, |replica| replica.file_bytes());
     }
 
-    /// Stubs take no slot.
+    /// The number of volume slots in use. Stubs take none.
     fn used_slots(&self) -> u32 {
         self.replicas.values().filter(|replica| replica.base.is_none()).count() as u32
     }

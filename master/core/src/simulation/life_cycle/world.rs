@@ -1,4 +1,5 @@
-//! A simulated cluster: a leader with the real planners, and the rounds in which it hears and directs its servers.
+//! A simulated cluster: a leader with the real planners, and the rounds in which it receives
+//! reports and sends orders.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -60,7 +61,7 @@ const QUIET_ROUNDS: [Duration; 6] = [
     Duration::from_secs(1_300),
     Duration::from_secs(4),
 ];
-/// A cluster that still works after this many rounds goes in circles.
+/// The number of rounds after which a cluster that is still busy is assumed never to converge.
 const MAX_ROUNDS: usize = 3_000;
 
 /// What one run of the leading master holds in memory.
@@ -100,7 +101,7 @@ impl Leader {
 }
 
 impl World {
-    /// A cluster without servers.
+    /// Creates a simulated cluster without servers.
     pub(super) fn new(
         seed: u64,
         level: FeatureLevel,
@@ -128,7 +129,7 @@ impl World {
         &self.leader.cluster
     }
 
-    /// Another master leads, which remembers nothing but the replicated state.
+    /// Elects another leader, which remembers nothing but the replicated state.
     pub(super) fn change_leader(&mut self) {
         self.log.elect_again();
         self.leader = Leader::start(&self.log, &self.clock, self.default_replication);
@@ -156,7 +157,7 @@ impl World {
         assessment
     }
 
-    /// Runs until nothing happens any more, however long one waits.
+    /// Runs rounds until nothing happens any more, even after the longest delay.
     pub(super) fn converge(&mut self) -> Checked {
         let mut quiet = 0;
         for _ in 0..MAX_ROUNDS {
@@ -188,7 +189,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets a failure be noticed, and nothing else happen.
+    /// Advances time until the leader notices dead servers, without running any planner.
     pub(super) fn notice_failures(&mut self) {
         self.clock.advance(Duration::from_secs(3));
         self.observe();
@@ -234,7 +235,7 @@ impl World {
         self.cluster().coding.publish(Arc::new(survey));
     }
 
-    /// Whether it began an epoch.
+    /// Runs one round of the replication loop, and returns whether it began an epoch.
     fn repair_round(&mut self) -> Checked<bool> {
         self.cluster().refresh();
         let Round::Due(id, due) = self.leader.repair.begin_round() else { return Ok(false) };
