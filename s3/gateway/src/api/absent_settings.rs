@@ -1,7 +1,8 @@
-//! The bucket settings that cannot be set here read as those of a new bucket on AWS.
+//! The getters of the bucket settings that dulse does not support. Each returns what a new bucket
+//! on AWS would.
 //!
-//! Tools read them all to describe a bucket. A response reveals only that the bucket exists, so it needs the
-//! permission of HeadBucket.
+//! Tools read all settings to describe a bucket. A response reveals only that the bucket exists, so
+//! it needs the same permission as HeadBucket.
 
 use axum::response::Response;
 

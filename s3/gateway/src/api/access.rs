@@ -35,11 +35,13 @@ use super::{
     request::operation::Access,
 };
 
-/// A denial names its key separately, and DeleteObjects returns up to a thousand of them.
+/// The maximum length of an ARN quoted in a denial message. A denial names its key separately, and
+/// DeleteObjects returns up to a thousand denials.
 const MAX_QUOTED_ARN_BYTES: usize = 256;
 pub(super) const BYPASS: &str = "x-amz-bypass-governance-retention";
 
-/// Also records in the context what was read, so that the handler acts on what was authorized.
+/// Authorizes the request. Stores the rows that it read in the context, so that the handler acts on
+/// what was authorized.
 pub(super) async fn check(cx: &mut Context) -> S3Result<()> {
     let name = cx.operation.name;
     match cx.operation.access {
@@ -69,13 +71,14 @@ async fn read_rules(cx: &Context, name: &str) -> Result<BucketRules> {
 
 async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     let bucket = buckets::find(cx.store(), &cx.head.bucket).await?;
-    // Whoever may replace the policy can do so even if it is unreadable.
+    // A caller who may replace the policy can do so even if the stored policy cannot be parsed.
     cx.grounds.rules = if is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
         BucketRules { bucket, policy: None }
     } else {
         cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?
     };
-    // Tools describe a bucket with the permission of HeadBucket, and an empty configuration shows no more.
+    // Tools describe a bucket with only the permission of HeadBucket, and an empty configuration
+    // reveals no more than HeadBucket does.
     let reads_nothing = match action {
         Action::GetBucketNotification => cx.grounds.rules.bucket.notifications.is_empty(),
         Action::GetReplicationConfiguration => cx.grounds.rules.bucket.replication.is_none(),
@@ -119,7 +122,8 @@ async fn check_new_object(cx: &mut Context) -> S3Result<()> {
     require_implied(cx, Action::PutObject, cx.resource(), &keys)
 }
 
-/// For a write that compares the object's ETag.
+/// Requires permission to read the object, which a conditional write needs because it compares the
+/// object's ETag.
 async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S3Result<()> {
     let require_on = |object: Option<&ObjectMetadata>| {
         let mut keys = RequestKeys::of(cx);
@@ -130,7 +134,7 @@ async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S
         } else {
             Action::PutObject
         };
-        // MinIO asks only for the write, which is already authorized.
+        // MinIO requires only the write permission, which is already checked.
         let resource = resource.where_minio_asks(write);
         require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)
     };
@@ -143,7 +147,8 @@ async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S
     }
 }
 
-/// A bucket's ACL lets a writer use only the uploads that it began.
+/// Authorizes a request on a multipart upload. A bucket's ACL lets a writer use only the uploads
+/// that the writer initiated.
 async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
     cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
     let without_acl = |cx: &Context| {
@@ -160,8 +165,9 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
                 return without_acl(cx);
             }
         }
-        // A repeated completion still succeeds, and changes nothing. The headers that a condition could
-        // have needed are gone, so whoever may read the object may learn its result.
+        // A repeated completion still succeeds, and changes nothing. The upload's headers, which a
+        // policy condition may need, are gone, so anyone who may read the object may also get the
+        // result.
         Err(Error::NoSuchUpload) if cx.operation.name == "CompleteMultipartUpload" => {
             let Err(denied) = require(cx, action, cx.resource()) else { return Ok(()) };
             return find_readable(cx, cx.path(), None).await.map(drop).or(Err(denied));
@@ -180,7 +186,7 @@ async fn check_version(cx: &mut Context, action: Action) -> S3Result<()> {
             Err(error) => {
                 cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
                 require(cx, action, cx.resource())?;
-                // The handler reports it, after the faults of the request itself.
+                // The handler reports this error, after it has validated the request.
                 cx.grounds.version = Some(Box::new(Err(error)));
                 return Ok(());
             }
@@ -196,7 +202,8 @@ fn require_on_version(cx: &Context, action: Action, metadata: &ObjectMetadata) -
     require_each(cx, [(is_on(cx, BYPASS), Action::BypassGovernanceRetention)], cx.resource())
 }
 
-/// Changes the metadata of the request's version, which is authorized again as the commit finds it.
+/// Changes the metadata of the version that the request names. Authorization is repeated against
+/// the version that the commit reads.
 pub(super) async fn edit_version(
     cx: &Context,
     change: impl Fn(&mut ObjectMetadata) -> Result<()>,
@@ -219,7 +226,8 @@ pub(super) async fn edit_version(
     objects::edit(cx.store(), cx.path(), cx.version_id(), kind, authorized_change).await
 }
 
-/// Without a policy all keys of DeleteObjects are alike, so the request is refused before its body is read.
+/// Authorizes DeleteObject or DeleteObjects. Without a policy all keys of DeleteObjects get the
+/// same decision, so the request can be denied before its body is read.
 async fn check_delete(cx: &mut Context) -> S3Result<()> {
     cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
     match cx.head.method {
@@ -229,7 +237,7 @@ async fn check_delete(cx: &mut Context) -> S3Result<()> {
     }
 }
 
-/// For one key of DeleteObjects.
+/// Authorizes the deletion of one key of a DeleteObjects request.
 pub(super) async fn require_delete(
     cx: &Context,
     key: &str,
@@ -257,7 +265,7 @@ fn require_deleting(
     let mut keys = RequestKeys::of(cx);
     (keys.version_id, keys.if_match) = (version_id, if_match);
     require_with(cx, Action::DeleteObject.on_version(version_id), resource, &keys)?;
-    // MinIO asks only where a lock is in the way.
+    // MinIO requires the bypass permission only where a lock could block the deletion.
     let resource = version_id.map_or(resource.where_minio_asks(Action::DeleteObject), |_| resource);
     if is_on(cx, BYPASS) {
         require_with(cx, Action::BypassGovernanceRetention, resource, &keys)
@@ -283,8 +291,9 @@ pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &st
     }
 }
 
-/// A version that the caller may read, without the tags and locks that a GET may not show it. Only those who
-/// may list it learn that it does not exist.
+/// Finds a version and checks that the caller may read it. For a GET, removes the tags and locks
+/// that the caller may not see. Only a caller who may list the key learns that the version does not
+/// exist.
 pub(super) async fn find_readable(
     cx: &Context,
     path: ObjectPath<'_>,
@@ -347,7 +356,8 @@ pub(super) async fn find_readable(
     Ok(Found { bucket: rules.bucket, version })
 }
 
-/// The error of a failed read, or the refusal that an existing object would have got.
+/// Chooses the error for a failed lookup: `error` itself if the caller may list the key, otherwise
+/// AccessDenied, so that a missing object looks like an unreadable one.
 async fn disclose(
     cx: &Context,
     path: ObjectPath<'_>,
@@ -386,8 +396,9 @@ async fn disclose(
     })
 }
 
-/// For what a response omits unless it is allowed. An aborted evaluation denies the whole request, or the
-/// caller could not tell that something is missing.
+/// Evaluates an optional permission, for data that a response omits when it is denied. An aborted
+/// evaluation fails the whole request, because the caller could not otherwise tell that data is
+/// missing.
 pub(super) fn decide<'a>(
     cx: &'a Context,
     action: Action,
@@ -403,7 +414,8 @@ pub(super) fn decide<'a>(
     }
 }
 
-/// Whether the ACL in the headers applies to what the request creates.
+/// Whether the ACL in the request's headers takes effect on the bucket or object that the request
+/// creates.
 pub(super) fn may_share(cx: &Context, action: Action, resource: Resource<'_>) -> S3Result<bool> {
     match for_sharing(action, resource, &RequestKeys::of(cx)) {
         Some((action, resource)) => Ok(decide(cx, action, resource, None)?.is_allowed()),
@@ -447,7 +459,8 @@ fn require_implied(
     needed.try_for_each(|(action, resource)| require_with(cx, action, resource, keys))
 }
 
-/// The message names no statement: the caller may not be allowed to read the policy.
+/// Turns a denial into an AccessDenied error. The message names no policy statement, because the
+/// caller may not be allowed to read the policy.
 pub fn enforce(
     decision: Decision<'_>,
     caller: &Principal,

@@ -48,7 +48,7 @@ pub(super) async fn put_object_acl(cx: &Context) -> S3Result<Response> {
     }
     grants::check_permitted(&acl, bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
-        // The grants were written for that owner.
+        // The grants were built for the owner at authorization, so a change of owner is a conflict.
         if bucket.owner_of(metadata) != object_owner {
             return Err(Error::Contention);
         }
@@ -65,7 +65,7 @@ pub(super) async fn object_acl(cx: &Context) -> S3Result<Response> {
     shown(cx, &metadata.acl, bucket.owner_of(metadata)).await
 }
 
-/// The grants that are in force.
+/// Builds the response of GetBucketAcl or GetObjectAcl, with only the grants that are in effect.
 async fn shown(cx: &Context, acl: &Acl, owner: &str) -> S3Result<Response> {
     let bucket = &cx.grounds.rules.bucket;
     let mut grants = Vec::new();
@@ -73,7 +73,8 @@ async fn shown(cx: &Context, acl: &Acl, owner: &str) -> S3Result<Response> {
         let is_in_force = match grantee.user() {
             None => !bucket.blocks().ignore_public_acls,
             Some((name, _)) if name == owner => true,
-            // A client would write it back, as a grant to the name's new holder.
+            // Hide a grant to a deleted user whose name was reused: a client would write it back as
+            // a grant to the new user.
             Some((name, generation)) => {
                 find_user(cx.store(), name).await?.is_none_or(|user| user.generation == generation)
             }

@@ -1,4 +1,5 @@
-//! The administrative APIs that share the S3 port: which requests are theirs, and the hook that serves them.
+//! The administrative APIs that share the S3 port: how their requests are recognized, and the hook
+//! that serves them.
 
 use axum::response::Response;
 use dulse_s3_store::{
@@ -25,11 +26,12 @@ pub type AdminHandler = for<'a> fn(
     &'a mut Entry,
 ) -> BoxFuture<'a, S3Result<Response>>;
 
-/// The administrative APIs on the S3 port. A crate above this one implements them.
+/// The handlers of the administrative APIs on the S3 port. A higher-level crate implements them.
 pub struct AdminApi {
-    /// AWS's IAM and STS.
+    /// Serves a request of AWS's IAM or STS API.
     pub serve_query: AdminHandler,
-    /// Whether any web page may read the response of one of their operations.
+    /// Whether the named operation allows CORS from any origin, so that any web page may read its
+    /// response.
     pub is_open_to_pages: fn(&str) -> bool,
     pub serve_minio: AdminHandler,
     pub has_minio_route: fn(&Head) -> bool,
@@ -40,11 +42,12 @@ impl AdminApi {
         head.uri.path().starts_with(MINIO_PREFIX) && (self.has_minio_route)(head)
     }
 
-    /// Whether a request for a path of MinIO's APIs means those. Any tenant can create a bucket named `minio`, so that
-    /// gets no request of `mc admin`, and of other clients only those that can be for its objects.
+    /// Whether a request under `/minio/` is for MinIO's APIs instead of a bucket named `minio`. Any
+    /// tenant can create that bucket, so it never gets a request from `mc admin`, and gets other
+    /// clients' requests only if they can be for its objects.
     pub(super) async fn is_for_minio(&self, gateway: &Gateway, head: &Head) -> Result<bool> {
         let has_route = self.is_minio_route(head);
-        // A change that was stored as an object would seem to have succeeded.
+        // An administrative change that was stored as an object would seem to have succeeded.
         if (has_route && !head.method.is_safe())
             || head.header("user-agent").is_some_and(|agent| agent.contains("madmin"))
         {

@@ -1,4 +1,4 @@
-//! GetObjectAttributes: what is known of an object, its parts among it.
+//! The operation GetObjectAttributes, which returns an object's ETag, checksum, size and parts.
 
 use axum::response::Response;
 use dulse_s3_store::metadata::{
@@ -48,7 +48,7 @@ pub(super) async fn attributes(cx: &Context) -> S3Result<Response> {
         None => Xml::default(),
     };
     let mut response = respond("GetObjectAttributesResponse", |xml| {
-        // Here alone, S3 gives an ETag without quotes.
+        // This is the only response in which S3 returns an ETag without quotes.
         xml.optional("ETag", is_requested("ETag").then_some(&object.etag));
         if let Some(kind) = type_of(&object.checksums).filter(|_| is_requested("Checksum")) {
             xml.open("Checksum")

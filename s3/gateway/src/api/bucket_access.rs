@@ -51,7 +51,8 @@ pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// The stored policy, unless it has this text or cannot be read.
+/// The stored policy that `text` is about to replace. `None` if there is none, if its text is the
+/// same, or if it cannot be parsed.
 async fn edited_policy(cx: &Context, text: &str) -> Result<Option<Policy>> {
     let stored = match bucket_policies::find(cx.store(), &cx.head.bucket).await {
         Err(Error::Corrupt(_)) => None,

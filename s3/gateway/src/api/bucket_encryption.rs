@@ -35,14 +35,15 @@ pub(super) fn default_of(configuration: &Element) -> S3Result<Sse> {
         _ => None,
     };
     let default = default.ok_or_else(|| malformed(format!("expected one Rule, with {DEFAULT}")))?;
-    // Terraform sends an empty key id for none.
+    // Terraform sends an empty key id to mean no key.
     let key_id = default.text_of("KMSMasterKeyID").filter(|id| !id.is_empty());
     encryption::parse(default.text_of("SSEAlgorithm").unwrap_or_default(), key_id)
 }
 
 pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     let configuration = required_document(cx, &ENCRYPTION.schema)?;
-    // Such as a rule that only blocks no encryption type. It must not remove a default.
+    // A rule can be empty, for example if it only says that no encryption type is blocked. Such a
+    // rule must not remove an existing default.
     let is_empty = matches!(&configuration.children[..], [rule] if rule.children.is_empty());
     if is_empty && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
         return Ok(Response::default());

@@ -37,7 +37,7 @@ use super::{
 };
 
 const MAX_LISTED: i32 = 10_000;
-/// What responses report. Requests may name any region.
+/// The region that responses report. Requests may name any region.
 pub(super) const REGION: &str = "us-east-1";
 const VERSIONING: Schema = parent("VersioningConfiguration", &[text("Status"), text("MfaDelete")]);
 
@@ -52,7 +52,7 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     if let Some(name) = cx.member("x-amz-object-ownership") {
         apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
         match require_access_control(cx.store().catalog()).await {
-            // Earlier releases accept the settings that keep ACLs, without effect.
+            // Earlier releases accept, and ignore, the ownership settings that keep ACLs enabled.
             Err(Error::InvalidRequest(_)) if bucket.has_acls() => bucket.ownership = None,
             result => result?,
         }
@@ -68,7 +68,8 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
         }
         created => created?,
     };
-    // AWS lets an owner repeat the request only in its first region. MinIO never does, and scripts rely on that.
+    // AWS lets an owner repeat CreateBucket only in us-east-1. MinIO never does, and scripts rely
+    // on that.
     let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
     if !is_new
         && (!["", REGION].contains(&region) || dialect::read(cx.store()).await? == Dialect::Minio)
@@ -78,11 +79,13 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     Ok([(header::LOCATION, format!("/{}", cx.head.bucket))].into_response())
 }
 
-/// Applications create their bucket at each start, and go on if it is theirs. MinIO has no owners, and one that was
-/// created under the caller's name is as good, unless only ownership would give access to it.
+/// Whether CreateBucket should report an existing bucket as the caller's own. Applications create
+/// their bucket at each start, and continue only if it is theirs. MinIO's users count as owners,
+/// because MinIO has no ownership. So does a user with the owner's name, unless only ownership
+/// would give that user access.
 async fn is_as_good_as_owned(cx: &Context) -> Result<bool> {
     let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
-    // An import does not know the root key, and gives its buckets to another administrator.
+    // An import does not know the root key, so it assigns its buckets to another administrator.
     if cx.principal.user_name().is_some_and(|name| cx.gateway.identities.is_configured(name))
         && find_user(cx.store(), &owner).await?.is_some_and(|user| user.is_administrator())
     {
@@ -100,12 +103,12 @@ fn already_owned(cx: &Context) -> S3Error {
     )
 }
 
-/// Authorization has found the bucket.
+/// HeadBucket. Authorization has already checked that the bucket exists.
 pub(super) async fn head() -> S3Result<Response> {
     Ok([("x-amz-bucket-region", REGION)].into_response())
 }
 
-/// AWS's first region has no name here.
+/// GetBucketLocation. The location is empty, which is how S3 reports us-east-1.
 pub(super) async fn location() -> S3Result<Response> {
     Ok(respond("LocationConstraint", |_| {}))
 }
@@ -135,7 +138,8 @@ fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
     Ok(())
 }
 
-/// Whether the caller's own permissions reach a bucket. Other owners' shared buckets are not listed.
+/// Whether ListBuckets shows a bucket because the caller's own permissions cover it. Buckets that
+/// other owners share by ACL or bucket policy are not listed.
 fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
     let rules = BucketRules { bucket, policy: None };
     let may = |action| {
@@ -145,7 +149,8 @@ fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
     Ok(may(Action::ListBucket)? || may(Action::GetBucketLocation)?)
 }
 
-/// All buckets with `s3:ListAllMyBuckets`, and without it those that the caller uses.
+/// ListBuckets. Returns all buckets to a caller with `s3:ListAllMyBuckets`, and otherwise only
+/// those that the caller's own permissions cover.
 pub(super) async fn list(cx: &Context) -> S3Result<Response> {
     let limit = match cx.integer("max-buckets")?.unwrap_or(MAX_LISTED) {
         limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,

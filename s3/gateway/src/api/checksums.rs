@@ -7,7 +7,8 @@ use super::errors::{S3Result, s3_error};
 pub(super) const COMPOSITE: &str = "COMPOSITE";
 pub(super) const FULL_OBJECT: &str = "FULL_OBJECT";
 
-/// `value_of` finds the header or element of an algorithm.
+/// Collects a request's checksums. `value_of` returns the value of the header or XML element for an
+/// algorithm.
 pub(super) fn collect_checksums<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Checksums {
     let checksum = |algorithm: &str| Some((algorithm.to_owned(), value_of(algorithm)?.to_owned()));
     ALGORITHMS.into_iter().filter_map(checksum).collect()
@@ -25,7 +26,8 @@ pub(super) fn type_of(checksums: &Checksums) -> Option<&'static str> {
     checksums.values().next().map(|checksum| checksum_type(checksum.contains('-')))
 }
 
-/// The name of an algorithm, as rows spell it.
+/// Validates the name of a checksum algorithm, and returns it in upper case, as the catalog stores
+/// it.
 pub(super) fn parse_algorithm(name: &str) -> S3Result<String> {
     Some(name.to_ascii_uppercase()).filter(|name| ALGORITHMS.contains(&&**name)).ok_or_else(|| {
         s3_error!(

@@ -1,7 +1,7 @@
-//! The values of the condition keys in a request.
+//! The values of a request's policy condition keys.
 //!
-//! An input counts only where it has an effect, or a caller could meet a condition with a header that is
-//! then ignored.
+//! A header or parameter counts only if the operation uses it. Otherwise a caller could satisfy a
+//! condition with a header that is then ignored.
 
 use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
@@ -30,23 +30,25 @@ use super::{
     signing::sigv4::{CONTENT_SHA256, UNSIGNED_PAYLOAD},
 };
 
-/// These describe one request of a multipart upload. All others describe the object.
+/// The headers that conditions read from each request of a multipart upload. All other headers
+/// describe the object, and are taken from CreateMultipartUpload.
 const PER_REQUEST: [&str; 4] =
     ["if-match", "if-none-match", "x-amz-content-sha256", "x-amz-copy-source"];
 
 pub(super) struct RequestKeys<'a> {
     cx: &'a Context,
-    /// Replaces the request's own `versionId`.
+    /// The version id that conditions see. Defaults to the request's `versionId`.
     pub(super) version_id: Option<&'a str>,
-    /// Replaces the request's own `prefix`.
+    /// The prefix that conditions see instead of the request's `prefix`, if set.
     pub(super) prefix: Option<&'a str>,
-    /// The ETag of one key of DeleteObjects.
+    /// The ETag condition of one key in a DeleteObjects request.
     pub(super) if_match: Option<&'a str>,
     /// The tags that a copy takes from its source.
     pub(super) copied_tags: Option<&'a [(String, String)]>,
-    /// MinIO's ListBuckets asks whether the caller may list the top level of each.
+    /// Whether conditions see an empty prefix and the delimiter `/`. MinIO's ListBuckets checks in
+    /// this way that the caller may list each bucket's top level.
     pub(super) lists_top_level: bool,
-    /// Many statements test it, so it is formatted once.
+    /// The client's address, formatted only once because many statements test it.
     source_ip: OnceCell<Option<Cow<'a, str>>>,
 }
 
@@ -65,7 +67,7 @@ impl<'a> RequestKeys<'a> {
 
     fn header(&self, name: &str) -> Option<&'a str> {
         let cx = self.cx;
-        // A lookup validates the value, and some parse it.
+        // Charge for the value's length: a lookup validates the value, and some lookups parse it.
         cx.grounds.work.spend(cx.head.headers.get(name).map_or(0, |value| 4 * value.len()));
         match name {
             "if-match" => self.if_match.or_else(|| cx.member(name)),
@@ -73,7 +75,7 @@ impl<'a> RequestKeys<'a> {
                 let is_presigned = cx.origin.signing?.place == PRESIGNED;
                 is_presigned.then_some(UNSIGNED_PAYLOAD)
             }),
-            // An ETag there would let a write-once rule pass an overwrite.
+            // Only `*` counts: with an ETag, an overwrite would satisfy a write-once policy.
             "if-none-match" => cx.member(name).filter(|value| *value == "*"),
             _ if matches!(cx.operation.access, Access::Upload(_))
                 && !PER_REQUEST.contains(&name) =>
@@ -88,7 +90,8 @@ impl<'a> RequestKeys<'a> {
         }
     }
 
-    /// An element of the XML body, or else the header with the same meaning.
+    /// The text of `child` if the XML body has this root, otherwise the value of the equivalent
+    /// header.
     fn element_or_header(&self, root: &str, child: &str, header: &str) -> Option<&'a str> {
         match &self.cx.document {
             Some(document) if document.name.ends_with(root) => {
@@ -105,7 +108,8 @@ impl<'a> RequestKeys<'a> {
         Timestamp::parse(text)?.unix_secs()
     }
 
-    /// Invalid tags are refused later.
+    /// The tags that the request sets. They are not validated here: the handler rejects invalid
+    /// tags later.
     fn tags(&self) -> Vec<(String, String)> {
         if self.cx.operation.name == "PutObjectTagging" {
             let tags = self.cx.document.iter().flat_map(|it| it.tag_set().unwrap_or_default());
@@ -126,7 +130,8 @@ impl<'a> RequestKeys<'a> {
                 grounds.work.spend(4 * head.query.0.len());
                 head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
             }
-            // As it is resolved, and without a version id, so that it has one spelling.
+            // Use the parsed source without its version id, so that each source has only one
+            // spelling.
             Key::Header(name @ "x-amz-copy-source") => {
                 let CopySource { bucket, key, .. } = CopySource::parse(self.header(name)?).ok()?;
                 Some(format!("{bucket}/{key}").into())
@@ -175,7 +180,8 @@ impl key::Context for RequestKeys<'_> {
     }
 }
 
-/// What CreateMultipartUpload stores, so that a policy judges the upload's later requests like its first.
+/// The headers that CreateMultipartUpload stores, so that policy conditions see the same values in
+/// the upload's later requests.
 pub(super) fn upload_headers(cx: &Context) -> BTreeMap<String, String> {
     let keys = RequestKeys::of(cx);
     let names = key::HEADERS.iter().chain(&[LOCK_MODE, LEGAL_HOLD, RETAIN_UNTIL, TAGGING]);

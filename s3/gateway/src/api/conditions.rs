@@ -1,4 +1,5 @@
-//! The conditional headers of reads and writes, by RFC 9110. S3 clients may omit an ETag's quotes. Pure.
+//! The conditional headers of reads and writes, as in RFC 9110, except that S3 clients may omit an
+//! ETag's quotes. Does no I/O.
 
 use dulse_s3_store::metadata::{
     history::{EtagPattern, Preconditions},
@@ -13,7 +14,8 @@ use super::{
 
 const SOURCE_PREFIX: &str = "x-amz-copy-source-";
 
-/// Those of a write or a delete, which its commit depends on.
+/// The `If-Match` and `If-None-Match` conditions of a write or delete, which its commit must
+/// satisfy.
 pub(super) fn preconditions(head: &Head) -> Preconditions {
     let pattern = |list: &str| match list {
         "*" | "\"*\"" => EtagPattern::Any,
@@ -23,7 +25,7 @@ pub(super) fn preconditions(head: &Head) -> Preconditions {
     };
     Preconditions {
         if_match: head.header("if-match").map(pattern),
-        // Only this comparison is weak.
+        // Only `If-None-Match` uses weak comparison.
         if_none_match: head.header("if-none-match").map(|list| pattern(&list.replace("W/", ""))),
     }
 }
@@ -47,7 +49,8 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
     }
 }
 
-/// A read ignores an invalid date, but a copy would overwrite its target unconditionally.
+/// Evaluates the `x-amz-copy-source-if-*` headers. Unlike a read, a copy rejects an invalid date,
+/// because ignoring it would overwrite the target unconditionally.
 pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
     for name in ["x-amz-copy-source-if-modified-since", "x-amz-copy-source-if-unmodified-since"] {
         if let Some(date) = head.header(name).filter(|date| parse_http_date(date).is_none()) {
@@ -61,7 +64,8 @@ pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
     }
 }
 
-/// Names the condition that gave this verdict. One on the ETag overrides the one on the date.
+/// A PreconditionFailed error that names the header behind `verdict`. An ETag condition takes
+/// precedence over a date condition.
 fn failure(head: &Head, prefix: &str, verdict: Verdict) -> S3Error {
     let [on_etag, on_date] = match verdict {
         Verdict::Failed => ["If-Match", "If-Unmodified-Since"],
@@ -72,7 +76,7 @@ fn failure(head: &Head, prefix: &str, verdict: Verdict) -> S3Error {
     s3_error!(PreconditionFailed).with_element("Condition", condition)
 }
 
-/// Whether If-Range holds, or is absent.
+/// Whether the `Range` header applies: `If-Range` is absent or matches the object.
 pub(super) fn range_applies(head: &Head, object: &Object) -> bool {
     head.header("if-range").is_none_or(|tag| tag == object.etag)
         || validators(&quoted(&object.etag), object).range_counts(&head.headers)

@@ -8,13 +8,14 @@ use super::request::head::Head;
 /// Where browsers reach the console.
 #[derive(Clone, Debug)]
 pub enum ConsoleLocation {
-    /// On the host that the browser has asked for.
+    /// A port on the host that the browser requested.
     Port(u16),
     Url(String),
 }
 
 impl ConsoleLocation {
-    /// None unless this is a browser's unsigned request for `/`.
+    /// The redirect to the console, or `None` unless the request is a browser's unsigned request
+    /// for `/`.
     pub(super) fn redirect(&self, head: &Head, is_tls: bool) -> Option<Response> {
         let is_visit = head.bucket.is_empty()
             && matches!(head.method, Method::GET | Method::HEAD)

@@ -30,14 +30,15 @@ use super::{
 use crate::gateway::Gateway;
 
 pub struct Context {
-    /// Once the request is authorized, its store is confined to that bucket.
+    /// The gateway. Once the request is authorized, its store is confined to the request's bucket.
     pub gateway: Gateway,
-    /// Normalized and validated.
+    /// The request's method, target and headers, normalized and validated.
     pub head: Head,
     pub operation: &'static Operation,
     pub principal: Principal,
     pub origin: Origin,
-    /// For events. It moves into the confined store.
+    /// Who sent the request, as event notifications report it. Moved into the confined store after
+    /// authorization.
     pub(super) requester: Option<Box<Requester>>,
     pub(super) grounds: Grounds,
     /// The verified XML body.
@@ -45,17 +46,19 @@ pub struct Context {
     pub(super) additions: Arc<Additions>,
 }
 
-/// What authorization has read. Empty for the operations that their handlers authorize.
+/// The data that authorization read for a request. Empty for operations whose handlers authorize
+/// them.
 #[derive(Default)]
 pub(super) struct Grounds {
     pub(super) rules: BucketRules,
-    /// For a new object.
+    /// The catalog rows that an upload needs, if the request creates an object.
     pub(super) rows: Mutex<Option<Box<UploadRows>>>,
-    /// For an operation on a version's metadata.
+    /// The result of looking up the version, if the operation is on a version's metadata.
     pub(super) version: Option<Box<Result<Object>>>,
-    /// For a request of a multipart upload, if a policy could test them.
+    /// The headers stored by CreateMultipartUpload, if the request continues a multipart upload and
+    /// a policy could test them.
     pub(super) upload_headers: BTreeMap<String, String>,
-    /// The tags that the request sets, parsed once for all its decisions.
+    /// The tags that the request sets, parsed once for all authorization decisions.
     pub(super) request_tags: OnceLock<Vec<(String, String)>>,
     pub(super) work: Work,
 }
@@ -77,9 +80,11 @@ impl Context {
         found.ok_or_else(|| Error::internal("no version was read"))?.as_ref().map_err(Error::clone)
     }
 
-    /// Leaves the handler no other way to the catalog than one that is confined to the authorized bucket.
+    /// Confines the request's store to the authorized bucket, so that the handler cannot reach any
+    /// other bucket in the catalog.
     pub(super) fn confine_to_bucket(&mut self) {
-        // These have no bucket yet, or only read: each version is authorized with the bucket read with it.
+        // These operations have no bucket yet, or only read. A read authorizes each version against
+        // the bucket row that was read with it.
         if matches!(self.operation.access, Access::Signed | Access::NewBucket | Access::Read) {
             return;
         }
@@ -107,17 +112,17 @@ impl Context {
         self.head.query.get("versionId")
     }
 
-    /// A header that the operation lists as its own.
+    /// The value of a request header, but only if the operation's route declares that header.
     pub(super) fn member(&self, name: &str) -> Option<&str> {
         self.head.header(name).filter(|_| self.operation.takes_header(name))
     }
 
-    /// The id of the multipart upload that selected the operation.
+    /// The request's `uploadId` parameter, which names a multipart upload.
     pub(super) fn upload_id(&self) -> &str {
         self.head.query.get("uploadId").unwrap_or_default()
     }
 
-    /// A boolean, which is off unless it is sent.
+    /// Parses a boolean header or query parameter. False if it is absent.
     pub(super) fn switch(&self, name: &str) -> S3Result<bool> {
         Ok(self.parse(name, "must be true or false")?.unwrap_or(false))
     }
@@ -126,7 +131,8 @@ impl Context {
         self.parse(name, "is not an integer, or is out of range")
     }
 
-    /// A header or a query parameter that the operation lists as its own.
+    /// Parses a header or query parameter that the operation's route declares. `complaint`
+    /// completes the error message.
     fn parse<T: FromStr>(&self, name: &str, complaint: &str) -> S3Result<Option<T>> {
         let parameter = self.head.query.get(name).filter(|_| self.operation.takes_parameter(name));
         let parse = |text: &str| {

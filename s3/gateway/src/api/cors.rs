@@ -1,6 +1,8 @@
-//! CORS: what pages of other origins may do, by the rules of a bucket, or else by the gateway's.
+//! CORS: which cross-origin requests are allowed, by the bucket's rules or else by the gateway's
+//! defaults.
 //!
-//! A presigned URL works without a browser too, so any page may use one, as the masters' file browser does.
+//! A presigned URL also works without a browser, so any web page may use one, as the masters' file
+//! browser does.
 
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::{
@@ -39,7 +41,7 @@ pub(super) const CORS: Setting = Setting {
     absent: ErrorCode::NoSuchCORSConfiguration,
 };
 
-/// A gateway's rules for the buckets that have none, and for requests without a bucket.
+/// A gateway's default CORS rules, for buckets that have none and for requests without a bucket.
 #[derive(Default)]
 pub struct DefaultCors(Vec<Rule>);
 
@@ -48,7 +50,8 @@ impl DefaultCors {
         Self(configuration.children.iter().map(Rule::of).collect())
     }
 
-    /// A browser would otherwise answer a script from what it has cached for an image, which has no CORS headers.
+    /// Sets `Vary: Origin` if there are default rules. Otherwise a browser could serve a script the
+    /// response that it cached for an image, which has no CORS headers.
     pub(super) fn set_vary(&self, headers: &mut HeaderMap) {
         if !self.0.is_empty() {
             headers.insert(header::VARY, HeaderValue::from_static("Origin"));
@@ -84,7 +87,7 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     CORS.put(cx, configuration).await
 }
 
-/// Refuses rules that could never match as they are written.
+/// Rejects a CORS configuration with too many rules, or with a rule that could never match.
 pub(super) fn validate(configuration: &Element) -> S3Result<()> {
     if configuration.children.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most {MAX_RULES} CORS rules"));
@@ -112,7 +115,7 @@ pub(super) fn validate(configuration: &Element) -> S3Result<()> {
     Ok(())
 }
 
-/// What a page asks for.
+/// The origin, method and headers of a cross-origin request.
 pub(super) struct CorsRequest {
     bucket: String,
     origin: String,
@@ -122,10 +125,11 @@ pub(super) struct CorsRequest {
 }
 
 impl CorsRequest {
-    /// Of a request that comes from a page, or asks whether another may.
+    /// Parses a cross-origin request or a preflight. `None` if the request is neither.
     pub(super) fn of(head: &Head) -> Option<Self> {
         let text = |name: HeaderName| head.header(name.as_str()).map(str::to_owned);
-        // AWS follows this header outside preflights too. No page can set it.
+        // AWS honours this header outside preflights too. That is safe, because no web page can set
+        // it.
         let own_method = || (head.method != Method::OPTIONS).then(|| head.method.to_string());
         let method = text(header::ACCESS_CONTROL_REQUEST_METHOD).or_else(own_method)?;
         let headers = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
@@ -150,7 +154,7 @@ impl CorsRequest {
     }
 }
 
-/// Whether a text is as a pattern with at most one star has it.
+/// Whether `text` matches `pattern`, which has at most one `*` wildcard.
 fn matches(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
@@ -160,7 +164,7 @@ fn matches(pattern: &str, text: &str) -> bool {
     }
 }
 
-/// The answer to a browser that asks whether it may send a request.
+/// Responds to a CORS preflight request.
 pub(super) async fn preflight(
     gateway: &Gateway,
     defaults: &DefaultCors,
@@ -197,12 +201,12 @@ async fn matching_rule(
         Ok(_) | Err(Error::NoSuchBucket) => {
             defaults.0.iter().find(|rule| asked.is_allowed_by(rule)).cloned()
         }
-        // The bucket may have narrower rules.
+        // Do not fall back to the defaults: the bucket may have stricter rules.
         Err(_) => None,
     }
 }
 
-/// Says in the headers of an answer what a page may do with it; whether it may have sent the request.
+/// Adds the CORS response headers, and returns whether the cross-origin request is allowed.
 pub(super) async fn allow(
     gateway: &Gateway,
     defaults: &DefaultCors,

@@ -28,7 +28,8 @@ pub(super) async fn delete_object(cx: &Context) -> S3Result<Response> {
     Ok(response)
 }
 
-/// Returns the id of the delete marker that was added or removed. Deleting what does not exist succeeds.
+/// Deletes an object or a version, and returns the id of the delete marker that was added or
+/// removed. Deleting something that does not exist succeeds.
 pub(super) async fn delete(
     store: &Store,
     path: ObjectPath<'_>,

@@ -1,6 +1,6 @@
-//! The operation DeleteObjects.
+//! The operation DeleteObjects, which deletes up to 1,000 keys.
 //!
-//! Its documents hold up to a megabyte of keys, so they are read and written without a copy.
+//! Its XML documents hold up to a megabyte of keys, so they are read and written without copying.
 
 use axum::response::Response;
 use dulse_s3_store::{
@@ -31,7 +31,8 @@ use super::{
 
 const MAX_KEYS: usize = 1_000;
 const CONCURRENT_KEYS: usize = 64;
-/// Enough for most entries of the response, besides their key.
+/// The buffer space reserved for each entry of the response, in addition to its key. Enough for
+/// most entries.
 const ENTRY_BYTES: usize = 512;
 
 /// An `Object` element of the request.
@@ -75,7 +76,8 @@ fn write_result(xml: &mut Xml, object: &Listed<'_>, outcome: S3Result<Option<Str
     xml.close(name);
 }
 
-/// The objects, and whether only errors are to be reported.
+/// Parses the request body into the objects to delete and the `Quiet` flag, which limits the
+/// response to errors.
 fn read_request(root: &Element) -> Result<(Vec<Listed<'_>>, bool), String> {
     if root.name != "Delete" || !root.text.trim().is_empty() {
         return Err("it must be a Delete with Object elements".to_owned());
@@ -119,7 +121,8 @@ fn read_etag(text: &str) -> Result<EtagPattern, String> {
     })
 }
 
-/// Each key is validated and authorized as in DeleteObject. Returns the id of its delete marker.
+/// Validates, authorizes and deletes one key, as DeleteObject would. Returns the id of the delete
+/// marker that was added or removed.
 async fn delete_listed(
     cx: &Context,
     object: &Listed<'_>,
@@ -132,7 +135,7 @@ async fn delete_listed(
             "an object key in a DeleteObjects request must not be empty"
         ));
     }
-    // It would use up the work limit of the other keys.
+    // Evaluating policies on an overlong key would exhaust the work limit that all keys share.
     if cx.has_policies() && key.len() > MAX_VALUE_BYTES {
         check_key(key)?;
     }

@@ -28,14 +28,14 @@ use super::{
     response::additions::Additions,
 };
 
-/// Also the prefix of the other headers.
+/// The header that names the encryption algorithm. Also the prefix of the other encryption headers.
 const ALGORITHM: &str = "x-amz-server-side-encryption";
 const KMS_KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 const SOURCE_PREFIX: &str = "x-amz-copy-source-server-side-encryption";
 
-/// Whether the request says anything about the encryption of its object.
+/// Whether the request has any `x-amz-server-side-encryption` header.
 fn has_headers(head: &Head) -> bool {
     head.headers.keys().any(|name| name.as_str().starts_with(ALGORITHM))
 }
@@ -45,7 +45,7 @@ pub(super) fn requested(head: &Head) -> S3Result<Option<Sse>> {
     if !has_headers(head) {
         return Ok(None);
     }
-    // Probably an unset variable in the client, which must not result in plaintext.
+    // An empty value is probably an unset variable in the client, and must not result in plaintext.
     if head.headers.get(ALGORITHM).is_some_and(HeaderValue::is_empty) {
         return Err(s3_error!(InvalidArgument, "{ALGORITHM} must not be empty"));
     }
@@ -69,7 +69,8 @@ pub(super) fn parse(algorithm: &str, key_id: Option<&str>) -> S3Result<Sse> {
     Ok(sse)
 }
 
-/// The SSE-C key in the three headers with this prefix.
+/// Parses and verifies the SSE-C key in the algorithm, key and key-MD5 headers with this prefix.
+/// `None` if all three are absent.
 fn customer_key(head: &Head, prefix: &str) -> S3Result<Option<Secret>> {
     let headers = ["algorithm", "key", "key-md5"];
     let (key, md5) = match headers.map(|name| head.header(&format!("{prefix}-customer-{name}"))) {
@@ -101,7 +102,8 @@ fn customer_key(head: &Head, prefix: &str) -> S3Result<Option<Secret>> {
     Ok(Some(key))
 }
 
-/// The SSE-C key of a request that writes nothing.
+/// The SSE-C key of a read request. Rejects the headers of SSE-S3 and SSE-KMS, which are valid only
+/// for writes.
 pub(super) fn key_for_read(head: &Head) -> S3Result<Option<Secret>> {
     match requested(head)? {
         None => Ok(None),
@@ -110,7 +112,8 @@ pub(super) fn key_for_read(head: &Head) -> S3Result<Option<Secret>> {
     }
 }
 
-/// For a read of the request's own object. Gives it the ETag and checksums that clients see.
+/// Unwraps the data key of the object that the request reads, and decrypts the object's ETag and
+/// checksums in place. `None` if the object is not encrypted.
 pub(super) fn unlock(cx: &Context, object: &mut Object) -> S3Result<Option<DataKey>> {
     if object.encryption.is_none() && !has_headers(&cx.head) {
         return Ok(None);
@@ -118,7 +121,8 @@ pub(super) fn unlock(cx: &Context, object: &mut Object) -> S3Result<Option<DataK
     reveal(cx, cx.path(), object, key_for_read(&cx.head)?.as_ref())
 }
 
-/// The same for the source of a copy.
+/// Unwraps the data key of a copy's source, and decrypts the source's ETag and checksums in place.
+/// `None` if the source is not encrypted.
 pub(super) fn unlock_source(
     cx: &Context,
     path: ObjectPath<'_>,
@@ -139,13 +143,15 @@ fn reveal(
     Ok(key)
 }
 
-/// Checks a request that continues an upload, and sets its response headers.
+/// Validates the encryption headers of a request that continues a multipart upload, and sets the
+/// response's encryption headers.
 ///
-/// Some clients repeat the headers of SSE-S3 and SSE-KMS. The upload's own master key applies all the same.
+/// Some clients repeat the SSE-S3 and SSE-KMS headers. The master key that the upload was created
+/// with still applies.
 pub(super) async fn continue_upload(cx: &Context, upload_id: &str) -> S3Result<Option<Sse>> {
     let sse = requested(&cx.head)?;
     let envelope = match uploads::find(cx.store(), cx.path(), upload_id).await {
-        // The operation reports that, unless it is a repeated completion.
+        // The operation itself reports the missing upload, unless this is a repeated completion.
         Err(Error::NoSuchUpload) => return Ok(sse),
         upload => upload?.value.encryption,
     };
@@ -161,7 +167,7 @@ pub(super) async fn continue_upload(cx: &Context, upload_id: &str) -> S3Result<O
     Ok(sse)
 }
 
-/// Tells a client how its object is encrypted.
+/// Builds the response headers that tell a client how its object is encrypted.
 pub(super) struct ResponseHeaders {
     customer_key_md5: Option<String>,
 }

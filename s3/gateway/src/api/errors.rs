@@ -8,7 +8,8 @@ use super::error_codes::ErrorCode;
 
 pub type S3Result<T> = Result<T, S3Error>;
 
-/// Boxed, because every step of a request returns it.
+/// An S3 error response. Boxed to keep results small, because every step of a request can return
+/// it.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {}", self.code().as_str(), self.message())]
 pub struct S3Error(Box<Details>);
@@ -17,13 +18,14 @@ pub struct S3Error(Box<Details>);
 struct Details {
     code: ErrorCode,
     message: String,
-    /// The elements that AWS adds to an error body, of those that only the failing code knows.
-    /// `response::error_document` adds the ones that repeat the request.
+    /// The extra XML elements of the error body that only the failing code can supply.
+    /// `response::error_document` adds the elements that repeat the request.
     elements: Vec<(&'static str, String)>,
     headers: HeaderMap,
 }
 
-/// An error with a code, and with a formatted message unless AWS's own says everything.
+/// Creates an `S3Error` from a code and an optional format string. Omit the message if AWS's
+/// standard message is enough.
 #[macro_export]
 macro_rules! s3_error {
     ($code:ident) => {
@@ -69,7 +71,8 @@ impl S3Error {
         self
     }
 
-    /// Names the input that an InvalidArgument error is about. Its value must not be a secret.
+    /// Adds the name and value of the input that an InvalidArgument error is about. The value must
+    /// not be a secret.
     pub(crate) fn with_argument(self, name: &str, value: impl ToString) -> Self {
         self.with_element("ArgumentName", name).with_element("ArgumentValue", value)
     }
@@ -112,7 +115,8 @@ impl From<Error> for S3Error {
     }
 }
 
-/// For these causes AWS has words of its own, which the code alone does not determine.
+/// The message for an error. Uses AWS's wording for the causes where that wording does not follow
+/// from the error code alone.
 fn message_of(error: &Error) -> String {
     match error {
         Error::Locked => "Access Denied because object protected by object lock.".to_owned(),
@@ -132,7 +136,7 @@ fn marker_headers(version_id: String) -> [(&'static str, String); 2] {
     [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", version_id)]
 }
 
-/// Transient failures are 503, which clients retry.
+/// The S3 error code for an error. Transient failures map to 503, which clients retry.
 fn code_of(error: &Error) -> ErrorCode {
     match error {
         Error::NoSuchBucket => ErrorCode::NoSuchBucket,

@@ -1,8 +1,8 @@
-//! The limits of part numbers and of pages.
+//! The limits on part numbers and on the page size of listings.
 
 use super::errors::{S3Error, S3Result, s3_error};
 
-/// The longest page of a listing.
+/// The maximum number of entries in one page of a listing.
 pub(super) const MAX_KEYS: i32 = 1_000;
 pub(super) const MAX_PARTS: i32 = 10_000;
 
@@ -18,7 +18,7 @@ pub(super) fn invalid_part_number(value: impl ToString) -> S3Error {
         .with_argument("partNumber", value)
 }
 
-/// The length of a page of parts.
+/// The page size of a parts listing, from the requested `max-parts`, capped at 1,000.
 pub(super) fn limit(requested: Option<i32>) -> S3Result<i32> {
     match requested.unwrap_or(MAX_KEYS) {
         requested @ 0.. => Ok(requested.min(MAX_KEYS)),

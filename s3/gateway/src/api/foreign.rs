@@ -1,4 +1,5 @@
-//! Holds the settings and metadata of another store, or of a declaration, to the rules of the requests that would set them here.
+//! Validates settings and metadata that come from an import or a declaration, by the same rules as
+//! the S3 requests that would set them.
 
 use dulse_s3_store::metadata::{
     events::rules::Rule, rows::ObjectMetadata, store::Store, website, xml::Element,
@@ -19,7 +20,7 @@ use super::{
     xml_body::{malformed, normalized},
 };
 
-/// A bucket setting as it would be stored.
+/// Validates a bucket setting's XML document, and returns it in its stored form.
 pub fn admit_setting(store: &Store, document: Element) -> Result<String, String> {
     let admitted = match document.name.as_str() {
         name if name == CORS.schema.name => admit(&CORS, document, |it| cors::validate(it)),
@@ -78,7 +79,8 @@ pub(crate) fn check_metadata(metadata: &ObjectMetadata) -> Result<(), String> {
     tagging::check_object_tags(&metadata.tags).map_err(message)
 }
 
-/// The author of a declaration has written no XML.
+/// The error's message without the "malformed XML" prefix, because the author of a declaration
+/// wrote no XML.
 fn message(error: S3Error) -> String {
     error.message().trim_start_matches(malformed("").message()).to_owned()
 }

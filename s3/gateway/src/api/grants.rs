@@ -35,7 +35,7 @@ fn has_grant_headers(cx: &Context) -> bool {
     GRANT_HEADERS.iter().any(|(name, _)| cx.member(name).is_some())
 }
 
-/// The ACL in the headers, for something that `owner` owns in a bucket.
+/// Parses the ACL in the request's headers. `owner` owns the object or bucket that the ACL is for.
 pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3Result<Acl> {
     let mut grants = Grants::new();
     match cx.member("x-amz-acl") {
@@ -58,7 +58,7 @@ pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3
     Box::pin(validate(cx, grants, owner, bucket)).await
 }
 
-/// A user's name may contain commas, so those in quotes do not separate.
+/// Splits a list of grantees at commas outside quotes, because a user's name may contain commas.
 fn split_list(list: &str) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
     let entries = list.split_inclusive(move |char| {
@@ -89,7 +89,7 @@ fn canned(name: &str, owner: &str, bucket_owner: &str) -> S3Result<Grants> {
     Ok(grants)
 }
 
-/// The ACL of PutBucketAcl or PutObjectAcl.
+/// Parses the ACL of a PutBucketAcl or PutObjectAcl request, from either its headers or its body.
 pub(super) async fn in_request(cx: &Context, owner: &str, bucket: &Bucket) -> S3Result<Acl> {
     let has_header = cx.member("x-amz-acl").is_some() || has_grant_headers(cx);
     match &cx.document {
@@ -187,7 +187,8 @@ pub(super) fn check_permitted(acl: &Acl, bucket: &Bucket) -> Result<()> {
     }
 }
 
-/// The ACL of an upload, and its owner unless that is the bucket's.
+/// The ACL of a new object, and its owner's name and id. The owner is `None` if the bucket's owner
+/// owns the object.
 pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(String, u64)>)> {
     let bucket = &cx.grounds.rules.bucket;
     let canned = cx.member("x-amz-acl");

@@ -1,4 +1,4 @@
-//! An operation with its handler, whose form follows from the operation's body.
+//! Pairs an operation with its handler, whose signature depends on the kind of request body.
 
 use axum::response::Response;
 use dulse_s3_store::data::ingest::Payload;
@@ -21,13 +21,14 @@ pub struct Route {
 
 #[derive(Clone, Copy)]
 pub enum Handler {
-    /// The request has no body.
+    /// A handler for a request without a body.
     Plain(Plain),
-    /// The body is in `Context::document`.
+    /// A handler for a request with an XML body, which it finds in `Context::document`.
     Xml(Plain),
     Upload(WithBody<Payload>),
     Policy(WithBody<Vec<u8>>),
-    /// The response outlives the request: see `listen`.
+    /// The handler of ListenBucketNotification, whose response keeps streaming after the handler
+    /// returns. See `listen`.
     Listener,
 }
 
@@ -36,7 +37,7 @@ impl Operation {
         self.route(BodyKind::None, Handler::Plain(handler))
     }
 
-    /// Matches only a request that names a source.
+    /// A route that matches only requests with a copy source (`x-amz-copy-source`).
     pub(super) const fn copy(self, handler: Plain) -> Route {
         self.route(BodyKind::Copied, Handler::Plain(handler))
     }

@@ -27,7 +27,8 @@ use super::{
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_STORED_HEADER_BYTES: usize = 8 << 10;
 
-/// For PutObject, CopyObject and CreateMultipartUpload.
+/// Validates and collects a new object's metadata from the headers of PutObject, CopyObject or
+/// CreateMultipartUpload.
 pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     let head = &cx.head;
     let parse_time = |text| {
@@ -61,8 +62,8 @@ pub(super) async fn metadata_of(cx: &Context) -> S3Result<ObjectMetadata> {
     })
 }
 
-/// A value that consists of RFC 2047's encoded words is stored decoded, as on AWS. If they are not
-/// UTF-8, it is stored as it was sent, as on MinIO.
+/// Collects the `x-amz-meta-*` headers. A value made of RFC 2047 encoded words is stored decoded,
+/// as on AWS. If the words are not UTF-8, the value is stored as sent, as on MinIO.
 fn user_defined(head: &Head) -> BTreeMap<String, String> {
     let mut entries = BTreeMap::new();
     for (header, value) in &head.headers {

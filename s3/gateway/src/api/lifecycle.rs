@@ -33,7 +33,8 @@ use super::{
 const MAX_RULES: usize = 1_000;
 const MAX_ID_CHARS: usize = 255;
 const MAX_NEWER_VERSIONS: i64 = 100;
-/// Has no effect without transitions, but Terraform waits until it reads back what it set.
+/// The name of a lifecycle setting that has no effect without transitions. It is stored anyway,
+/// because Terraform waits until it reads back what it set.
 const MINIMUM_SIZE: &str = "TransitionDefaultMinimumObjectSize";
 const MINIMUM_SIZE_HEADER: &str = "x-amz-transition-default-minimum-object-size";
 const DEFAULT_MINIMUM_SIZE: &str = "all_storage_classes_128K";
@@ -82,7 +83,7 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     Ok(response)
 }
 
-/// Also gives each rule an id.
+/// Validates a lifecycle configuration, and gives a random id to each rule that has none.
 pub(super) fn validate(store: &Store, configuration: &mut Element) -> S3Result<()> {
     if configuration.children.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
@@ -131,7 +132,8 @@ pub(super) fn expiration(
     Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
 }
 
-/// Names the first rule that will abort an upload to the request's key.
+/// Adds the `x-amz-abort-date` and `x-amz-abort-rule-id` headers, for the lifecycle rule that will
+/// abort this multipart upload first.
 pub(super) fn with_abort_rule(
     cx: &Context,
     initiated_ms: u64,
@@ -200,7 +202,8 @@ fn check_actions(rule: &Element) -> S3Result<()> {
 
 fn check_noncurrent(action: &Element) -> S3Result<()> {
     match integer(action, "NewerNoncurrentVersions").unwrap_or(0) {
-        // As on MinIO, all further versions expire whatever their age. Every release reads it so.
+        // Without NoncurrentDays, all further versions expire regardless of age, as on MinIO. Every
+        // release interprets the rule this way.
         1..=MAX_NEWER_VERSIONS if action.child("NoncurrentDays").is_none() => Ok(()),
         0..=MAX_NEWER_VERSIONS => check_days(action, "NoncurrentDays"),
         _ => Err(s3_error!(InvalidArgument, "NewerNoncurrentVersions must be between 0 and 100")),

@@ -1,6 +1,8 @@
-//! MinIO's operation ListenBucketNotification: an endless response with one line of JSON for each event.
+//! MinIO's operation ListenBucketNotification: an endless response with one line of JSON for each
+//! event.
 //!
-//! A connection gets every matching change while it lasts. One that would miss an event is broken off.
+//! A connection receives every matching change while it is open. A connection that would miss an
+//! event is aborted.
 
 use std::time::Duration;
 
@@ -45,11 +47,13 @@ use crate::{
     },
 };
 
-/// How often the caller is authorized again, and the listener renewed.
+/// How often the caller is authorized again and the listener's registration is renewed.
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a client may read nothing. Well below a listener's lifetime.
+/// How long a write may wait for a client that does not read. Well below the lifetime of a
+/// listener's registration.
 const STALL_LIMIT: Duration = Duration::from_secs(20);
-/// After this time the removal is left to the holder of the GC lease, so that a gateway can stop.
+/// The timeout for removing a listener, so that a gateway can stop. After it, the removal is left
+/// to the holder of the GC lease.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const DEFAULT_PING_SECS: u64 = 10;
@@ -68,9 +72,11 @@ struct Connection {
     unacknowledged: Vec<Queued>,
 }
 
-/// `gateway` is not confined to the bucket, so it can clean up after that is deleted.
+/// Registers a listener and streams its events. Unlike `cx.gateway`, `gateway` is not confined to
+/// the bucket, so it can remove the listener after the bucket is deleted.
 pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Result<Response> {
-    // A public `s3:List*` must not let strangers occupy the bucket's few places.
+    // A public `s3:List*` policy must not let anonymous callers use up the bucket's few listener
+    // slots.
     if matches!(cx.principal, Principal::Anonymous) {
         return Err(s3_error!(AccessDenied, "listening requires credentials"));
     }
@@ -96,7 +102,8 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
     };
     tasks.spawn_contained(async move {
         tokio::select! {
-            // After a clean end, `mc mirror` reconnects without listing what it has missed.
+            // End with an error: after a clean end, `mc mirror` reconnects without listing what it
+            // missed.
             () = inner.stopped() => drop(fail.send(Stopping.into())),
             () = lines.closed() => {}
             cause = connection.serve() => drop(fail.send(cause.into())),
@@ -106,7 +113,7 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
             tracing::info!("S3: cannot remove a listener of bucket {bucket}, so it will expire");
         }
     });
-    // Without the last header, nginx holds the lines back.
+    // Without the last header, nginx buffers the lines.
     let headers = [
         ("content-type", "text/event-stream"),
         ("cache-control", "no-cache"),
@@ -124,7 +131,7 @@ fn body_of(lines: mpsc::Receiver<Bytes>, failure: oneshot::Receiver<BoxError>) -
     }))
 }
 
-/// The rule, and how long the response may be silent.
+/// Parses the query into the listener's event filter and its ping interval.
 fn read_request(cx: &Context) -> S3Result<(Rule, Duration)> {
     let query = &cx.head.query;
     let ping_secs = query.get("ping").map_or(Some(DEFAULT_PING_SECS), |text| text.parse().ok());
@@ -145,7 +152,8 @@ fn read_request(cx: &Context) -> S3Result<(Rule, Duration)> {
 }
 
 impl Connection {
-    /// Returns why the connection has to end. It outlasts a failover of the catalog.
+    /// Streams events until the connection must end, and returns the reason. Transient errors are
+    /// retried, so a connection survives a failover of the catalog.
     async fn serve(mut self) -> String {
         let clock = self.cx.store().clock.clone();
         loop {
@@ -171,7 +179,8 @@ impl Connection {
         let name = &self.rule.queue;
         queue::acknowledge(store, name, &self.unacknowledged).await?;
         self.unacknowledged.clear();
-        // Even the scan of an empty queue passes over its recently deleted rows.
+        // Check the count first, because even a scan of an empty queue must step over its recently
+        // deleted rows.
         let page = match Counts::read(store, name).await?.queued {
             0 => Page::default(),
             _ => queue::page(store, name, None, PAGE_ENTRIES).await?,
@@ -209,7 +218,8 @@ impl Connection {
         Ok(())
     }
 
-    /// The event, with its object's metadata only if the caller may read that object.
+    /// Decodes a queued event, and removes the object's metadata unless the caller may read that
+    /// object.
     fn visible(&mut self, entry: &Queued) -> S3Result<Event> {
         let mut event = Event::decode(entry)?;
         self.cx.grounds.work = Work::default();

@@ -1,7 +1,7 @@
 //! The values that MinIO gives the condition keys of a request, where they differ from AWS's.
 //!
-//! It takes them from the request's own headers, whatever the action: not from a form, nor from an upload's first
-//! request.
+//! MinIO takes them from the request's own headers, whatever the action: never from the form of a
+//! POST upload, nor from CreateMultipartUpload.
 
 use dulse_s3_store::{
     auth::{
@@ -21,7 +21,8 @@ use super::{
     },
 };
 
-/// None if they are the same as in `request`.
+/// MinIO's values for a condition key, or `None` if they are the same as AWS's, which `request`
+/// supplies.
 pub(super) fn values(
     cx: &Context,
     request: &dyn key::Context,
@@ -73,7 +74,8 @@ fn header<'a>(cx: &'a Context, request: &dyn key::Context, name: &str) -> Option
     cx.head.header(name).filter(|value| !is_form && cx.grounds.work.spend(4 * value.len()))
 }
 
-/// It does not tell an object's tags from those of a request.
+/// The tags that MinIO's conditions see. MinIO does not distinguish an object's existing tags from
+/// the tags that a request sets.
 fn tags(cx: &Context, request: &dyn key::Context, existing: Option<&Tags>) -> Tags {
     let tags: Tags = match cx.operation.name {
         "GetObject" | "HeadObject" | "GetObjectTagging" | "DeleteObjectTagging" => {

@@ -1,5 +1,5 @@
-//! The S3 protocol. `pipeline` is the path of a request, `routes` lists the operations, and each family
-//! of them has its file.
+//! The S3 protocol. `pipeline` processes a request, `routes` lists the operations, and each family
+//! of operations has its own file.
 
 mod absent_settings;
 pub mod access;

@@ -70,7 +70,8 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     let initiator = cx.principal.user_name().unwrap_or_default().to_owned();
     let checksum = requested_checksum(cx)?;
     let sse = encryption::requested(&cx.head)?;
-    // MinIO's clients send their conditions here, for the moment at which the upload begins.
+    // MinIO's clients send their preconditions with CreateMultipartUpload, to be checked when the
+    // upload begins.
     if cx.member("if-match").or(cx.member("if-none-match")).is_some() {
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
         preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
@@ -97,7 +98,8 @@ pub(super) async fn create(cx: &Context) -> S3Result<Response> {
     with_abort_rule(cx, upload.initiated_ms, response)
 }
 
-/// The algorithm, and whether the checksum is composite.
+/// The checksum algorithm that CreateMultipartUpload requests, and whether the checksum is
+/// composite instead of full-object.
 fn requested_checksum(cx: &Context) -> S3Result<Option<(String, bool)>> {
     let algorithm = cx.member("x-amz-checksum-algorithm").map(parse_algorithm).transpose()?;
     let is_composite = match (algorithm.as_deref(), cx.member("x-amz-checksum-type")) {
@@ -235,7 +237,7 @@ pub(super) async fn list_parts(cx: &Context) -> S3Result<Response> {
     let customer_key = encryption::key_for_read(&cx.head)?;
     let upload = uploads::find(store, cx.path(), cx.upload_id()).await?.value;
     let key = match unlock(store, cx.path(), upload.encryption.as_deref(), customer_key.as_ref()) {
-        // Like every listing, it works without the master key.
+        // Like every listing, ListParts works without the master key.
         Err(dulse_s3_store::error::Error::MasterKeyUnavailable(_)) => None,
         key => key?,
     };

@@ -1,4 +1,4 @@
-//! The operations on a bucket's notification rules, and what an event tells about its request.
+//! The operations on a bucket's notification rules, and the request details that events record.
 
 use axum::response::Response;
 use dulse_s3_store::{
@@ -29,10 +29,10 @@ use super::{
 
 const ROOT: &str = "NotificationConfiguration";
 const MAX_ARN_BYTES: usize = 256;
-/// Of each header that is copied into events.
+/// The maximum length of a header value that is copied into events.
 const MAX_HEADER_BYTES: usize = 256;
 
-/// None for a request that changes nothing.
+/// The request details that events record. `None` for a read-only request.
 pub(super) fn requester(head: &Head, entry: &Entry) -> Option<Box<Requester>> {
     if head.method.is_safe() {
         return None;
@@ -65,7 +65,7 @@ fn write_rule(xml: &mut Xml, rule: &Rule) {
     for name in &rule.events {
         xml.text("Event", name);
     }
-    // Each service's clients expect its own spelling.
+    // AWS's and MinIO's clients expect different capitalization.
     let names = match rule.dialect {
         Dialect::Aws => ["Prefix", "Suffix"],
         Dialect::Minio => ["prefix", "suffix"],
@@ -85,8 +85,8 @@ pub(super) async fn put(cx: &Context) -> S3Result<Response> {
     let root = cx.document.as_ref().filter(|it| it.name == ROOT && it.text.trim().is_empty());
     let root = root.ok_or_else(|| malformed(format!("it must be a {ROOT}")))?;
     let rules = read_rules(cx.store(), root)?;
-    // A session's policy may confine an administrator's credentials to a tenant's bucket.
-    // Whoever may give any user any policy is an administrator too.
+    // A session policy may confine an administrator's credentials to a tenant's bucket, so such a
+    // session does not count. A caller who may give any user any policy counts as an administrator.
     let is_administrator = (cx.principal.user().is_some_and(User::is_administrator)
         && !cx.principal.is_narrowed())
         || decide(cx, Action::PutUserPolicy, Resource::user("*"), None)?.is_allowed();
@@ -125,7 +125,7 @@ fn read_rule(configuration: &Element) -> S3Result<Rule> {
     Ok(Rule { id: text_of(fields.child("Id"))?, queue, arn, dialect, events, prefix, suffix })
 }
 
-/// The dialect, and the name of the target.
+/// Parses a queue's ARN into its dialect (AWS or MinIO) and the name of the event target.
 fn parse_arn(arn: &str) -> S3Result<(Dialect, String)> {
     let is_plain = arn.len() <= MAX_ARN_BYTES && arn.bytes().all(|byte| byte.is_ascii_graphic());
     match arn.splitn(7, ':').collect::<Vec<_>>()[..] {
@@ -139,7 +139,7 @@ fn parse_arn(arn: &str) -> S3Result<(Dialect, String)> {
     }
 }
 
-/// The prefix and the suffix.
+/// Parses a notification filter into its key prefix and key suffix.
 fn read_filter(filter: Option<&Element>) -> S3Result<[String; 2]> {
     filter.map_or(Ok(()), |filter| filter.check_children(&["S3Key"])).map_err(malformed)?;
     let Some(key) = filter.and_then(|filter| filter.child("S3Key")) else {

@@ -61,7 +61,8 @@ fn check_default(default: &Element) -> S3Result<()> {
     }
 }
 
-/// Whether the request overrides GOVERNANCE retention. It was authorized for that.
+/// Whether the request bypasses GOVERNANCE retention. Authorization has already checked the
+/// permission for that.
 pub(super) fn governance(cx: &Context) -> S3Result<Governance> {
     Ok(if cx.switch(BYPASS)? { Governance::Bypass } else { Governance::Enforce })
 }

@@ -1,4 +1,5 @@
-//! The one path of every S3 request: route, authenticate, normalize, validate, authorize, read, handle.
+//! The pipeline that every S3 request passes through: route, authenticate, normalize, validate,
+//! authorize, read the body, call the handler.
 
 use std::sync::Arc;
 
@@ -44,7 +45,7 @@ use super::{
 };
 use crate::gateway::Gateway;
 
-/// The longest POST upload that is buffered in memory. A longer one is spooled.
+/// The maximum size of a POST upload that is buffered in memory. A larger one is spooled to disk.
 fn max_buffered_form_bytes() -> u64 {
     Pool::S3Forms.bytes() / 8
 }
@@ -66,7 +67,8 @@ impl Pipeline {
         Self { gateway, admin, tasks, forms, documents, spools }
     }
 
-    /// Whatever the request commits is listed in its line of the access log.
+    /// Serves one request, and records everything that it commits in the request's line of the
+    /// access log.
     pub(super) fn serve(
         &self,
         head: Head,
@@ -103,7 +105,7 @@ impl Pipeline {
         let context = self.admit(head, operation, caller, entry).await?;
         match *handler {
             Handler::Plain(handler) if context.head.method.is_safe() => handler(&context).await,
-            // Boxed, or the future of every GET would be as large.
+            // Boxed, because otherwise the future of every GET would be as large as this one.
             handler => Box::pin(self.execute(context, handler, body.clone(), verifier)).await,
         }
     }
@@ -152,7 +154,8 @@ impl Pipeline {
         success.respond(self.execute(context, *handler, file, None).await?)
     }
 
-    /// Receives `data`, which is the content of `body`, and returns it again with its size.
+    /// Spools `data`, the content of `body`, to learn its size. Returns a stream of the same
+    /// content, and that size.
     async fn spool(
         &self,
         context: &Context,
@@ -178,7 +181,8 @@ impl Pipeline {
     ) -> S3Result<Context> {
         entry.set_caller(&principal);
         head.normalize()?;
-        // An unknown subresource is not a call of the plain verb, in logs and metrics either.
+        // Do not log or count a request with an unknown subresource as the plain operation for its
+        // method.
         members::check_query(&head, operation).inspect_err(|_| entry.operation = "Unknown")?;
         members::check_headers(&head, operation)?;
         slashes::trim_head(self.gateway.store(), &mut head).await?;
@@ -203,7 +207,7 @@ impl Pipeline {
         Ok(context)
     }
 
-    /// Reads the body in the form that the handler takes, and calls that.
+    /// Reads the body in the form that the handler takes, and calls the handler.
     async fn execute(
         &self,
         mut context: Context,
@@ -246,7 +250,8 @@ impl Pipeline {
         Ok(context.additions.apply(response?))
     }
 
-    /// Among these are the copies, which may take longer than a client waits for a first byte.
+    /// Calls a handler that takes no body. These include copies, which can outlast a client's read
+    /// timeout, so the connection is kept alive meanwhile.
     async fn execute_without_body(
         &self,
         context: Context,

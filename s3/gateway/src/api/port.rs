@@ -1,4 +1,5 @@
-//! The S3 port: its settings, and what surrounds every request there.
+//! The S3 port: its configuration, and the handling around every request, such as probes, CORS and
+//! error responses.
 
 use std::sync::Arc;
 
@@ -36,17 +37,18 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 pub struct PortConfig {
     /// Lowercase host names under which `BUCKET.DOMAIN` addresses a bucket.
     pub domains: Vec<String>,
-    /// Gets a line for each request.
+    /// The access log, which gets a line for each request.
     pub access_log: Option<AccessLog>,
     /// Whether URLs in responses begin with `https`.
     pub is_tls: bool,
-    /// Whose forwarding headers describe the client, in policies and in the access log.
+    /// The reverse proxies whose forwarding headers are trusted to identify the client, for
+    /// policies and the access log.
     pub trusted_proxies: TrustedProxies,
-    /// Where the port registers its metrics.
+    /// The registry to which the port adds its metrics.
     pub metrics: Metrics,
-    /// Whether the port itself serves them, at `/metrics`.
+    /// Whether the port itself serves the metrics, at `/metrics`.
     pub serves_metrics: bool,
-    /// Runs the copies that outlive their connections.
+    /// The task group that runs copies that outlive their connections.
     pub tasks: Tasks,
     #[doc(hidden)]
     pub default_cors: DefaultCors,
@@ -83,7 +85,7 @@ pub struct GatewayPort {
     served_metrics: Option<Metrics>,
     pub(super) default_cors: DefaultCors,
     console: Option<ConsoleLocation>,
-    /// None without a website port.
+    /// The host names of websites. `None` if the gateway has no website port.
     pub(super) website_hosts: Option<WebsiteHosts>,
     pub(super) websites: WebsiteCache,
 }
@@ -116,7 +118,8 @@ impl GatewayPort {
         }
     }
 
-    /// None without a connection.
+    /// The request's client, as reported by trusted proxies. `None` if the request did not come
+    /// over a connection.
     pub(super) fn client(
         &self,
         connection: &Extensions,
@@ -190,12 +193,14 @@ impl GatewayPort {
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let client = self.client(&connection, &parts.headers);
         let line = RequestLine::of(&parts);
-        // So that a page sees the error about an invalid name, instead of a failed preflight request.
+        // Answer a preflight even if its bucket or key is invalid, so that the web page sees the
+        // real error instead of a failed preflight.
         let mut fallback = Head::without_target(&parts);
         let head = Head::parse(parts, &self.domains).or_else(|error| {
             fallback.take_if(|head| head.method == Method::OPTIONS).map(|head| *head).ok_or(error)
         });
-        // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
+        // Rare branches are boxed here and below, because a future is as large as its largest
+        // branch and is copied whole.
         if let Ok(head) = &head
             && probes::may_respond(head)
             && !gateway.serves_backup
@@ -218,13 +223,15 @@ impl GatewayPort {
         let mut observation = Observation::begin(self.observer.clone(), &connection, body.clone());
         let result = self.serve(head, client, &body, &mut observation.entry).await;
 
-        // Without a 100 Continue, botocore takes the next response on the connection for part of this one.
+        // If no 100 Continue was sent, botocore mistakes the next response on the connection for
+        // part of this one.
         let must_close = (expects_continue && body.received_bytes() == 0)
             || (result.is_err() && !Box::pin(body.discard()).await);
         let mut response = result.unwrap_or_else(|error| {
             refuse(gateway, &body.take_failure().unwrap_or(error), &line, &mut observation)
         });
-        // AWS's second request id names its host. Here the first is enough to find a request.
+        // On AWS, `x-amz-id-2` identifies the host. Here it repeats the request id, which is enough
+        // to find a request.
         if let Ok(id) = HeaderValue::from_str(&observation.entry.request_id) {
             response.headers_mut().insert(HOST_ID, id);
         }
@@ -232,7 +239,8 @@ impl GatewayPort {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         self.default_cors.set_vary(response.headers_mut());
-        // CORS headers would describe a backup's buckets to a caller without its key.
+        // CORS headers would reveal a served backup's buckets to a caller without the backup's
+        // access key.
         if let Some(origin) = origin.filter(|_| !gateway.serves_backup) {
             Box::pin(cors::allow(gateway, &self.default_cors, &origin, response.headers_mut()))
                 .await;
@@ -257,7 +265,8 @@ fn refuse(
     let response = error_document::respond(error, line, &observation.entry);
     observation.entry.status = response.status().as_u16();
     observation.entry.error = Some(error.code().as_str().to_owned());
-    // Each import probes for settings that dulse lacks, and a served backup logs to the operator's terminal.
+    // Every import probes for settings that dulse lacks. A served backup logs to the operator's
+    // terminal, so those 501s are not logged.
     let is_probe = gateway.serves_backup && response.status() == StatusCode::NOT_IMPLEMENTED;
     if response.status().is_server_error() && !is_probe {
         observation.log_failure(error.message());

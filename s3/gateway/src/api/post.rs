@@ -1,4 +1,4 @@
-//! The response to a POST upload, which its form chooses.
+//! The response to a POST upload, which the form's `success_action_*` fields select.
 
 use axum::response::Response;
 use http::{StatusCode, header};
@@ -22,7 +22,8 @@ pub(super) struct Success {
 }
 
 impl Success {
-    /// Validates the choice before anything is stored.
+    /// Parses the form's `success_action_*` fields, so that an invalid one is rejected before
+    /// anything is stored.
     pub(super) fn of(form: &Form, put: &Head, is_tls: bool) -> S3Result<Self> {
         let redirect =
             form.field("success_action_redirect").or(form.field("redirect")).map(Url::parse);
@@ -44,7 +45,7 @@ impl Success {
         })
     }
 
-    /// `response` is that of PutObject.
+    /// Converts PutObject's `response` into the response that the form asked for.
     pub(super) fn respond(self, mut response: Response) -> S3Result<Response> {
         let Self { bucket, key, mut location, redirect, status } = self;
         let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());

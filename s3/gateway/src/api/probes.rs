@@ -1,6 +1,8 @@
-//! The routes of the S3 port that are not S3: health checks, metrics, and those that MinIO's tools call.
+//! The non-S3 routes of the S3 port: health checks, metrics, and the routes that MinIO's tools
+//! call.
 //!
-//! Buckets with these names stay usable: a signed request is never a health check.
+//! Buckets with the same names as these routes stay usable, because a signed request is never a
+//! health check.
 
 use axum::{
     Json,
@@ -18,11 +20,12 @@ use crate::gateway::Gateway;
 
 const MINIO_APIS: [&str; 4] =
     ["/minio/admin/", "/minio/kms/", "/minio/metrics/", "/minio/v2/metrics/"];
-/// The image's `mc ready` keeps waiting while the response mentions an import.
+/// The 503 message of a starting gateway. It must mention an import, because the container image's
+/// `mc ready` keeps waiting as long as it does.
 pub(super) const STARTING: &str =
     "the gateway is starting, and waits for its catalog or an import: try again";
 
-/// Whether [`respond`] has to see the request.
+/// Whether the request may be for a non-S3 route, so that [`respond`] must be called.
 pub(super) fn may_respond(head: &Head) -> bool {
     is_minio_api(head.uri.path()) || is_unsigned_read(head)
 }
@@ -35,7 +38,8 @@ fn is_unsigned_read(head: &Head) -> bool {
     head.method.is_safe() && !head.is_presigned() && !head.headers.contains_key("authorization")
 }
 
-/// None if the request is for S3.
+/// Responds to a health check, a metrics request or an unimplemented MinIO API. `None` if the
+/// request is for S3.
 pub(super) async fn respond(
     gateway: &Gateway,
     admin: &AdminApi,
@@ -48,7 +52,7 @@ pub(super) async fn respond(
         && admin.is_for_minio(gateway, head).await == Ok(true)
     {
         return Some(match path.starts_with("/minio/admin/v4/") {
-            // Clients then use version 3.
+            // This error makes clients fall back to version 3.
             true => refusal(
                 StatusCode::UPGRADE_REQUIRED,
                 "XMinioAdminVersionMismatch",
@@ -87,7 +91,8 @@ pub(super) async fn respond(
 
 async fn readiness(gateway: &Gateway) -> Response {
     let store = gateway.store();
-    // Access keys depend on this one. Without another, only the requests that name it fail.
+    // Only the default master key affects readiness, because access keys depend on it. A missing
+    // other key fails only the requests that use it.
     let is_usable = |version: &KeyVersion| {
         version.name != DEFAULT_MASTER_KEY || store.keyring.secret_in_file(version).is_ok()
     };
@@ -111,7 +116,7 @@ fn not_implemented(message: &str) -> Response {
     refusal(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message)
 }
 
-/// In the JSON that `mc admin` prints.
+/// An error response in the JSON format that `mc admin` understands.
 fn refusal(status: StatusCode, code: &str, message: &str) -> Response {
     (status, Json(serde_json::json!({ "Code": code, "Message": message }))).into_response()
 }

@@ -41,8 +41,9 @@ use super::{
     },
 };
 
-/// An object up to this size is copied even for new metadata: an amendment would cost a second needle for
-/// as long as the object lives, and the syncs of an anchor.
+/// The largest object whose data is rewritten when a copy onto itself changes only metadata. A
+/// larger one is amended instead, which costs a second needle for the object's lifetime and the
+/// syncs of an anchor.
 const MAX_REWRITTEN_BYTES: u64 = 256 << 10;
 
 pub(super) async fn put_object(cx: &Context, payload: Payload) -> S3Result<Response> {
@@ -113,14 +114,16 @@ pub(super) async fn copy_object(cx: &Context) -> S3Result<Response> {
     }))
 }
 
-/// Gives the request's own object new metadata. None if its bytes have to be copied.
+/// Replaces the object's metadata without copying its data. `None` if the data must be copied after
+/// all.
 async fn amend(
     cx: &Context,
     source: &Object,
     metadata: &ObjectMetadata,
 ) -> S3Result<Option<Object>> {
     if let Some(algorithm) = cx.member("x-amz-checksum-algorithm") {
-        // A copy would have only this checksum, and not as a composite one.
+        // A real copy would have only the requested checksum, and not a composite one. Amend only
+        // if the source is already like that.
         let known = source.checksums.get(&parse_algorithm(algorithm)?);
         if source.checksums.len() > 1 || known.is_none_or(|checksum| checksum.contains('-')) {
             return Ok(None);
@@ -156,7 +159,8 @@ async fn copy_payload(
     Ok(payload)
 }
 
-/// Changing an object's metadata must not decrypt it.
+/// The encryption that a copy onto itself keeps, because changing an object's metadata must not
+/// decrypt it. `None` if the bucket's default encryption applies instead.
 fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
     Ok(match bucket_default::of(&cx.grounds.rules.bucket)? {
         Some(_) => None,
@@ -164,7 +168,8 @@ fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
     })
 }
 
-/// Sets the response's version id, expiration and encryption.
+/// A hook that sets the response's version id, expiration and encryption headers once the new
+/// version is known.
 fn response_headers(cx: &Context) -> VersionHook {
     let additions = cx.additions.clone();
     let key = cx.head.key.clone();
@@ -191,8 +196,11 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
     .await?)
 }
 
-/// Java's and Go's encoders write a space in the source as `+`, and other clients send a plus as it is. It is a
-/// space if only that object exists. Whoever may not copy that object learns nothing of it.
+/// Decides whether `+` in the copy source means a space, and rewrites the header if so. Java's and
+/// Go's encoders write a space as `+`, while other clients send a plus unencoded.
+///
+/// `+` means a space only if the literal key does not exist and the caller may copy the other one.
+/// So a caller without that permission learns nothing about the other object.
 pub(super) async fn resolve_plus_in_source(cx: &mut Context) -> S3Result<()> {
     let Some(sent) = cx.member(SOURCE).filter(|it| it.contains('+')).map(str::to_owned) else {
         return Ok(());
@@ -224,7 +232,8 @@ pub(super) fn named_source(cx: &Context) -> S3Result<CopySource> {
     CopySource::parse(cx.member(SOURCE).unwrap_or_default())
 }
 
-/// The source of a copy and its data key, if the caller may read it and its conditions hold.
+/// Finds the source of a copy and its data key, after checking that the caller may read it and that
+/// the copy's preconditions hold.
 pub(super) async fn read_source(
     cx: &Context,
     source: &CopySource,

@@ -1,4 +1,4 @@
-//! The operations on a bucket's usage and quota, which are dulse's own.
+//! The operations on a bucket's usage and quota, which are dulse's extensions to S3.
 
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::metadata::{
@@ -45,7 +45,8 @@ pub(super) async fn set(cx: &Context, quota: Option<Quota>) -> S3Result<Response
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Parts count once their upload is completed. One that cannot fit is refused at once.
+/// Rejects a part of `size` bytes that could not fit within the bucket's quota. Parts count towards
+/// usage only once their upload is completed.
 pub(super) async fn check_part(cx: &Context, size: u64) -> S3Result<()> {
     let Some(quota) = cx.grounds.rules.bucket.quota else { return Ok(()) };
     let mut txn = cx.store().begin();

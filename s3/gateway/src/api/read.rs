@@ -27,11 +27,12 @@ use super::{
     response::object_headers::{self, insert},
 };
 
-/// The requested bytes of an object.
+/// The byte range of an object that a read returns.
 struct Selection {
     range: Range<u64>,
     has_content_range: bool,
-    /// Those of a part or a range, which replace the object's.
+    /// The checksums of the selected part or range, which replace the object's. `None` for the
+    /// whole object.
     checksums: Option<Checksums>,
 }
 
@@ -46,7 +47,8 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
     send(cx, found, part).await
 }
 
-/// The response with a version that `find_readable` has returned for the request's key.
+/// Builds the GetObject or HeadObject response for a version that `find_readable` returned for the
+/// request's key.
 pub(super) async fn send(
     cx: &Context,
     Found { bucket, mut version }: Found,
@@ -99,7 +101,8 @@ pub(super) async fn send(
     Ok(response)
 }
 
-/// The error for a missing or wrong key. That for a part that does not exist comes first.
+/// The error for an object whose encryption key is missing or wrong. An error about a nonexistent
+/// part takes precedence over `error`.
 async fn locked(cx: &Context, object: &Object, part: Option<i32>, error: S3Error) -> S3Error {
     match part {
         Some(_) => select(cx, object, None, part).await.err().unwrap_or(error),
@@ -107,7 +110,8 @@ async fn locked(cx: &Context, object: &Object, part: Option<i32>, error: S3Error
     }
 }
 
-/// The `response-*` parameters are opaque text, like the stored headers that they override.
+/// Applies the `response-*` query parameters. Their values are opaque text, like the stored headers
+/// that they override.
 fn override_headers(cx: &Context, headers: &mut HeaderMap) -> S3Result<()> {
     for (parameter, value) in
         cx.head.query.pairs().filter(|(name, _)| cx.operation.takes_parameter(name))

@@ -26,7 +26,7 @@ const ROOT: &str = "ReplicationConfiguration";
 const MARKERS: &str = "DeleteMarkerReplication";
 const EXISTING: &str = "ExistingObjectReplication";
 const MAX_ARN_BYTES: usize = 256;
-/// Elements of AWS's and MinIO's rules.
+/// The elements of AWS's and MinIO's replication rules that dulse rejects as not implemented.
 const UNIMPLEMENTED: &[&str] = &[
     "AccessControlTranslation",
     "Account",
@@ -50,7 +50,8 @@ pub(super) fn status_header(bucket: &Bucket, key: &str, version: &Object) -> Opt
     }
 }
 
-/// For an authorized request.
+/// Rejects a replicated write to a bucket that has its own replication configuration, which could
+/// form a loop. Call it only after authorization.
 pub(super) fn refuse_loop(cx: &Context) -> S3Result<()> {
     if cx.grounds.rules.bucket.replication.is_some() && cx.head.header(REPLICA_HEADER).is_some() {
         return Err(s3_error!(
@@ -155,7 +156,7 @@ fn target_of(role: &str) -> S3Result<String> {
     }
 }
 
-/// The name of its bucket.
+/// The name of a rule's destination bucket.
 fn read_destination(rule: &Element) -> S3Result<String> {
     let destination = rule.child("Destination");
     let destination = destination.ok_or_else(|| malformed("a Rule has no Destination"))?;

@@ -1,5 +1,5 @@
-//! Reports this gateway to every master, verifies the S3 keys that sign actions on their pages, and adds the lines of
-//! commands to the access log.
+//! Reports this gateway's state to every master. In return it verifies the S3 signatures of actions
+//! on the masters' admin pages, and writes the audit lines of CLI commands to the access log.
 //!
 //! No S3 request depends on these reports.
 
@@ -35,13 +35,14 @@ use super::{port::GatewayPort, response::observation::Observer};
 use crate::gateway::Gateway;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A command waits until its line is taken. A script's next command or an import's next line waits only this long.
+/// The report interval just after a CLI command's audit line has arrived. A command waits until a
+/// gateway takes its line, so this keeps scripts and imports fast.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// How long that interval applies after a command's line.
+/// How long the shorter report interval applies after a command's audit line has arrived.
 const BUSY_PERIOD: Duration = Duration::from_secs(3);
-/// For a report, and for the lookup of a key.
+/// The timeout for sending a report, and for looking up an access key.
 const LIMIT: Duration = Duration::from_secs(2);
-/// The last report delays a stop by at most this.
+/// The timeout for the final report, which delays shutdown by at most this long.
 const LAST_REPORT_LIMIT: Duration = Duration::from_millis(200);
 
 impl GatewayPort {
@@ -87,7 +88,7 @@ impl Reporter {
         }
         let mut last = self.report();
         last.is_stopping = true;
-        // A master that misses it shows this gateway as unreachable for a while.
+        // A master that misses the final report shows this gateway as unreachable for a while.
         join_all(masters.iter().map(|master| self.send(master, &last, LAST_REPORT_LIMIT))).await;
     }
 
@@ -97,7 +98,8 @@ impl Reporter {
         if is_busy { BUSY_INTERVAL } else { clock.until_tick(INTERVAL) }
     }
 
-    /// Returns all masters that this one knows, including itself.
+    /// Sends a report to one master and carries out its orders. Returns all masters that it knows,
+    /// including itself, or `None` if the report failed.
     async fn exchange(&self, master: &str) -> Option<Vec<String>> {
         let orders = self.send(master, &self.report(), LIMIT).await?;
         let logged = self.log_lines(orders.log_lines);
@@ -111,7 +113,8 @@ impl Reporter {
         Some(orders.other_masters.into_iter().chain([master.to_owned()]).collect())
     }
 
-    /// Returns the ids of the lines that the access log had space for. The master offers the others again.
+    /// Queues commands' audit lines for the access log, and returns the ids of those that fitted.
+    /// The master offers the others again.
     fn log_lines(&self, lines: Vec<(u64, String)>) -> Vec<u64> {
         let Some(log) = self.observer.log.as_ref().filter(|_| !lines.is_empty()) else {
             return Vec::new();
@@ -126,7 +129,8 @@ impl Reporter {
         report: &GatewayReport,
         limit: Duration,
     ) -> Option<GatewayOrders> {
-        // A master that is down has its own finding, and an older one has no such route.
+        // Log only at debug level: a master that is down has its own health finding, and an older
+        // master lacks this route.
         let log = |error: &PeerError| tracing::debug!("cannot report to master {master}: {error}");
         self.peers.post(master, GatewayReport::ROUTE, report, limit).await.inspect_err(log).ok()
     }
@@ -147,7 +151,8 @@ impl Reporter {
         report
     }
 
-    /// `None` if this gateway cannot tell.
+    /// The check's id, and whether its signature is a valid one of a cluster administrator. `None`
+    /// if the key could not be looked up.
     async fn verdict(&self, check: &SignatureCheck) -> Option<(u64, bool)> {
         let verdict = timeout(LIMIT, self.is_by_administrator(check)).await;
         match verdict.map_err(Error::internal).flatten() {

@@ -42,7 +42,8 @@ const ACL: Names = &[
 ];
 const BYPASS: Names = &["x-amz-bypass-governance-retention"];
 const CONDITIONS: Names = &["if-match", "if-none-match"];
-/// Of the body, unless an operation lists them as its own.
+/// The checksum headers. They describe the request's body, unless an operation lists them among its
+/// own headers.
 pub(super) const CHECKSUMS: Names = &[
     "x-amz-checksum-algorithm",
     "x-amz-checksum-crc32",
@@ -454,7 +455,8 @@ pub(super) fn find(head: &Head) -> S3Result<&'static Route> {
     }
 }
 
-/// Also for an empty key, which on a website stands for the index document.
+/// Finds the route of an object request. Unlike `find`, it accepts an empty key, which on a website
+/// stands for the index document.
 pub(super) fn find_on_object(head: &Head) -> S3Result<&'static Route> {
     find_in(ON_OBJECT, "an object", head)
 }

@@ -16,15 +16,16 @@ pub(super) struct Schema {
 
 #[derive(Clone, Copy)]
 enum Content {
-    /// Also booleans and 64-bit integers, which `request::spelling` has checked.
+    /// Any text. Also used for booleans and 64-bit integers, which `request::spelling` has already
+    /// validated.
     Text,
     Int32,
     Time,
-    /// In the order in which AWS sends them.
+    /// Child elements, in the order in which AWS sends them.
     Elements(&'static [Schema]),
 }
 
-/// An optional element that occurs once.
+/// The schema of an optional element that occurs at most once.
 const fn member(name: &'static str, content: Content) -> Schema {
     Schema { name, content, is_required: false, is_repeated: false }
 }
@@ -54,7 +55,8 @@ impl Schema {
         Self { is_repeated: true, ..self }
     }
 
-    /// The document without the white space between its elements, and with its times in one spelling.
+    /// Validates a document against the schema. Returns it without white space between elements,
+    /// and with its times in one format.
     pub(super) fn read(&self, root: &Element) -> Result<Element, String> {
         if root.name != self.name {
             return Err(format!("its root must be {}", self.name));

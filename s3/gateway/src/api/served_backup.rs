@@ -1,4 +1,5 @@
-//! The requests that a gateway to a backup admits: reads of S3, which change nothing and contact nobody.
+//! The requests that a gateway allows when it serves a backup: only S3 reads, which change nothing
+//! and contact no other service.
 
 use http::Method;
 
@@ -12,7 +13,8 @@ use super::{
 
 pub(super) fn admit(head: &Head, admin: &AdminApi) -> S3Result<()> {
     let is_read = matches!(head.method, Method::GET | Method::HEAD);
-    // STS would fetch a provider's keys, and a listener stores its subscription.
+    // Some GETs have side effects: STS would fetch a provider's keys, and a listener stores its
+    // subscription.
     let is_listener = routes::find(head).is_ok_and(|it| matches!(it.handler, Handler::Listener));
     if is_read && !is_listener && !is_query(head) && !admin.is_minio_route(head) {
         return Ok(());

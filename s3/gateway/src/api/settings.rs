@@ -16,9 +16,9 @@ use super::{
 };
 
 pub(super) struct Setting {
-    /// Its root element is the name under which it is stored.
+    /// The schema of the setting's XML. The setting is stored under the name of the root element.
     pub(super) schema: Schema,
-    /// The error for a bucket that does not have it.
+    /// The error code for a bucket that does not have this setting.
     pub(super) absent: ErrorCode,
 }
 
@@ -48,7 +48,8 @@ impl Setting {
     }
 }
 
-/// Elements are sorted by name, as in every release, so that equal settings are equal as text.
+/// Serializes a setting for storage. Elements are sorted by name, as in every release, so that
+/// equal settings have equal text.
 pub(super) fn stored_form(mut document: Element) -> String {
     fn sort(element: &mut Element) {
         element.children.sort_by(|one, other| one.name.cmp(&other.name));

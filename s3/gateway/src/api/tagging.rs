@@ -1,4 +1,4 @@
-//! The limits of tags, and the operations on those of objects and buckets.
+//! The tagging operations of objects and buckets, and the limits on tags.
 
 use axum::response::{IntoResponse, Response};
 use dulse_s3_store::metadata::{

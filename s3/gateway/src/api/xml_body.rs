@@ -1,4 +1,4 @@
-//! XML request bodies: their size limit, and the spellings and errors that all share.
+//! XML request bodies: their size limit, and the normalization and errors that all of them share.
 
 use dulse_s3_store::metadata::xml::Element;
 
@@ -9,7 +9,7 @@ use super::{
     schema::Schema,
 };
 
-/// The longest XML body: a thousand keys to delete, or ten thousand parts.
+/// The maximum size of an XML body. Enough for a thousand keys to delete, or ten thousand parts.
 pub(super) const MAX_XML_BYTES: u64 = 8 << 20;
 
 /// Elements of S3 and MinIO that are refused as not implemented, instead of as malformed.
@@ -30,14 +30,15 @@ const UNIMPLEMENTED: &[&str] = &[
     "ExpiredObjectAllVersions",
 ];
 
-/// The most that reading the body can take.
+/// The most memory that reading the body can take: its declared size, or else the limit. Fails if
+/// the declared size exceeds the limit.
 pub(super) fn expected_size(content: &Content) -> S3Result<u64> {
     Some(content.size.unwrap_or(MAX_XML_BYTES))
         .filter(|size| *size <= MAX_XML_BYTES)
         .ok_or_else(too_long)
 }
 
-/// None for an empty body.
+/// Reads, parses and normalizes an XML body. `None` if the body is empty.
 pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<Element>> {
     let text = content.read(max_bytes).await?.ok_or_else(|| match max_bytes {
         MAX_XML_BYTES => too_long(),
@@ -74,7 +75,7 @@ pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
     s3_error!(MalformedXML, "invalid XML body: {cause}")
 }
 
-/// Empty for an absent element.
+/// The text of an element, which must have no children. Empty if the element is absent.
 pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
     match element {
         Some(it) if !it.children.is_empty() => {
@@ -84,12 +85,12 @@ pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
     }
 }
 
-/// The request's body. An empty one is malformed.
+/// The request's XML body, validated against `schema`. An empty body is a MalformedXML error.
 pub(super) fn document(cx: &Context, schema: &Schema) -> S3Result<Element> {
     schema.read(cx.document.as_ref().ok_or_else(|| malformed("it is empty"))?).map_err(malformed)
 }
 
-/// For the operations that have an error code of their own for an empty body.
+/// The request's XML body. An empty body is a MissingRequestBodyError, as some operations require.
 pub(super) fn require_body(cx: &Context) -> S3Result<&Element> {
     let name = cx.operation.name;
     cx.document
@@ -101,12 +102,13 @@ pub(super) fn required_document(cx: &Context, schema: &Schema) -> S3Result<Eleme
     schema.read(require_body(cx)?).map_err(malformed)
 }
 
-/// Of an element whose value was checked when the body was read.
+/// The value of an integer child element, which was validated when the body was read. `None` if it
+/// is absent.
 pub(super) fn integer(parent: &Element, name: &str) -> Option<i64> {
     parent.text_of(name)?.parse().ok()
 }
 
-/// The quotes are optional.
+/// Parses an ETag in an XML body, and returns it without its optional quotes.
 pub(super) fn parse_etag(text: &str) -> Result<&str, String> {
     let quoted = text.strip_prefix("W/").unwrap_or(text).strip_prefix('"');
     match quoted.and_then(|rest| rest.strip_suffix('"')) {

@@ -9,7 +9,7 @@ use crate::api::{
     response::xml::{Xml, respond},
 };
 
-/// What one page lists.
+/// The XML of the entries and common prefixes on one page of a listing.
 #[derive(Default)]
 pub(super) struct Page {
     pub(super) entries: Xml,
@@ -21,7 +21,8 @@ impl Page {
         self.prefixes.open("CommonPrefixes").text("Prefix", prefix).close("CommonPrefixes");
     }
 
-    /// `head` has the elements that differ between the listings.
+    /// Builds the listing's response. `head` holds the leading elements, which differ between the
+    /// kinds of listing.
     pub(super) fn respond(
         self,
         root: &str,

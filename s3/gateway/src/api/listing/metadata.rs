@@ -15,7 +15,8 @@ pub(super) fn is_requested(cx: &Context) -> bool {
     cx.operation.takes_parameter("metadata") && cx.head.query.get("metadata") == Some("true")
 }
 
-/// Adds to a listed object, but only what HeadObject and GetObjectTagging would show to the caller.
+/// Writes a listed object's metadata and tags, but only those that HeadObject and GetObjectTagging
+/// would show the caller.
 pub(super) fn describe(
     xml: &mut Xml,
     cx: &Context,

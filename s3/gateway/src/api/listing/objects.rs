@@ -16,14 +16,15 @@ use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use super::{document::Page, metadata, query::ListQuery};
 use crate::api::{context::Context, errors::S3Result, request::query::PATH, response::xml::Xml};
 
-/// Begins a continuation token that is percent-encoded. Others are the last key, as older gateways expect.
+/// The prefix of a percent-encoded continuation token. Any other token is simply the last key, as
+/// older gateways expect.
 const ENCODED_TOKEN: &str = "!encoded:";
 
 #[derive(Default)]
 struct Listed {
     page: Page,
     count: i32,
-    /// The last key or common prefix, if there are more.
+    /// The page's last key or common prefix, if the listing is truncated.
     last: Option<String>,
 }
 
@@ -50,8 +51,8 @@ pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
     let parameters = &cx.head.query;
     let query = ListQuery::of(cx, parameters.get("marker").unwrap_or_default(), "max-keys")?;
     let Listed { page, last, .. } = list(cx, &query, true).await?;
-    // Java's SDK decodes this field and asks for the next page with it. botocore does not decode it, so it stays
-    // plain where decoding changes nothing.
+    // Java's SDK decodes `Prefix` and requests the next page with it. botocore does not decode it,
+    // so it is left unencoded whenever decoding would not change it.
     let is_plain = fits_xml(query.prefix) && !query.prefix.contains(['%', '+']);
     let prefix = if is_plain { query.prefix.into() } else { query.encode(query.prefix) };
     let next_marker = last.as_deref().filter(|_| parameters.has("delimiter"));
@@ -122,7 +123,8 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
     Ok(listed)
 }
 
-/// A token has nothing that XML escapes or that a client could trim: DuckDB sends it back without unescaping it.
+/// The continuation token for a key. It contains nothing that XML escapes or that a client could
+/// trim, because DuckDB sends it back without unescaping it.
 fn token_of(key: &str) -> String {
     match utf8_percent_encode(key, PATH).to_string() {
         plain if plain == key => plain,

@@ -31,7 +31,8 @@ pub(super) struct ListQuery<'a> {
 }
 
 impl<'a> ListQuery<'a> {
-    /// `limit_name` is the parameter that limits a page.
+    /// Parses a listing's parameters. `after` is the marker, and `limit_name` names the page size
+    /// parameter, such as `max-keys`.
     pub(super) fn of(cx: &'a Context, after: &'a str, limit_name: &str) -> S3Result<Self> {
         let parameters = &cx.head.query;
         let parse = |text: &str| {
@@ -56,13 +57,15 @@ impl<'a> ListQuery<'a> {
 }
 
 impl ListQuery<'_> {
-    /// A name as the response has it.
+    /// Percent-encodes a key or prefix for the response if the client asked for
+    /// `encoding-type=url`.
     pub(super) fn encode<'a>(&self, name: &'a str) -> Cow<'a, str> {
         if self.is_encoded { utf8_percent_encode(name, NAMES).into() } else { name.into() }
     }
 
-    /// The rows of a table after the marker. Of the marker's own key, only those after the id `last`,
-    /// and the current version, whose row has no id.
+    /// Scans the rows of a table after the marker. For the marker's own key, `last` is the last
+    /// version or upload id that was listed: the scan then includes the later ids, and the current
+    /// version, whose row has no id.
     pub(super) fn walk<'a>(&self, store: &'a Store, table: Table, last: Option<&str>) -> Walk<'a> {
         let all = table.in_bucket(self.bucket);
         let whole = format!("{all}{}", self.prefix);
@@ -71,8 +74,8 @@ impl ListQuery<'_> {
         let after = format!("{all}{}", self.after);
         let from = match fold.as_ref().and_then(|fold| fold.prefix_of(&after)) {
             _ if self.after.is_empty() => String::new(),
-            // This common prefix does not sort after the marker. Listing it only if it has keys after the
-            // marker would reveal their names, to a caller who may not list them.
+            // Skip the common prefix that contains the marker. Listing it only when it has keys
+            // after the marker would reveal their names to a caller who may not list them.
             Some(prefix) => behind_all(prefix).unwrap_or_default(),
             _ if table == Table::Objects && last.is_some() => after,
             _ => format!("{after}\0{}\0", last.unwrap_or("\u{10ffff}")),
@@ -84,13 +87,14 @@ impl ListQuery<'_> {
             .page_size(self.limit.unsigned_abs() as usize + 1)
     }
 
-    /// Whether the marker's key would be listed as itself. The versions of any other are not even read.
+    /// Whether the marker's key is under the prefix and is not folded into a common prefix.
+    /// Otherwise its versions are not even read.
     pub(super) fn shows_marker_key(&self) -> bool {
         let name = self.after.strip_prefix(self.prefix).filter(|_| !self.after.is_empty());
         name.is_some_and(|name| self.delimiter.is_none_or(|delimiter| !name.contains(delimiter)))
     }
 
-    /// The object key or common prefix in a row's key.
+    /// Extracts the object key or common prefix from a catalog row's key.
     pub(super) fn name<'a>(&self, key: &'a str) -> &'a str {
         ObjectPath::of_row(key).key
     }

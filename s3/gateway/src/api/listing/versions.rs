@@ -1,7 +1,8 @@
-//! The operation ListObjectVersions.
+//! The operation ListObjectVersions, which merges two catalog tables.
 //!
-//! Deleting a current version moves the next one from the versions table to the objects table. Clients do
-//! that between pages and during them, so a position is a key and a version, whichever table holds it.
+//! Deleting a current version moves the next one from the versions table to the objects table.
+//! Clients do that between and during pages, so a listing's position is a key and a version,
+//! whichever table holds it.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +26,12 @@ type Entries = BTreeMap<(String, String), Option<Object>>;
 #[derive(Default)]
 struct ListedVersions {
     page: Page,
-    /// The last key and its version, if there are more.
+    /// The page's last key and its version id, if the listing is truncated.
     next: Option<(String, Option<String>)>,
 }
 
-/// Versions and delete markers form one sequence: by key, then newest first. Clients rely on that order to
-/// tell which version a marker hides.
+/// ListObjectVersions. Versions and delete markers form one sequence, ordered by key and then
+/// newest first. Clients rely on that order to tell which version a delete marker hides.
 pub(in crate::api) async fn list_versions(cx: &Context) -> S3Result<Response> {
     let parameters = &cx.head.query;
     let query = ListQuery::of(cx, parameters.get("key-marker").unwrap_or_default(), "max-keys")?;
@@ -113,7 +114,9 @@ fn write_version(
     Ok(())
 }
 
-/// More than a page if there is more. The objects table is read twice, to see moves in either direction.
+/// Reads the entries after the marker: more than one page's worth if the listing is truncated. The
+/// objects table is read both before and after the versions table, so that a version that moves
+/// between them is not missed.
 async fn read_entries(
     store: &Store,
     query: &ListQuery<'_>,
@@ -157,7 +160,7 @@ async fn was_newest_listed(store: &Store, query: &ListQuery<'_>, last: &str) -> 
     Ok(history.newest().is_some_and(|newest| *keys::version_id(newest.value.stamp) <= *last))
 }
 
-/// The position of the null version among the others.
+/// The version id that the marker key's null version sorts as, derived from its timestamp.
 async fn null_stamp(store: &Store, query: &ListQuery<'_>) -> S3Result<String> {
     let path = ObjectPath { bucket: query.bucket, key: query.after };
     let found = objects::find_version(store, path, NULL_VERSION).await?;

@@ -1,7 +1,7 @@
-//! The body of a request as it arrives.
+//! A shared handle to a request's body stream.
 //!
-//! The port keeps a handle while an operation reads the body, to learn why reading failed and to discard
-//! what a refused request still sends.
+//! The port keeps a handle while an operation reads the body, to learn why reading failed and to
+//! discard whatever a rejected request still sends.
 
 use std::{future::poll_fn, io, sync::Arc, time::Duration};
 
@@ -13,13 +13,14 @@ use tokio::time::timeout;
 
 use crate::api::errors::{S3Error, S3Result, s3_error};
 
-/// Closing a connection with unread data resets it, and the client may then miss the response.
+/// How long the unread body of a failed request is drained. Closing a connection with unread data
+/// resets it, and the client may then miss the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 const BUFFERING_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
 pub struct RequestBody {
-    /// Its Content-Length.
+    /// The body's Content-Length, if it has one.
     pub length: Option<u64>,
     state: Arc<Mutex<State>>,
 }
@@ -50,7 +51,8 @@ impl RequestBody {
         self.state.lock().received_bytes
     }
 
-    /// Keeps the error for the client, and returns one for layers that do not know S3.
+    /// Saves `error` for the response, and returns an I/O error to pass through the layers that do
+    /// not know S3.
     pub(crate) fn fail(&self, error: S3Error) -> io::Error {
         let plain = io::Error::other(error.message());
         self.state.lock().failure = Some(error);
@@ -61,7 +63,7 @@ impl RequestBody {
         self.state.lock().failure.take()
     }
 
-    /// Returns whether the end was reached.
+    /// Drains the rest of the body for a short time. Returns whether the body ended in that time.
     pub(crate) async fn discard(&self) -> bool {
         timeout(DISCARD_TIMEOUT, async { while let Ok(Some(_)) = self.next().await {} })
             .await
@@ -69,7 +71,8 @@ impl RequestBody {
     }
 }
 
-/// Bounds the time for which a client can occupy a small buffer, which no budget counts.
+/// Runs `reading` with a timeout, so that a slow client cannot indefinitely hold a small buffer
+/// that no memory budget counts.
 pub async fn in_time<T>(reading: impl Future<Output = S3Result<T>>) -> S3Result<T> {
     let late = |_| s3_error!(RequestTimeout, "the request body did not arrive within 5 minutes");
     timeout(BUFFERING_TIMEOUT, reading).await.map_err(late)?

@@ -1,6 +1,7 @@
-//! The memory for bodies that are buffered whole: POST uploads and XML documents.
+//! The memory budget for bodies that are buffered whole: POST uploads and XML documents.
 //!
-//! A body is charged as it arrives, and may take as long as it keeps the minimum upload rate.
+//! A body is charged as it arrives. It has no deadline as long as it keeps up the minimum upload
+//! rate.
 
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
@@ -20,24 +21,28 @@ use crate::api::{
 };
 
 const MAX_WAIT: Duration = Duration::from_secs(30);
-/// About what a connection buffers anyway.
+/// The size up to which a body is not charged to the budget. A connection buffers about this much
+/// anyway.
 const UNBUDGETED_BYTES: u64 = 64 << 10;
 
-/// Bounds the memory of all buffered bodies of one kind. Anonymous clients cannot use up the others' half.
+/// Limits the memory of all buffered bodies of one kind. Signed and anonymous requests have half
+/// each, so anonymous clients cannot starve the others.
 pub(crate) struct Budget {
     signed: BodyBudget,
     anonymous: BodyBudget,
 }
 
 impl Budget {
-    /// For bodies of up to `max_body_bytes`. Each half holds one of them, however small `bytes` is.
+    /// Creates a budget of `bytes` for bodies of up to `max_body_bytes`. Each half fits at least
+    /// one such body, however small `bytes` is.
     pub(crate) fn new(bytes: u64, max_body_bytes: u64) -> Self {
         let half_bytes = (bytes / 2).max(max_body_bytes + bytes / 4);
         let half = || BodyBudget::new(half_bytes, max_body_bytes, MAX_WAIT);
         Self { signed: half(), anonymous: half() }
     }
 
-    /// Runs `reading`, which keeps at most `max_bytes` of `body` in memory.
+    /// Runs `reading`, which keeps at most `max_bytes` of `body` in memory, and charges that memory
+    /// to the caller's half of the budget.
     pub(crate) async fn buffer<T>(
         &self,
         caller: &Principal,
@@ -50,7 +55,8 @@ impl Budget {
     }
 }
 
-/// A connection yields after each chunk, so the charge is at most one chunk behind.
+/// Runs `reading`, and charges `budget` as the body arrives. A connection yields after each chunk,
+/// so the charge lags by at most one chunk.
 async fn buffer<T>(
     budget: &BodyBudget,
     mut pace: Pace,

@@ -13,7 +13,7 @@ use crate::api::{
     signing::sigv4::ChunkVerifier,
 };
 
-/// The longest chunk header, and the longest trailer.
+/// The maximum size of a chunk header, and of the trailer.
 const MAX_FRAMING_BYTES: usize = 4 << 10;
 
 /// Trailing headers by their lowercase names.
@@ -21,10 +21,10 @@ pub(crate) type Trailer = BTreeMap<String, String>;
 
 pub(crate) struct Decoder {
     state: State,
-    /// The incomplete line, or the trailer so far.
+    /// The incomplete chunk header line, or the trailer received so far.
     framing: Vec<u8>,
     verifier: Option<ChunkVerifier>,
-    /// Of the current chunk.
+    /// The signature that the current chunk's header declares.
     signature: String,
     digest: Sha256,
 }
@@ -48,7 +48,8 @@ impl Decoder {
         }
     }
 
-    /// Takes the next data from `input`; none once that is used up.
+    /// Consumes `input` up to its next piece of payload, and returns that piece. `None` once
+    /// `input` is used up.
     pub(crate) fn next(&mut self, input: &mut Bytes) -> S3Result<Option<Bytes>> {
         while !input.is_empty() {
             if let State::Data { remaining } = self.state {
@@ -103,7 +104,8 @@ impl Decoder {
         verifier.verify_chunk(std::mem::take(&mut self.digest), &self.signature)
     }
 
-    /// Clients differ in the line ends and empty lines of a trailer.
+    /// Checks that the body is complete, and parses and verifies its trailer. Tolerates the
+    /// different line endings and empty lines that clients send.
     pub(crate) fn finish(mut self) -> S3Result<Trailer> {
         if self.state != State::Trailer {
             return Err(invalid("it ends before its final chunk"));

@@ -19,7 +19,8 @@ pub(crate) struct CopySource {
 }
 
 impl CopySource {
-    /// `[/]BUCKET/KEY[?versionId=ID]`, percent-encoded. Any other `?` is part of the key.
+    /// Parses a copy source of the form `[/]BUCKET/KEY[?versionId=ID]`, percent-encoded. Any other
+    /// `?` is part of the key.
     pub(crate) fn parse(header: &str) -> S3Result<Self> {
         if header.is_empty() {
             return Err(s3_error!(InvalidRequest, "{SOURCE} must not be empty"));
@@ -49,7 +50,8 @@ impl CopySource {
     }
 }
 
-/// Unlike the range of a read, it must have both ends, and lie within the object.
+/// Parses `x-amz-copy-source-range`. Unlike the range of a read, it must have both ends and lie
+/// within the object's `size`.
 pub(crate) fn parse_range(header: &str, size: u64) -> S3Result<Range<u64>> {
     // Outer None: invalid. Inner None: omitted.
     let position = |text: &str| match text {

@@ -1,7 +1,8 @@
-//! The form of a POST upload, and its translation into the PUT request that it stands for.
+//! The form of a POST upload, and its translation into the equivalent PUT request.
 //!
-//! The fields are read from a bounded start of the body. The file is read only once they are authorized,
-//! and completely, because a needle's size must be known before it is written.
+//! The fields are read from a bounded prefix of the body. The file is read only after the fields
+//! are authorized. It is then received completely, because a needle's size must be known before it
+//! is written.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
@@ -20,11 +21,11 @@ use super::{
 use crate::api::errors::{S3Error, S3Result, s3_error};
 
 pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
-/// Everything before the file's content.
+/// The maximum size of the part of a form that precedes the file's content.
 const MAX_FIELDS_BYTES: usize = 64 << 10;
 
 const HEADER_FIELDS: &[&str] = &["expires", "if-match", "if-none-match"];
-/// The other fields that have an effect.
+/// The form fields that affect the upload, other than headers and signature fields.
 const CONTROL_FIELDS: &[&str] = &[
     "acl",
     "bucket",
@@ -38,7 +39,7 @@ const CONTROL_FIELDS: &[&str] = &[
 ];
 
 pub(crate) struct Form {
-    /// By lowercase name, as they were sent.
+    /// The form's fields by lowercase name, with their values as sent.
     pub(crate) fields: BTreeMap<String, String>,
     file_name: String,
     boundary: String,
@@ -115,7 +116,7 @@ impl Form {
         Err(malformed("it has no field named `file`"))
     }
 
-    /// An empty field counts as absent.
+    /// The value of a form field. An empty field counts as absent.
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
         self.fields.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
@@ -126,7 +127,7 @@ impl Form {
         })
     }
 
-    /// A field's value with the name of the file in place of `${filename}`.
+    /// Replaces `${filename}` in a field's value with the name of the uploaded file.
     pub(crate) fn expand(&self, value: &str) -> S3Result<String> {
         const VARIABLE: &str = "${filename}";
         let uses = value.matches(VARIABLE).count();
@@ -140,7 +141,8 @@ impl Form {
         Ok(value.replace(VARIABLE, &self.file_name))
     }
 
-    /// The equivalent PUT. The policy does not cover the POST's own headers and query, so they cannot act.
+    /// Builds the equivalent PUT request from the form's fields. The POST policy does not cover the
+    /// POST's own headers and query, so those must have no effect.
     pub(crate) fn to_put(&self, post: &Head) -> S3Result<Head> {
         if !post.key.is_empty() {
             return Err(s3_error!(
@@ -203,7 +205,7 @@ impl Form {
         Ok(put)
     }
 
-    /// Reads the rest of the body into memory.
+    /// Reads the rest of the body, and returns the file's content in memory.
     pub(crate) async fn read_file(&self, body: &RequestBody, max_bytes: u64) -> S3Result<Bytes> {
         let join = |mut file: Vec<u8>, chunk: Bytes| {
             file.extend_from_slice(&chunk);
@@ -212,7 +214,8 @@ impl Form {
         self.file_chunks(body, max_bytes).try_fold(Vec::new(), join).await.map(Bytes::from)
     }
 
-    /// The file. The stream ends once the rest of the body is read and found valid.
+    /// Streams the file's content. The stream ends only after the rest of the body has been read
+    /// and validated.
     pub(crate) fn file_chunks(
         &self,
         body: &RequestBody,
@@ -240,9 +243,9 @@ impl Form {
 
 struct FileReader {
     parts: Multipart<'static>,
-    /// The file's field, while it is read.
+    /// The form's `file` field, while it is being read.
     file: Option<Field<'static>>,
-    /// The file's bytes so far, once it has begun.
+    /// The number of file bytes read so far. `None` until the file begins.
     len: Option<u64>,
     body: RequestBody,
     max_bytes: u64,
@@ -252,7 +255,8 @@ impl FileReader {
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
         let Self { parts, file, len, body, max_bytes } = self;
         let max_bytes = *max_bytes;
-        // The parser wraps this error in another while it reads a field.
+        // Detect the size limit by the byte count, because the parser wraps its size error in
+        // another error while it reads a field.
         let invalid = |error| {
             if body.received_bytes() > max_bytes + 2 * MAX_FIELDS_BYTES as u64 {
                 too_large(max_bytes)

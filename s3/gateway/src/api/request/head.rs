@@ -28,7 +28,7 @@ pub(crate) const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-signedheaders",
 ];
 
-/// Standard headers that a presigned URL or a form can carry.
+/// The standard headers that a presigned URL or a POST form can carry.
 pub(crate) const CONTENT_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",
@@ -41,11 +41,11 @@ pub(crate) const CONTENT_HEADERS: [&str; 6] = [
 #[derive(Clone, Debug)]
 pub struct Head {
     pub method: Method,
-    /// As it was sent.
+    /// The request's URI, exactly as it was sent.
     pub uri: Uri,
-    /// Empty if the target is the service.
+    /// The bucket's name. Empty for a request to the service itself, such as ListBuckets.
     pub bucket: String,
-    /// Empty unless the target is an object.
+    /// The object's key. Empty unless the request targets an object.
     pub key: String,
     pub is_virtual_hosted: bool,
     pub query: Query,
@@ -82,7 +82,8 @@ impl Head {
         Ok(Self { method, uri, bucket, key, is_virtual_hosted: hosted.is_some(), query, headers })
     }
 
-    /// What CORS needs of a page's presigned request, even if its target is invalid.
+    /// A head without bucket and key, for answering CORS on a presigned request whose target is
+    /// invalid. `None` unless the request is presigned and has an `Origin`.
     pub(crate) fn without_target(parts: &http::request::Parts) -> Option<Box<Self>> {
         parts.headers.get(header::ORIGIN)?;
         let head = Self {
@@ -120,7 +121,8 @@ impl Head {
         }
     }
 
-    /// Gives every header one UTF-8 value, moves the headers in the query among them, and respells values.
+    /// Normalizes the request: gives every header a single UTF-8 value, moves headers from the
+    /// query string into `headers`, and rewrites values in their documented spelling.
     pub fn normalize(&mut self) -> S3Result<()> {
         let is_utf8 = |value: &HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
         if self.headers.len() != self.headers.keys_len() || !self.headers.values().all(is_utf8) {
@@ -134,7 +136,8 @@ impl Head {
             if is_placeholder(name.as_str(), value) {
                 continue;
             }
-            // Browsers send a type of their own. As on AWS, that one is stored.
+            // Browsers send their own Content-Type. As on AWS, the header wins over the query's
+            // value.
             if CONTENT_HEADERS.contains(&name.as_str()) && name != "content-md5" {
                 self.headers.entry(name).or_insert_with(|| value.clone());
             } else if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
@@ -182,7 +185,8 @@ fn is_among(name: &str, names: &[&str]) -> bool {
     names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The JavaScript SDK presigns the checksum of an empty body, whatever will be uploaded.
+/// Whether a header in the query is a placeholder to ignore. The JavaScript SDK presigns the
+/// checksum of an empty body, whatever will be uploaded.
 fn is_placeholder(name: &str, value: &HeaderValue) -> bool {
     let Some(algorithm) = name.strip_prefix("x-amz-checksum-") else {
         return name == "x-amz-sdk-checksum-algorithm"
@@ -215,7 +219,8 @@ fn combined(headers: &HeaderMap) -> S3Result<HeaderMap> {
     headers.keys().map(combine).collect()
 }
 
-/// What precedes the longest matching domain. `s3.DOMAIN` is an endpoint: no bucket name is that short.
+/// The bucket of a virtual-hosted request: the part of `host` before the longest matching domain.
+/// `s3.DOMAIN` is an endpoint and not a bucket, because no bucket name is that short.
 fn bucket_in_host(host: &str, domains: &[String]) -> Option<String> {
     let host = host.split(':').next()?.trim_end_matches('.').to_ascii_lowercase();
     if domains.contains(&host) {

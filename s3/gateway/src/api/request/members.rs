@@ -14,7 +14,7 @@ use crate::api::{
     routes::CHECKSUMS,
 };
 
-/// Honoured for every operation.
+/// The headers that every operation honours.
 const COMMON_HEADERS: &[&str] = &[
     "x-amz-content-sha256",
     "x-amz-date",
@@ -37,7 +37,8 @@ const HARMLESS_HEADERS: &[&str] = &[
     "x-amz-user-agent",
 ];
 
-/// Clients repeat these, and metadata, with requests for which S3 does not define them.
+/// Headers that clients repeat, like metadata, on requests for which S3 does not define them. They
+/// are ignored there.
 const REPEATED_HEADERS: &[&str] = &[
     "x-amz-acl",
     "x-amz-checksum-algorithm",
@@ -54,7 +55,8 @@ const REPEATED_HEADERS: &[&str] = &[
     "x-amz-website-redirect-location",
 ];
 
-/// s3cmd sends back what HeadObject returned.
+/// Response headers that are ignored in requests, because s3cmd sends back what HeadObject
+/// returned.
 const RESPONSE_HEADERS: &[&str] = &[
     "x-amz-expiration",
     "x-amz-id-2",
@@ -128,14 +130,15 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         METADATA_PREFIX => {
             return Err(s3_error!(InvalidArgument, "a metadata name must not be empty"));
         }
-        // MinIO's request for the tags in the response, which `mc mirror --watch` makes.
+        // MinIO's way to ask for tags in the response, which `mc mirror --watch` uses.
         "x-amz-tagging-directive"
             if value == "ACCESS" && matches!(operation.name, "GetObject" | "HeadObject") =>
         {
             return Ok(());
         }
         "x-amz-bucket-namespace" | "x-amz-meta-snowball-auto-extract" => false,
-        // On a delete it could be meant as the parameter versionId.
+        // Accept this header only on uploads: on a delete it could be meant as the `versionId`
+        // parameter.
         "x-amz-version-id" => operation.takes_header(METADATA_PREFIX),
         _ => {
             operation.takes_header(name)
@@ -149,7 +152,8 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
     if is_accepted { check_value(name, value) } else { Err(unimplemented_header(operation, name)) }
 }
 
-/// The value is left out: it may be an encryption key.
+/// The NotImplemented error for a header. It omits the header's value, which may be an encryption
+/// key.
 fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
     let advice = match name {
         "x-amz-meta-snowball-auto-extract" => "upload the archive's files one by one",

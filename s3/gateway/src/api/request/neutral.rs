@@ -1,5 +1,5 @@
-//! The values with which an input asks for nothing. Such an input counts as absent, whether or not its feature
-//! exists here. Pure.
+//! Recognizes neutral inputs: headers and XML elements whose values request nothing. Such an input
+//! counts as absent, whether or not dulse has its feature. Pure.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_s3_store::metadata::xml::Element;
@@ -17,15 +17,17 @@ pub(super) fn is_neutral_header(name: &str, value: &str) -> bool {
     }
 }
 
-/// Go writes a map that was never filled as `null`.
+/// Whether a base64-encoded JSON encryption context is empty. That includes `null`, which Go writes
+/// for a map that was never filled.
 fn is_empty_context(base64: &str) -> bool {
     let json = BASE64.decode(base64).unwrap_or_default();
     let context = serde_json::from_slice::<Option<Map<String, Value>>>(&json);
     context.is_ok_and(|pairs| pairs.unwrap_or_default().is_empty())
 }
 
-/// For an element that is not respelled yet. Serializers write a field that was never set as an empty element. Filters
-/// and conditions are not among these, because omitting one widens what is deleted.
+/// Whether an element, before normalization, is an empty one that a serializer wrote for an unset
+/// field. Filters and conditions never count as unset, because omitting one would widen what is
+/// deleted.
 pub(super) fn is_unset_element(parent: &str, element: &Element) -> bool {
     let local_name = element.name.rsplit(':').next().unwrap_or_default();
     matches!((parent, local_name), ("Delete", "Quiet") | ("Object", "VersionId"))
@@ -33,7 +35,8 @@ pub(super) fn is_unset_element(parent: &str, element: &Element) -> bool {
         && element.text.trim().is_empty()
 }
 
-/// For an element whose neutral children are already removed.
+/// Whether an XML element requests nothing, and so can be dropped. Its neutral children must
+/// already be removed.
 pub(super) fn is_neutral_element(parent: &str, element: &Element) -> bool {
     let text = element.text.trim();
     element.children.is_empty()

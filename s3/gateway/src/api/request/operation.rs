@@ -1,6 +1,8 @@
-//! What describes an operation: how it is addressed, who may call it, and the inputs that it honours.
+//! The description of an S3 operation: how it is addressed, how it is authorized, and which inputs
+//! it honours.
 //!
-//! An input that it does not list never reaches its handler. `members` refuses that unless it is harmless.
+//! An input that an operation does not list never reaches its handler. `members` rejects such an
+//! input unless it is harmless.
 
 use dulse_s3_store::auth::policy::{action::Action, minio_actions::OnMinio};
 
@@ -14,10 +16,11 @@ pub type Names = &'static [&'static str];
 pub struct Operation {
     pub name: &'static str,
     pub method: &'static str,
-    /// The query parameter that selects it; empty for the plain verb.
+    /// The query parameter that selects the operation. Empty if the HTTP method alone selects it.
     pub subresource: &'static str,
     pub(crate) access: Access,
-    /// What MinIO's handler asks for, if that is not the counterpart of the action.
+    /// The permission that MinIO requires for this operation, if it differs from the usual
+    /// counterpart of the AWS action.
     pub(crate) on_minio: OnMinio<'static>,
     pub body: BodyKind,
     pub parameters: Names,
@@ -27,31 +30,33 @@ pub struct Operation {
 /// How an operation is authorized.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Any key may call it, and the handler shows what that may see.
+    /// Any signed request may call the operation. The handler returns only what the caller may see.
     Signed,
     NewBucket,
-    /// An action on the bucket.
+    /// Requires this action on the bucket.
     Bucket(Action),
-    /// `s3:PutObject`, and an action for each setting in the headers.
+    /// Requires `s3:PutObject`, and a further action for each setting in the headers, such as tags
+    /// or an ACL.
     NewObject,
-    /// An action on the key of a multipart upload.
+    /// Requires this action on the key of a multipart upload.
     Upload(Action),
-    /// An action on an existing version's metadata, or its variant for a named version.
+    /// Requires this action on an existing version's metadata, or the action's `Version` variant if
+    /// the request has a version id.
     Version(Action),
-    /// `s3:GetObject`, which the handler checks on the version that it reads.
+    /// Requires `s3:GetObject`, which the handler checks on the version that it reads.
     Read,
-    /// `s3:DeleteObject`, on each key.
+    /// Requires `s3:DeleteObject` on each key.
     Delete,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum BodyKind {
     None,
-    /// The data comes from another object.
+    /// No body: the data is copied from another object.
     Copied,
     Data,
     Xml,
-    /// A bucket policy.
+    /// The body is a bucket policy in JSON.
     Policy,
 }
 
@@ -108,7 +113,8 @@ impl Operation {
             && (self.body != BodyKind::Copied || has_source())
     }
 
-    /// Whether its XML body has condition keys or settings, so that it is authorized once that is read.
+    /// Whether the operation is authorized only after its XML body is read, because the body has
+    /// condition keys or settings that need permissions.
     pub(crate) fn is_authorized_with_body(&self) -> bool {
         use Action::{PutObjectLegalHold, PutObjectRetention, PutObjectTagging};
         matches!(

@@ -1,4 +1,4 @@
-//! Where a request came from and how it was signed, as the condition keys of policies show it.
+//! Where a request came from and how it was signed, for the condition keys of policies.
 
 use std::{borrow::Cow, net::IpAddr, time::Duration};
 
@@ -8,12 +8,13 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::head::Head;
 
 pub(crate) const PRESIGNED: &str = "REST-QUERY-STRING";
-/// The work of finding a header, or of formatting a value.
+/// The cost of finding a header or formatting a value, in the steps that count towards a request's
+/// policy evaluation limit.
 pub const LOOKUP_STEPS: usize = 150;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
-    /// The client, as far as trusted proxies tell.
+    /// The client's IP address, taking trusted proxies into account.
     pub(crate) remote: Option<IpAddr>,
     pub(crate) is_tls: bool,
     pub now_secs: u64,
@@ -22,17 +23,18 @@ pub struct Origin {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Signing {
-    /// `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
+    /// Where the signature was, as the value of `s3:authType`: `REST-HEADER`, `REST-QUERY-STRING`
+    /// or `POST`.
     pub place: &'static str,
     pub(crate) is_v4: bool,
 }
 
 impl Origin {
-    /// The value of a key that does not depend on the operation.
+    /// The value of a condition key that does not depend on the operation, such as `aws:SourceIp`.
     pub fn value<'a>(&self, head: &'a Head, key: &Key, work: &Work) -> Option<Cow<'a, str>> {
         let header = |name| {
             let value = head.header(name)?;
-            // A lookup validates its encoding.
+            // Charge for the length, because each lookup validates the value's encoding.
             work.spend(value.len());
             Some(Cow::from(value))
         };
@@ -52,7 +54,7 @@ impl Origin {
     }
 }
 
-/// In RFC 3339, in whole seconds.
+/// Formats milliseconds since 1970 as an RFC 3339 time, in whole seconds.
 pub fn format_time(ms: u64) -> String {
     let time = OffsetDateTime::UNIX_EPOCH
         .checked_add(Duration::from_secs(ms / 1_000).try_into().unwrap_or_default());

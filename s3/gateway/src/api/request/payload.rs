@@ -1,4 +1,5 @@
-//! The content of a body: without framing, and with everything that the request declares about it.
+//! The content of a request body: its data without `aws-chunked` framing, and the size and
+//! checksums that the request declares.
 
 use std::{io, sync::Arc};
 
@@ -31,7 +32,7 @@ use crate::api::{
     signing::sigv4::{CONTENT_SHA256, ChunkVerifier, UNSIGNED_PAYLOAD},
 };
 
-/// The most that one request uploads or copies.
+/// The maximum number of bytes that one request can upload or copy.
 pub(crate) const MAX_BODY_BYTES: u64 = 5 << 30;
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 const CHECKSUM_PREFIX: &str = "x-amz-checksum-";
@@ -42,7 +43,7 @@ pub(crate) struct Content {
     pub(crate) size: Option<u64>,
     md5: Option<String>,
     checksums: Checksums,
-    /// Further checksums to compute.
+    /// The algorithms of further checksums to compute, whose values the headers do not give.
     algorithms: Vec<String>,
     reader: Reader,
 }
@@ -51,9 +52,10 @@ struct Reader {
     body: RequestBody,
     pending: Bytes,
     decoder: Option<Decoder>,
-    /// With the expected digest.
+    /// The running SHA-256 of the body, and the hex digest that `x-amz-content-sha256` declares.
     sha256: Option<(Sha256, String)>,
-    /// The algorithms of `x-amz-trailer`, and their values once the body was read.
+    /// The checksum algorithms that `x-amz-trailer` announces. Their values are in `trailing` once
+    /// the body has been read.
     announced: Vec<String>,
     trailing: Arc<Mutex<Checksums>>,
 }
@@ -95,9 +97,11 @@ impl Content {
         Ok(Self { size, md5, checksums, algorithms, reader })
     }
 
-    /// For an upload, which verifies the length and checksums as it stores the data.
+    /// Converts the content into an upload's payload, whose length and checksums are verified as it
+    /// is stored.
     ///
-    /// That needs the length first, so `measure` receives a body that declares none.
+    /// An upload needs its length first, so a body that declares none is passed to `measure`, which
+    /// returns it with its size.
     pub(crate) async fn into_payload<F: Future<Output = S3Result<(Data, u64)>>>(
         self,
         measure: impl FnOnce(Data) -> F,
@@ -121,7 +125,8 @@ impl Content {
         })
     }
 
-    /// Whether there is no content. The Java SDK sends a checksum even then.
+    /// Reads the body, and returns whether it is empty. The Java SDK sends a checksum even with an
+    /// empty body.
     pub(crate) async fn ends_at_once(mut self) -> S3Result<bool> {
         if self.reader.body.length == Some(0) {
             (self.reader.decoder, self.reader.announced, self.size) = (None, Vec::new(), None);
@@ -130,7 +135,8 @@ impl Content {
         Ok(Self { md5: None, ..self }.read(0).await?.is_some())
     }
 
-    /// The verified content; none if it is longer than `limit`.
+    /// Reads the whole content and verifies its length and checksums. `None` if it is longer than
+    /// `limit`.
     pub(crate) async fn read(mut self, limit: u64) -> S3Result<Option<Vec<u8>>> {
         let mut content = Vec::new();
         while let Some(data) = self.reader.next().await? {
@@ -159,7 +165,8 @@ impl Content {
 
 impl Reader {
     fn new(head: &Head, body: RequestBody, verifier: Option<ChunkVerifier>) -> S3Result<Self> {
-        // Alone, the encoding may just be copied from another store's metadata.
+        // `Content-Encoding: aws-chunked` alone proves no framing: it may have been copied from
+        // another store's metadata.
         let is_framed = names_aws_chunked(head)
             && head.header(DECODED_LENGTH).or(head.header("x-amz-trailer")).is_some();
         let mut decoder = is_framed.then(|| Decoder::new(None));
@@ -195,13 +202,14 @@ impl Reader {
 
     fn declared_size(&self, head: &Head, operation: &Operation) -> S3Result<Option<u64>> {
         match (head.header(DECODED_LENGTH), &self.decoder, self.body.length) {
-            // Clients repeat an upload's headers with its other requests.
+            // Ignore a decoded length here: clients repeat an upload's headers on its other
+            // requests.
             (_, None, length) if operation.body != BodyKind::Data => Ok(length),
             (Some(size), ..) => size.parse().map(Some).map_err(|_| {
                 s3_error!(InvalidArgument, "{DECODED_LENGTH} must be a non-negative integer")
             }),
             (None, Some(_), _) => Ok(None),
-            // Nothing tells whether the body has framing that must not be stored.
+            // It is impossible to tell whether this body has framing, which must not be stored.
             (None, None, None) if names_aws_chunked(head) => Err(s3_error!(
                 MissingContentLength,
                 "an aws-chunked body requires {DECODED_LENGTH}, x-amz-trailer or a streaming mode \

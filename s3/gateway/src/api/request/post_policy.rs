@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::form::{Form, MAX_FILE_BYTES};
 use crate::api::errors::{S3Result, s3_error};
 
-/// Fields that need no condition.
+/// The form fields that a POST policy does not need to cover with a condition.
 const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
 
 #[derive(Deserialize)]
@@ -25,7 +25,7 @@ enum Condition {
     LengthRange { min: u64, max: u64 },
 }
 
-/// The expiration and the conditions.
+/// Decodes a base64-encoded POST policy into its expiration time and its conditions.
 fn parse(encoded: &str) -> Result<(Timestamp, Vec<Condition>), Box<dyn std::error::Error>> {
     let json = BASE64.decode(encoded.replace(['\r', '\n'], ""))?;
     let Document { expiration, conditions } = serde_json::from_slice(&json)?;
@@ -41,7 +41,8 @@ fn parse(encoded: &str) -> Result<(Timestamp, Vec<Condition>), Box<dyn std::erro
     Ok((expiration, parsed))
 }
 
-/// One object may have several fields, and a size may be a string or end with `.0`.
+/// Parses one entry of a POST policy's conditions, or returns `None` if it is invalid. A JSON
+/// object yields one condition for each field. A size may be a string or end with `.0`.
 fn parse_condition(condition: &Value) -> Option<Vec<Condition>> {
     let field = |name: &str| name.strip_prefix('$').unwrap_or(name).to_ascii_lowercase();
     let equality = |name: &str, value: &Value| {
@@ -69,7 +70,8 @@ fn parse_condition(condition: &Value) -> Option<Vec<Condition>> {
     }])
 }
 
-/// Returns the sizes that the file may have.
+/// Checks a form against its POST policy, and returns the range of file sizes that the policy
+/// allows.
 pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeInclusive<u64>> {
     let mut sizes = 0..=MAX_FILE_BYTES;
     let Some(policy) = form.field("policy") else { return Ok(sizes) };
@@ -91,7 +93,8 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
             }
             Condition::StartsWith { field, prefix } => {
                 let value = value_of(field)?;
-                // Browsers take the last of several content types.
+                // Check every entry of a list, because browsers use the last of several content
+                // types.
                 let holds = match &**field {
                     "content-type" => value.split(',').all(|it| it.trim().starts_with(prefix)),
                     _ => value.starts_with(prefix),
@@ -104,7 +107,7 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
             }
         };
         if !holds {
-            // In AWS's words, which clients look for.
+            // Use AWS's wording, which clients look for.
             let condition = [relation, &format!("${field}"), operand];
             return Err(s3_error!(
                 AccessDenied,

@@ -1,21 +1,22 @@
-//! The client behind trusted reverse proxies. Anyone can send forwarding headers, so those of other peers are
-//! ignored. Pure.
+//! Finds the client behind trusted reverse proxies. Anyone can send forwarding headers, so those
+//! from other peers are ignored. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 
 use http::HeaderMap;
 use ipnet::IpNet;
 
-/// Each is compared with every hop of every request.
+/// The maximum number of trusted addresses and CIDR blocks, because each is compared with every hop
+/// of every request.
 const MAX_NETWORKS: usize = 1_000;
-/// Of trusted proxies in a row.
+/// The maximum number of consecutive trusted proxies in `X-Forwarded-For`.
 const MAX_HOPS: usize = 32;
 
 /// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` describe the client. By default there are none.
 #[derive(Clone, Debug, Default)]
 pub struct TrustedProxies(Vec<IpNet>);
 
-/// One end of a connection.
+/// The IP address of a client or peer, and whether it connected with TLS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
@@ -23,7 +24,7 @@ pub(crate) struct Client {
 }
 
 impl TrustedProxies {
-    /// From IP addresses and CIDR blocks.
+    /// Parses a list of IP addresses and CIDR blocks.
     pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let networks = entries.into_iter().map(parse_network).collect::<Result<Vec<_>, _>>()?;
         match networks.len() {
@@ -36,10 +37,12 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// Each proxy appends its own peer, so the client is the last address that is not trusted. What precedes
-    /// that is the client's own claim.
+    /// Finds the client of a request from `peer`. Each proxy appends its own peer to
+    /// `X-Forwarded-For`, so the client is the last untrusted address. Earlier entries are only the
+    /// client's own claim.
     ///
-    /// An unreadable address is an error: with the proxy's in its place, a policy might admit the request.
+    /// An unparsable address is an error, because a policy might allow the request if the proxy's
+    /// address were used instead.
     pub(crate) fn client(&self, peer: Client, headers: &HeaderMap) -> Result<Client, String> {
         let mut address = peer.address.to_canonical();
         if !self.contains(address) {
@@ -56,7 +59,8 @@ impl TrustedProxies {
                 break;
             }
         }
-        // If a proxy appends to it, a client can add `https`, but not remove `http`.
+        // Require `https` in every entry: if a proxy appends to the header, a client can add
+        // `https` but cannot remove `http`.
         let schemes = list(headers, "x-forwarded-proto");
         let is_tls = schemes.map(|it| it.eq_ignore_ascii_case(b"https")).reduce(|a, b| a && b);
         Ok(Client { address, is_tls: is_tls.unwrap_or(peer.is_tls) })
@@ -82,14 +86,14 @@ fn parse_network(text: &str) -> Result<IpNet, String> {
     }
 }
 
-/// The entries of all lines of a header.
+/// The comma-separated entries of a header, across all its lines.
 fn list<'a>(headers: &'a HeaderMap, name: &str) -> impl DoubleEndedIterator<Item = &'a [u8]> {
     let lines = headers.get_all(name).into_iter();
     let entries = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty())
 }
 
-/// Some load balancers add the port.
+/// Parses an entry of `X-Forwarded-For`: an IP address, to which some load balancers add a port.
 fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
     let text = str::from_utf8(entry).ok()?;
     let address = text.parse().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));

@@ -1,7 +1,8 @@
-//! MinIO's dialect of keys: one that begins with a slash names the object without it.
+//! MinIO's dialect of keys, in which a key with leading slashes names the same object as the key
+//! without them.
 //!
-//! Keys are rewritten before they are authorized, so policies judge the object that a request acts on. Only a request
-//! with such a key reads the store's dialect, and it does so afresh.
+//! Keys are rewritten before authorization, so policies see the object that the request acts on.
+//! Only a request with such a key reads the cluster's dialect, which is never cached.
 
 use dulse_s3_store::{
     error::Error,
@@ -11,7 +12,8 @@ use dulse_s3_store::{
 use super::{copy_source::SOURCE, head::Head};
 use crate::api::errors::{S3Result, s3_error};
 
-/// Rewrites the request's key and the source of a copy.
+/// In MinIO's dialect, removes the leading slashes from the request's key and from the key of its
+/// copy source.
 pub(crate) async fn trim_head(store: &Store, head: &mut Head) -> S3Result<()> {
     let key = trimmed(&head.key);
     let source = head.header(SOURCE).and_then(trimmed_source);
@@ -31,7 +33,8 @@ pub(crate) async fn trim_head(store: &Store, head: &mut Head) -> S3Result<()> {
     Ok(())
 }
 
-/// Rewrites the keys in the body of DeleteObjects. Other documents stay as they are.
+/// In MinIO's dialect, removes the leading slashes from the keys in a DeleteObjects body. Other
+/// documents are unchanged.
 pub(crate) async fn trim_document(store: &Store, root: Option<&mut Element>) -> S3Result<()> {
     let Some(root) = root.filter(|root| root.name == "Delete") else { return Ok(()) };
     let fields = root.children.iter_mut().flat_map(|object| &mut object.children);
@@ -49,14 +52,16 @@ async fn is_minio(store: &Store) -> S3Result<bool> {
     Ok(dialect::read(store).await? == Dialect::Minio)
 }
 
-/// None unless the key begins with a slash. MinIO then also merges the repeated slashes within it, and keeps a final
-/// one. Dots are not resolved: MinIO refuses them in a URL, and `..` would leave the prefix that a form was signed for.
+/// The key without its leading slashes, or `None` if it has none. Like MinIO, this also merges
+/// repeated slashes in such a key, and keeps a trailing one. Dot segments are not resolved: MinIO
+/// rejects them in a URL, and `..` could escape the prefix that a POST form was signed for.
 fn trimmed(key: &str) -> Option<String> {
     let segments = key.strip_prefix('/')?.split_inclusive('/');
     Some(segments.filter(|segment| *segment != "/").collect())
 }
 
-/// The header stays encoded as it was, because a plus and `%2B` have different meanings in it.
+/// A copy source header without its key's leading slashes, or `None` if there are none. The header
+/// is not decoded, because `+` and `%2B` have different meanings in it.
 fn trimmed_source(header: &str) -> Option<String> {
     let (path, version) = header.split_at(header.find("?versionId=").unwrap_or(header.len()));
     let path = path.replace("%2F", "/").replace("%2f", "/");

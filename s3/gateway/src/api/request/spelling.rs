@@ -25,7 +25,8 @@ const ALIASES: &[(&str, &str)] = &[
     ("ObjectLockRetention", "Retention"),
 ];
 
-/// s3cmd pages through multipart uploads with these.
+/// Alternative names of query parameters, each with the documented name. s3cmd pages through
+/// multipart uploads with them.
 const PARAMETER_ALIASES: &[(&str, &str)] =
     &[("KeyMarker", "key-marker"), ("UploadIdMarker", "upload-id-marker")];
 
@@ -43,7 +44,8 @@ enum Kind {
 }
 
 impl Kind {
-    /// Of an XML element, a header or a query parameter.
+    /// The kind of value that the XML element, header or query parameter with this name has. `None`
+    /// if it needs no normalization.
     fn of(name: &str) -> Option<Self> {
         Some(match name {
             "BlockPublicAcls"
@@ -77,7 +79,8 @@ impl Kind {
         })
     }
 
-    /// The documented spelling, or else what the text should have been.
+    /// Rewrites a value in its documented spelling. For an invalid value, the error describes what
+    /// was expected.
     fn respell(self, text: &str) -> Result<String, &'static str> {
         let text = text.trim();
         match self {
@@ -96,7 +99,8 @@ impl Kind {
     }
 }
 
-/// RFC 3339 or an HTTP date. A time without a zone is in UTC, and a date alone is its midnight.
+/// Parses an RFC 3339 time or an HTTP date. A time without a zone is in UTC, and a date without a
+/// time means midnight.
 fn parse_time(text: &str) -> Option<OffsetDateTime> {
     let parse = |text: String| OffsetDateTime::parse(&text, &Rfc3339).ok();
     let completed = ["", "Z", "T00:00:00Z"].iter().find_map(|end| parse([text, end].concat()));
@@ -105,7 +109,8 @@ fn parse_time(text: &str) -> Option<OffsetDateTime> {
         let sign = start.as_bytes().get(start.len().checked_sub(3)?)?;
         parse(format!("{start}:{minutes}")).filter(|_| b"+-".contains(sign))
     };
-    // HTTP's parser guesses the century of a short year, and turns any time before 1970 into that year.
+    // The HTTP date parser guesses the century of a two-digit year, and clamps any earlier time
+    // to 1970. Reject both cases.
     let as_http_date = || {
         let time =
             OffsetDateTime::from_unix_timestamp(parse_http_date(text)?.cast_signed()).ok()?;
@@ -116,7 +121,8 @@ fn parse_time(text: &str) -> Option<OffsetDateTime> {
     completed.or_else(with_colon_in_offset).or_else(as_http_date)
 }
 
-/// An invalid value stays as it is, for its reader to refuse.
+/// Rewrites header values in their documented spelling. An invalid value is left unchanged, for the
+/// code that reads it to reject.
 pub(super) fn normalize_headers(headers: &mut HeaderMap) {
     for (name, value) in headers {
         let respelled = |kind: Kind| kind.respell(value.to_str().ok()?).ok();
@@ -127,10 +133,11 @@ pub(super) fn normalize_headers(headers: &mut HeaderMap) {
     }
 }
 
-/// An invalid value stays as it is, for its reader to refuse.
+/// Rewrites query parameters in their documented spelling. An invalid value is left unchanged, for
+/// the code that reads it to reject.
 pub(super) fn normalize_query(query: &mut Query) {
     query.0.retain(|(name, value)| !value.is_empty() || !OPTIONAL_PARAMETERS.contains(&&**name));
-    // ListObjects is the listing without a type.
+    // `list-type=1` means ListObjects, whose route has no `list-type`.
     query.0.retain(|(name, value)| name != "list-type" || value != "1");
     for (name, value) in &mut query.0 {
         if let Some((_, documented)) = PARAMETER_ALIASES.iter().find(|(alias, _)| alias == name) {
@@ -142,7 +149,8 @@ pub(super) fn normalize_query(query: &mut Query) {
     }
 }
 
-/// Refuses an invalid value, such as `1e3` days.
+/// Rewrites an XML document's names and values in their documented spelling, and drops elements
+/// that request nothing. Rejects an invalid value, such as `1e3` days.
 pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
     let local_name = element.name.rsplit(':').next().unwrap_or_default();
     let alias = ALIASES.iter().find(|(alias, _)| *alias == local_name);
@@ -151,7 +159,7 @@ pub(crate) fn normalize_xml(element: &mut Element) -> Result<(), String> {
     if name.is_empty() {
         return Err("an element has no name".to_owned());
     }
-    // No response could return it.
+    // No XML response could contain a NUL.
     if text.contains('\0') {
         return Err(format!("{name} contains a NUL character"));
     }

@@ -1,4 +1,5 @@
-//! Receives an upload of unknown length before it is stored, within the limits of time, size and disk space.
+//! Spools an upload of unknown length before it is stored, within limits on time, size and disk
+//! space.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,21 +15,23 @@ use super::{
 };
 use crate::api::errors::{S3Result, s3_error};
 
-/// Four of the largest uploads.
+/// The spool space for signed uploads, and separately for anonymous ones. Enough for four uploads
+/// of the maximum size.
 const SHARE_BYTES: u64 = 20 << 30;
-/// How often an upload asks whether it may go on.
+/// The number of bytes between admission checks, such as the quota, while an upload is spooled.
 const ADMISSION_STEP_BYTES: u64 = 8 << 20;
-/// As long as any other upload may take.
+/// The maximum time to receive a spooled upload, which is the same as for any other upload.
 const TIME_LIMIT: Duration = Duration::from_secs(47 * 3_600);
 
-/// The bytes in all temporary files. Anonymous clients cannot use up the others' share.
+/// The bytes in all spool files, counted separately for signed and anonymous uploads so that
+/// anonymous clients cannot starve the others.
 #[derive(Default)]
 pub(crate) struct DiskBudget {
     signed: Arc<Mutex<u64>>,
     anonymous: Arc<Mutex<u64>>,
 }
 
-/// What one upload has taken from a share, until it is dropped.
+/// One upload's reservation of spool space, which is released on drop.
 pub(crate) struct DiskCharge {
     used: Arc<Mutex<u64>>,
     bytes: u64,
@@ -42,7 +45,8 @@ impl DiskBudget {
 }
 
 impl DiskCharge {
-    /// Never waits: uploads that each hold a part of the share would wait for each other.
+    /// Grows the reservation to `bytes`, or fails with SlowDown. It never waits, because uploads
+    /// that each hold part of the space would deadlock.
     fn grow_to(&mut self, bytes: u64) -> S3Result<()> {
         let mut used = self.used.lock();
         let total = *used - self.bytes + bytes;
@@ -64,7 +68,8 @@ impl Drop for DiskCharge {
     }
 }
 
-/// Returns the content of `body` again, with its size. `admit` can refuse it by its size so far.
+/// Spools `data`, the content of `body`, and returns a stream of the same content with its size.
+/// `admit` is called periodically with the size so far, and can reject the upload.
 pub(crate) async fn receive<F: Future<Output = S3Result<()>>>(
     data: Data,
     body: RequestBody,

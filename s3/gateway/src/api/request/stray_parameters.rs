@@ -1,14 +1,16 @@
-//! Which of the query parameters that an operation does not take would change what its sender means. Pure.
+//! Decides whether an unknown query parameter can be ignored, or shows that the client means
+//! another operation. Pure.
 //!
-//! Applications add parameters of their own to URLs, and S3 ignores those. But a request that is meant for another
-//! operation, or for one version, must not reach the plain verb, which would overwrite or delete the object.
+//! Applications add their own parameters to URLs, and S3 ignores those. But a request for another
+//! operation, or for one version, must not be handled as a plain PUT or DELETE, which would
+//! overwrite or delete the object.
 
 use http::Method;
 
 use super::{head::Head, query::is_tracking};
 use crate::api::routes;
 
-/// The subresources of S3, MinIO and Ceph that no route has.
+/// The bucket subresources of S3, MinIO and Ceph that dulse does not implement.
 const OF_BUCKETS: &[&str] = &[
     "abac",
     "analytics",
@@ -33,19 +35,20 @@ const OF_OBJECTS: &[&str] =
 
 /// The parameters that select a version, an upload or a part, in lower case.
 const SELECTORS: [&str; 3] = ["partnumber", "uploadid", "versionid"];
-/// As long as `upload`.
+/// The shortest prefix of a selector parameter that counts as its abbreviation: the length of
+/// `upload`.
 const MIN_ABBREVIATION_BYTES: usize = 6;
 
 pub(super) fn means_another_operation(head: &Head, name: &str, value: &str) -> bool {
     if is_tracking(name) {
-        // Only the SDKs' `x-id` tells that operation from ListBuckets.
+        // Only the SDKs' `x-id` parameter distinguishes ListDirectoryBuckets from ListBuckets.
         return value == "ListDirectoryBuckets";
     }
     if is_subresource(head, name) {
         return true;
     }
     if value.is_empty() {
-        // A subresource that S3 adds later will have no value either.
+        // A parameter without a value may be a subresource that S3 adds in the future.
         return !head.method.is_safe();
     }
     resembles_selector(name, &head.method)
@@ -66,14 +69,15 @@ fn resembles_selector(name: &str, method: &Method) -> bool {
     if is_word || (method.is_safe() && letters.starts_with(b"upload")) {
         return false;
     }
-    // On other requests, `version` is usually an application's own.
+    // Only on DELETE: on other requests, `version` is usually an application's own parameter.
     let may_abbreviate = method == Method::DELETE && letters.len() >= MIN_ABBREVIATION_BYTES;
     SELECTORS.map(str::as_bytes).iter().any(|selector| {
         is_within_one_typo(&letters, selector) || (may_abbreviate && selector.starts_with(&letters))
     })
 }
 
-/// A typo adds, omits or replaces a letter, or swaps two neighbours.
+/// Whether two names differ by at most one added, omitted or replaced letter, or by one swap of
+/// adjacent letters.
 fn is_within_one_typo(one: &[u8], other: &[u8]) -> bool {
     let equal = one.iter().zip(other).take_while(|(left, right)| left == right).count();
     match (&one[equal..], &other[equal..]) {

@@ -1,5 +1,5 @@
-//! The access log: one JSON line per request, and per commit that no request made. A thread writes it, so that a slow
-//! disk delays nothing.
+//! The access log: one JSON line for each request, and for each commit outside a request. A
+//! dedicated thread writes it, so that a slow disk delays no request.
 
 use std::{
     fs::OpenOptions,
@@ -24,27 +24,30 @@ use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-/// Lines that may wait; more are dropped and counted.
+/// The maximum number of queued lines. Further lines are dropped and counted.
 const QUEUE_LINES: usize = 16_384;
-/// Of the waiting lines together. The line of one DeleteObjects can have a megabyte of keys.
+/// The maximum total size of the queued lines. The line of one DeleteObjects request can have a
+/// megabyte of keys.
 const QUEUE_BYTES: usize = 32 << 20;
 const LINES_PER_WRITE: usize = 256;
 
-/// No text here is copied from a query or a header, where signatures and keys are.
+/// One line of the access log. No field is copied from a query or a header, because those contain
+/// signatures and keys.
 #[derive(Default, Serialize)]
 pub struct Entry {
     pub(crate) time: String,
     pub request_id: String,
-    /// The client, as far as trusted proxies tell.
+    /// The client's IP address, taking trusted proxies into account.
     pub(crate) remote: Option<std::net::IpAddr>,
-    /// Of the client's connection.
+    /// Whether the client connected with TLS.
     #[serde(skip)]
     pub(crate) is_tls: bool,
     /// The authenticated access key.
     pub principal: Option<String>,
-    /// Its user, who stays the same when keys are rotated or temporary.
+    /// The user that the access key belongs to, who stays the same when keys are rotated or
+    /// temporary.
     pub user: Option<String>,
-    /// The `sub` of the identity token, for a role's session that has one.
+    /// The `sub` claim of the identity token, if the caller is a role session that has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     pub operation: &'static str,
@@ -55,30 +58,31 @@ pub struct Entry {
     pub(crate) bytes_received: u64,
     pub(crate) bytes_sent: u64,
     pub(crate) latency_ms: f64,
-    /// None for a request.
+    /// What made the changes, such as a lifecycle rule or an import. `None` for a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<Source>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) changes: Vec<Change>,
     #[serde(skip)]
     pub api: Api,
-    /// Collects the request's changes. None without an access log.
+    /// The recorder that collects the request's changes. `None` if there is no access log.
     #[serde(skip)]
     pub(crate) line: Option<Arc<PendingLine>>,
 }
 
-/// Each has its own form of error.
+/// The API that a request belongs to, which determines the format of its errors.
 #[derive(Clone, Copy, Default)]
 pub enum Api {
     #[default]
     S3,
-    /// IAM and STS.
+    /// The query APIs: IAM and STS.
     Query,
     MinioAdmin,
 }
 
 impl Entry {
-    /// The line for changes that no request made. It names a bucket or a key if all of them have that one.
+    /// Builds the log entry for changes made outside a request. The entry names a bucket or a key
+    /// only if all changes share it.
     pub fn of_changes(source: Source, operation: &'static str, changes: Vec<Change>) -> Self {
         let shared = |field: fn(&Change) -> Option<&str>| {
             let first = changes.first().and_then(field);
@@ -116,8 +120,8 @@ pub(super) fn timestamp(clock: &Clock) -> String {
     (OffsetDateTime::UNIX_EPOCH + since_epoch).format(&Rfc3339).unwrap_or_default()
 }
 
-/// A request's line, which is written when this is dropped. A copy that outlives its connection thus has its change in
-/// that line too.
+/// A request's access log line, which is written on drop. So a copy that outlives its connection
+/// still has its change in that line.
 pub(crate) struct PendingLine {
     log: Arc<AccessLog>,
     entry: Mutex<Entry>,
@@ -148,7 +152,7 @@ impl Drop for PendingLine {
     }
 }
 
-/// Where a port logs its requests. A clone writes to the same place.
+/// The destination of a port's access log. Clones write to the same destination.
 #[derive(Clone)]
 pub struct AccessLog {
     lines: SyncSender<String>,
@@ -158,7 +162,7 @@ pub struct AccessLog {
 }
 
 impl AccessLog {
-    /// Appends to a file, or for `-` to standard output.
+    /// Opens a log that appends to a file, or that writes to standard output if `path` is `-`.
     pub fn open(path: &Path) -> io::Result<Self> {
         if path.to_str() == Some("-") {
             return Self::writing_to(io::stdout());
@@ -185,7 +189,7 @@ impl AccessLog {
         }
     }
 
-    /// Returns whether the queue had space for the line, which must have no line break.
+    /// Queues a line, which must have no line break. Returns false if the queue is full.
     pub(crate) fn enqueue(&self, line: String) -> bool {
         let line = line + "\n";
         let bytes = line.len();
@@ -198,7 +202,7 @@ impl AccessLog {
         is_queued
     }
 
-    /// For a gateway's own work, which gets a line for each commit.
+    /// A recorder for the gateway's background work, which logs a line for each commit.
     #[doc(hidden)]
     pub fn recorder(&self) -> Arc<dyn Recorder> {
         Arc::new(OwnWork(self.clone()))

@@ -1,4 +1,5 @@
-//! The headers that a request has settled before its result, which a long copy sends early.
+//! The response headers that are known before a request's result, so that a long copy can send them
+//! early.
 
 use axum::response::Response;
 use dulse_s3_store::error::{Error, Result};
@@ -18,18 +19,19 @@ struct State {
 enum Progress {
     #[default]
     Undecided,
-    /// The request is valid, and the headers are those that it will succeed with.
+    /// The request is valid, and the headers are final for a successful response.
     Accepted,
     HeadersSent,
 }
 
 impl Additions {
-    /// Sets a header, or removes an earlier addition.
+    /// Sets a response header, or removes it if `value` is `None`.
     pub(crate) fn set_header(&self, name: &str, value: Option<&str>) -> Result<()> {
         self.0.lock().set_header(name, value)
     }
 
-    /// Allows the headers to be sent ahead of the result. Fails if they were, with another version id.
+    /// Sets the version id, and allows the headers to be sent before the result. Fails if they were
+    /// already sent with another version id.
     pub(crate) fn accept(&self, version_id: Option<&str>) -> Result<()> {
         const NAME: &str = "x-amz-version-id";
         let mut state = self.0.lock();
@@ -45,7 +47,8 @@ impl Additions {
         state.set_header(NAME, version_id)
     }
 
-    /// The headers for an early response, if the request was accepted.
+    /// Returns the headers for an early response, and marks them as sent. `None` if the request is
+    /// not accepted yet, or they were already sent.
     pub(crate) fn send_headers(&self) -> Option<HeaderMap> {
         let mut state = self.0.lock();
         (state.progress == Progress::Accepted).then(|| {

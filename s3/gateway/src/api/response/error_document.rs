@@ -14,13 +14,14 @@ use super::{
 };
 use crate::api::{buckets::REGION, error_codes::ErrorCode, errors::S3Error, request::query::Query};
 
-/// MinIO's clients require it in the errors of the query APIs.
+/// The XML namespace of STS, which MinIO's clients require in IAM and STS error responses.
 pub const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 
-/// Any key fits, and so does the canonical request of an ordinary signature.
+/// The length at which an error element's text is truncated. Any key fits, and so does the
+/// canonical request of an ordinary signature.
 const MAX_ELEMENT_BYTES: usize = 8 << 10;
 
-/// What an error body repeats of its request, besides the bucket and the key.
+/// The request's method and URI, parts of which an error body repeats.
 pub(crate) struct RequestLine {
     method: Method,
     uri: Uri,
@@ -53,10 +54,12 @@ pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> R
     response
 }
 
-/// Shortens text that repeats a long input.
+/// Makes text safe for an error body: truncates it if it is long, and replaces the characters that
+/// XML forbids.
 fn readable(text: &str) -> String {
     let (kept, rest) = text.split_at(text.floor_char_boundary(MAX_ELEMENT_BYTES));
-    // Parsers refuse these characters even as references, and the client would miss the code.
+    // XML parsers reject these characters even when escaped, and the client would then miss the
+    // error code.
     let kept = kept.replace(|char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}'), "\u{fffd}");
     if rest.is_empty() { kept } else { kept + "..." }
 }
@@ -65,7 +68,8 @@ fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
     let code = error.code().as_str();
     let mut elements = vec![("Code", code.to_owned()), ("Message", message_of(error))];
     elements.extend_from_slice(error.elements());
-    // As in MinIO, every error names the key and the bucket. That of a copy may have named its source.
+    // As in MinIO, every error names the key and the bucket, unless a copy's error already names
+    // its source.
     let target = [("Key", request.key.clone()), ("BucketName", request.bucket.clone())];
     let closing = [
         ("Resource", percent_decode_str(line.uri.path()).decode_utf8_lossy().into_owned()),
@@ -84,7 +88,7 @@ fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
     })
 }
 
-/// The parts of the request that AWS repeats for a code.
+/// The error elements in which AWS repeats parts of the request, for this error code.
 fn repeated(code: &str, line: &RequestLine, request: &Entry) -> Vec<(&'static str, String)> {
     match code {
         "NoSuchVersion" => vec![("VersionId", line.parameter("versionId"))],
@@ -99,7 +103,8 @@ fn repeated(code: &str, line: &RequestLine, request: &Entry) -> Vec<(&'static st
     }
 }
 
-/// IAM and STS have no standard messages: theirs name the user or the parameter too.
+/// The error response of IAM and STS. Unlike S3 they have no standard messages, because AWS's also
+/// name the user or parameter.
 fn query_api_error(error: &S3Error, request: &Entry) -> Response {
     let mut response = respond_in(Some(STS_NAMESPACE), "ErrorResponse", |xml| {
         xml.open("Error")
@@ -113,7 +118,8 @@ fn query_api_error(error: &S3Error, request: &Entry) -> Response {
     response
 }
 
-/// The element `Code` replaces the error's own.
+/// The JSON error response of MinIO's admin API. If the error has a `Code` element, that overrides
+/// its S3 error code.
 fn minio_admin_error(error: &S3Error, request: &Entry) -> Response {
     let own = error.elements().iter().find(|(name, _)| *name == "Code");
     let code = own.map_or(error.code().as_str(), |(_, code)| code);

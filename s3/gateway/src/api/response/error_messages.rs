@@ -1,14 +1,14 @@
-//! The message of each S3 error: the words that AWS sends for its code, then our explanation. Pure.
+//! The message of each S3 error: AWS's wording for its code, followed by dulse's explanation. Pure.
 //!
-//! Programs compare messages, often for equality. So where the code and the elements of the error body say
-//! everything, the message is AWS's alone. AWS's spelling and punctuation are kept.
+//! Programs compare messages, often for equality. So where the code and the elements of the error
+//! body say everything, the message is exactly AWS's, including its spelling and punctuation.
 
 use dulse_catalog::PRIVATE_DETAIL;
 
 use crate::api::errors::S3Error;
 
 const ACCESS_DENIED: &str = "Access Denied";
-/// What AWS says instead, for particular causes.
+/// The openings that AWS uses instead of "Access Denied" for particular causes.
 const OTHER_DENIALS: [&str; 3] = [
     "Invalid according to Policy: ",
     "Request has expired",
@@ -30,7 +30,8 @@ pub(crate) fn message_of(error: &S3Error) -> String {
     }
 }
 
-/// A database's errors name its hosts and users, which belong in the log alone.
+/// The part of an error's message that a client may see. A database's errors name its hosts and
+/// users, which belong only in the log.
 pub(crate) fn explanation_of(error: &S3Error) -> &str {
     let message = error.message();
     let parts = message.split_once(PRIVATE_DETAIL).filter(|_| error.status().is_server_error());
@@ -93,7 +94,8 @@ fn whole_message(code: &str) -> Option<&'static str> {
     })
 }
 
-/// None for the codes whose message differs from case to case on AWS too, such as InvalidArgument.
+/// AWS's standard wording for an error code, to which dulse appends its explanation. `None` for
+/// codes whose message varies on AWS too, such as InvalidArgument.
 fn opening(code: &str) -> Option<&'static str> {
     of_invalid_input(code).or_else(|| of_refusal(code))
 }

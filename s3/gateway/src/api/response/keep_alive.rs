@@ -1,8 +1,10 @@
-//! Keeps the connection of a long copy alive: the headers are sent early, then spaces until the result.
+//! Keeps the connection of a long copy alive: the headers are sent early, followed by spaces until
+//! the result is ready.
 //!
-//! Some clients take status 200 for success, hang up, and delete the source. So the copy then finishes
-//! whatever the client does, and only clients known to read the result get the status soon. A later failure
-//! closes the connection, because an error document under status 200 is mistaken for success too.
+//! Some clients take status 200 for success, disconnect, and delete the source. So once the status
+//! is sent, the copy finishes whatever the client does, and only clients known to read the result
+//! get the status quickly. A later failure closes the connection, because clients also mistake an
+//! error document with status 200 for success.
 
 use std::{io, time::Duration};
 
@@ -20,12 +22,14 @@ use super::{additions::Additions, xml::XML_DECLARATION};
 use crate::api::{errors::S3Result, request::head::Head};
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Below the usual read timeouts of clients and proxies.
+/// The longest time for which a copy sends nothing. It is below the usual read timeouts of clients
+/// and proxies.
 const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 
 type Outcome = oneshot::Receiver<S3Result<Response>>;
 
-/// How long a request waits for its real status. Current AWS SDKs send this header, and read the result.
+/// How long a copy waits for its real status before it sends 200 early. The wait is short for
+/// current AWS SDKs, which send `amz-sdk-invocation-id` and are known to read the result.
 pub(crate) fn silence_for(head: &Head) -> Duration {
     if head.headers.contains_key("amz-sdk-invocation-id") { INTERVAL } else { LONGEST_SILENCE }
 }
@@ -55,7 +59,7 @@ pub(crate) async fn respond(
         }
     });
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-    // Otherwise nginx holds the spaces back.
+    // Otherwise nginx buffers the spaces.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     let start = stream::iter([Ok(Bytes::from(XML_DECLARATION))]);
     let mut response =

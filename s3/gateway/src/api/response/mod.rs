@@ -1,4 +1,4 @@
-//! What happens to a response after its operation: additions, errors, keep-alive, logging and metrics.
+//! The construction of responses: XML, headers, errors, keep-alive, logging and metrics.
 
 pub mod access_log;
 pub(super) mod additions;

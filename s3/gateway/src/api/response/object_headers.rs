@@ -1,4 +1,4 @@
-//! An object version as response headers. Pure.
+//! Writes an object version's attributes as response headers. Pure.
 
 use std::fmt::Display;
 
@@ -12,7 +12,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::api::{checksums::type_of, request::head::METADATA_PREFIX};
 
-/// With those that the port adds.
+/// The usual number of headers in an object's response, including those that the port adds. Used as
+/// the initial capacity.
 const USUAL_HEADERS: usize = 12;
 
 /// Sets a header. Its name and value were validated when they were received.
@@ -26,7 +27,7 @@ pub(crate) fn insert(
     Ok(())
 }
 
-/// The headers that do not depend on the request.
+/// The response headers of an object that do not depend on the request.
 pub(crate) fn describe(object: &Object) -> Result<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
     headers.insert(header::ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
@@ -62,7 +63,7 @@ fn add_metadata(headers: &mut HeaderMap, metadata: &ObjectMetadata) -> Result<()
     Ok(())
 }
 
-/// `selected` are the checksums of the bytes that the response covers.
+/// Adds the checksum headers. `selected` holds the checksums of the bytes that the response covers.
 pub(crate) fn add_checksums(
     headers: &mut HeaderMap,
     object: &Object,
@@ -87,7 +88,7 @@ pub(crate) fn insert_last_modified(headers: &mut HeaderMap, object: &Object) -> 
     date.map_or(Ok(()), |date| insert(headers, header::LAST_MODIFIED, date))
 }
 
-/// Nothing for a version in a bucket without versioning.
+/// Adds `x-amz-version-id`, unless the object is in a bucket without versioning.
 pub(crate) fn insert_version_id(headers: &mut HeaderMap, object: &Object) -> Result<()> {
     object.version_id().map_or(Ok(()), |id| insert(headers, "x-amz-version-id", id))
 }

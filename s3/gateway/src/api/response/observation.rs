@@ -28,9 +28,9 @@ use prometheus_client::metrics::{
 use super::access_log::{AccessLog, Entry, PendingLine, timestamp};
 use crate::api::request::body::RequestBody;
 
-/// As nginx logs a client that left before the response.
+/// The status that is logged when a client disconnects before the response, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
-/// How the names of the operations begin that change nothing.
+/// The name prefixes of read-only operations.
 const READS: [&str; 5] = ["Get", "Head", "List", "Preflight", "Unknown"];
 
 type ByOperation = [(&'static str, &'static str); 1];
@@ -43,7 +43,7 @@ pub(crate) struct Observer {
     latency: Family<ByOperation, Histogram>,
     received_bytes: Family<ByOperation, Counter>,
     sent_bytes: Family<ByOperation, Counter>,
-    /// For the reports to the masters.
+    /// The request and byte counts that are reported to the masters.
     pub(crate) traffic: TrafficCounter,
     pub(crate) client_errors: Counter,
 }
@@ -84,7 +84,7 @@ impl Observer {
                 Family::default(),
             ),
         };
-        // A family without a series is not exported.
+        // Create one series in each family, because an empty family is not exported.
         let operation = [("operation", "GetObject")];
         drop(observer.requests.get_or_create(&(operation, [("status", 200)])));
         drop(observer.latency.get_or_create(&operation));
@@ -96,7 +96,7 @@ impl Observer {
     fn count_traffic(&self, entry: &Entry, latency: std::time::Duration) {
         let is_read = READS.iter().any(|prefix| entry.operation.starts_with(prefix));
         let bytes = if is_read { entry.bytes_sent } else { entry.bytes_received };
-        // Clients probe for features, and get 501.
+        // 501 is not a server error: clients get it when they probe for features.
         let is_server_error = entry.status >= 500 && entry.status != 501;
         self.traffic.note(is_read, is_server_error, bytes, latency);
         if entry.status >= 400 && !is_server_error {
@@ -105,7 +105,7 @@ impl Observer {
     }
 }
 
-/// One request, which is recorded when this is dropped.
+/// A request in progress, which is counted and logged on drop.
 pub(crate) struct Observation {
     pub(crate) entry: Entry,
     observer: Arc<Observer>,
@@ -157,7 +157,8 @@ impl Observation {
     }
 }
 
-/// Breaks off an endless response. That is routine, and is not counted or logged as a failure.
+/// The error that aborts an endless response when the gateway stops. That is routine, so it is not
+/// counted or logged as a failure.
 #[derive(Debug, thiserror::Error)]
 #[error("the gateway is stopping")]
 pub(crate) struct Stopping;

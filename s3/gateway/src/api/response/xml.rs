@@ -11,7 +11,7 @@ use http::header;
 pub(crate) const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// A sequence of elements. Their names are not escaped, and their text is.
+/// A builder for a sequence of XML elements. It escapes their text, but not their names.
 #[derive(Default)]
 pub struct Xml(String);
 
@@ -29,7 +29,7 @@ pub fn respond_in(namespace: Option<&str>, root: &str, content: impl FnOnce(&mut
 }
 
 impl Xml {
-    /// For a large document, which would otherwise be copied as it grows.
+    /// Reserves space for a large document, which would otherwise be copied as it grows.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.0.reserve(bytes);
     }
@@ -46,7 +46,7 @@ impl Xml {
         self.push(["<", name, ">"])
     }
 
-    /// The values of the attributes must need no escaping.
+    /// Writes a start tag with attributes, whose values must not need escaping.
     pub(crate) fn open_with<'a>(
         &mut self,
         name: &str,
@@ -74,7 +74,7 @@ impl Xml {
         }
     }
 
-    /// For a value that needs no escaping, such as a number.
+    /// Writes an element whose value needs no escaping, such as a number.
     pub fn value(&mut self, name: &str, value: impl Display) -> &mut Self {
         self.open(name).display(value).close(name)
     }
@@ -86,7 +86,8 @@ impl Xml {
         }
     }
 
-    /// In whole seconds, as in headers: otherwise a downloaded copy seems older than the listing says.
+    /// Writes a time element in whole seconds, like the `Last-Modified` header. Otherwise a
+    /// downloaded file would seem older than the listing says.
     pub fn time(&mut self, name: &str, ms: u64) -> &mut Self {
         self.value(name, Timestamp::in_whole_seconds(ms))
     }
@@ -102,7 +103,8 @@ impl Xml {
         self
     }
 
-    /// An owner or an initiator.
+    /// Writes an element such as `Owner` or `Initiator`, with the user's name as both ID and
+    /// display name.
     pub fn user(&mut self, name: &str, user: &str) -> &mut Self {
         self.open(name).text("ID", user).text("DisplayName", user).close(name)
     }
@@ -122,7 +124,8 @@ impl Xml {
         self
     }
 
-    /// Appends text. Control characters are escaped too: a parser reads a literal carriage return as a line feed.
+    /// Appends escaped text. Control characters are escaped too, because a parser reads a literal
+    /// carriage return as a line feed.
     pub fn escape(&mut self, text: &str) -> &mut Self {
         // Without an early exit, the compiler vectorizes this.
         let is_special = |byte| matches!(byte, ..b' ' | b'<' | b'>' | b'&');

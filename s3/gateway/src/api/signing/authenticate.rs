@@ -1,4 +1,5 @@
-//! Finds a request's signature, and the principal that it proves. An invalid one never means anonymous.
+//! Finds and verifies a request's signature, and returns its principal. An invalid signature is an
+//! error, never an anonymous request.
 
 use std::sync::Arc;
 
@@ -100,7 +101,8 @@ const ANONYMOUS: Authenticated =
     Authenticated { principal: Principal::Anonymous, signing: None, chunks: None };
 const TOKEN: &str = "x-amz-security-token";
 
-/// `head` must be as it was sent. A request of a query API has no `operation`.
+/// Verifies a request's signature, and returns its caller. `head` must not be normalized yet.
+/// `operation` is `None` for IAM and STS requests.
 pub async fn authenticate(
     gateway: &Gateway,
     head: &Head,
@@ -126,7 +128,8 @@ pub async fn authenticate(
     Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }
 
-/// The caller of a request that goes on, with its present permissions. `head` is normalized.
+/// Reloads the caller of a long-running request, with the caller's current permissions. `head` is
+/// already normalized.
 pub(crate) async fn reauthenticate(
     gateway: &Gateway,
     head: &Head,
@@ -140,7 +143,8 @@ pub(crate) async fn reauthenticate(
     unexpired(gateway, credential)
 }
 
-/// A form's signature covers its policy, which has an expiration of its own.
+/// Verifies the signature of a POST upload. The signature covers the POST policy, whose expiration
+/// is checked separately.
 pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Result<Authenticated> {
     let has_any = |names: [&str; 2]| names.iter().any(|name| form.field(name).is_some());
     let (access_key, scope) = if has_any(["x-amz-signature", "x-amz-credential"]) {
@@ -173,7 +177,8 @@ pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Resul
     }
 }
 
-/// The messages leave the key out: people paste their secret there.
+/// Looks up the credential of an access key or a session token. Error messages omit the access key,
+/// because people paste their secret key in its place.
 async fn credential_of<'a>(
     gateway: &Gateway,
     access_key: &str,
@@ -205,7 +210,8 @@ async fn credential_of<'a>(
     })
 }
 
-/// Only after the signature was verified, so that strangers learn nothing about a key.
+/// Returns the credential's principal, or an error if it has expired. Call it only after the
+/// signature is verified, so that other callers learn nothing about the key.
 fn unexpired(gateway: &Gateway, credential: Arc<Credential>) -> S3Result<Principal> {
     match credential.expires_ms {
         Some(expires_ms) if expires_ms <= gateway.store().clock.wall_ns() / 1_000_000 => {

@@ -1,7 +1,7 @@
 //! Authentication by SigV4 and SigV2.
 //!
-//! `s3s` gets requests only after this. Its own verification refuses regions, dates and chunk sizes that
-//! clients use, and leaves no way to normalize a request after its signature was checked.
+//! A signature is verified on the request as it was sent, before normalization. Verification
+//! accepts the regions, date formats and chunk sizes that real clients use.
 
 pub mod authenticate;
 mod sigv2;

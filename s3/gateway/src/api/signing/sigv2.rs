@@ -57,7 +57,7 @@ pub(super) struct Signature<'a> {
 }
 
 impl<'a> Signature<'a> {
-    /// `fields` follow `AWS` in the Authorization header.
+    /// Parses a signature in the Authorization header. `fields` is the text after `AWS`.
     pub(super) fn in_header(head: &'a Head, fields: &'a str, now_secs: u64) -> S3Result<Self> {
         let (access_key, value) = fields.rsplit_once(':').ok_or_else(|| lacks("a signature"))?;
         let has_amz_date = head.headers.contains_key("x-amz-date");
@@ -108,7 +108,8 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// Anyone could add a subresource that the signature does not cover.
+/// Rejects an operation whose subresource SigV2 does not sign, because anyone could have added it
+/// to the request.
 pub(super) fn check_coverage(operation: &Operation) -> S3Result<()> {
     match operation.subresource {
         "" | "list-type" => Ok(()),
@@ -139,7 +140,7 @@ fn signed_query(head: &Head) -> S3Result<String> {
     Ok(text)
 }
 
-/// Compares in constant time.
+/// Whether `signature` is the SigV2 signature of `text`. Compares in constant time.
 pub(super) fn is_signed(secret_key: &str, text: &str, signature: &str) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret_key.as_bytes());
     BASE64.decode(signature).is_ok_and(|tag| hmac::verify(&key, text.as_bytes(), &tag).is_ok())

@@ -1,4 +1,5 @@
-//! Signature Version 4 of requests, chunks and POST policies. Pure, but for a cache of derived keys.
+//! Signature Version 4 of requests, chunks and POST policies. Pure, except for a cache of derived
+//! keys.
 
 use std::{borrow::Cow, cell::RefCell, collections::VecDeque};
 
@@ -24,7 +25,7 @@ use crate::api::{
 
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Per thread, newest first.
+/// The number of derived signing keys that each thread caches. The oldest is evicted first.
 const MAX_SIGNING_KEYS: usize = 16;
 
 thread_local! {
@@ -41,7 +42,7 @@ struct SigningKey {
 
 pub(super) struct Credential<'a> {
     pub(super) access_key: &'a str,
-    /// `DATE/REGION/SERVICE/aws4_request`, with any region.
+    /// The credential scope, `DATE/REGION/SERVICE/aws4_request`. Any region is accepted.
     scope: &'a str,
 }
 
@@ -60,10 +61,12 @@ impl<'a> Credential<'a> {
         Ok(Self { access_key, scope: &text[access_key.len() + 1..] })
     }
 
-    /// A key is valid for a day, and deriving it costs more than verifying a signature.
+    /// The signing key for this scope. It is cached, because it is valid for a day and deriving it
+    /// costs more than verifying a signature.
     pub(super) fn signing_key(&self, secret_key: &str) -> hmac::Key {
         SIGNING_KEYS.with_borrow_mut(|cached| {
-            // Secrets are compared last, and so only with earlier secrets of the same access key.
+            // The secret is compared last, so it is only ever compared with a cached secret of the
+            // same access key.
             let is_meant = |it: &&SigningKey| {
                 it.access_key == self.access_key
                     && it.scope == self.scope
@@ -87,13 +90,14 @@ pub(super) struct Signature<'a> {
     pub(super) credential: Credential<'a>,
     timestamp: String,
     signed_headers: Vec<&'a str>,
-    /// What the client may have signed for the body.
+    /// The payload hashes that the client may have signed. Verification tries each one.
     payload_hashes: Vec<&'a str>,
     value: &'a str,
 }
 
 impl<'a> Signature<'a> {
-    /// `fields` follow the algorithm in the Authorization header.
+    /// Parses a signature in the Authorization header. `fields` is the text after the algorithm's
+    /// name.
     pub(super) fn in_header(head: &'a Head, fields: &'a str, now_secs: u64) -> S3Result<Self> {
         let field = |name: &str| {
             let found =
@@ -139,7 +143,8 @@ impl<'a> Signature<'a> {
         })
     }
 
-    /// None if the signature does not match.
+    /// Verifies the signature, and returns the verifier for the body's chunk signatures. `None` if
+    /// the signature does not match.
     pub(super) fn verify(&self, head: &Head, secret_key: &str) -> Option<ChunkVerifier> {
         let key = self.credential.signing_key(secret_key);
         let context = [&self.timestamp, "\n", self.credential.scope].concat();
@@ -168,7 +173,8 @@ impl<'a> Signature<'a> {
         is_valid.then(|| ChunkVerifier { key, context, previous: self.value.to_owned() })
     }
 
-    /// Refuses headers that anyone could have added or changed.
+    /// Rejects a request with unsigned headers that must be signed, because anyone could have added
+    /// or changed them.
     pub(super) fn check_coverage(&self, head: &Head) -> S3Result<()> {
         let in_query = |name: &str| head.query.pairs().any(|(it, _)| it.eq_ignore_ascii_case(name));
         let must_be_signed = |name: &str| match name {
@@ -191,7 +197,8 @@ impl<'a> Signature<'a> {
         }
     }
 
-    /// `other_host` replaces the request's.
+    /// The canonical headers of the string to sign. `other_host`, if given, replaces the request's
+    /// `Host`.
     fn canonical_headers(&self, head: &Head, other_host: Option<&str>) -> Vec<u8> {
         let mut lines = Vec::with_capacity(256);
         for name in &self.signed_headers {
@@ -202,7 +209,7 @@ impl<'a> Signature<'a> {
             }
             match *name {
                 _ if head.headers.contains_key(*name) => {}
-                // Proxies consume these two.
+                // Proxies remove these two headers after they were signed.
                 "expect" => lines.extend(b"100-continue"),
                 "transfer-encoding" => lines.extend(b"chunked"),
                 // Presigners may sign a header and move it to the query.
@@ -221,7 +228,8 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// A host's other spelling, with or without a default port. Clients and proxies add and remove one after a URL is signed.
+/// The other spellings of a host, with or without a default port. Clients and proxies add or remove
+/// that port after a URL is signed.
 fn other_spellings(host: &str) -> Vec<String> {
     const DEFAULT_PORTS: [&str; 2] = [":80", ":443"];
     match DEFAULT_PORTS.iter().find_map(|port| host.strip_suffix(port)) {
@@ -259,7 +267,7 @@ impl ChunkVerifier {
     }
 }
 
-/// Compares in constant time.
+/// Whether `signature` is the hex-encoded HMAC of `text`. Compares in constant time.
 pub(super) fn is_signed(key: &hmac::Key, text: &str, signature: &str) -> bool {
     hex_simd::decode_to_vec(signature)
         .is_ok_and(|tag| hmac::verify(key, text.as_bytes(), &tag).is_ok())
@@ -279,7 +287,7 @@ fn sorted(names: &str) -> Vec<&str> {
     names
 }
 
-/// The date as it is signed, and in seconds since 1970.
+/// Parses a request's date. Returns it in the format that is signed, and in seconds since 1970.
 fn parse_date(text: &str) -> S3Result<(String, u64)> {
     if let Some(secs) = parse_basic_date(text) {
         return Ok((text.to_owned(), secs));
@@ -293,7 +301,8 @@ fn parse_date(text: &str) -> S3Result<(String, u64)> {
     Ok((basic_date(date), date.unix_timestamp().cast_unsigned()))
 }
 
-/// The form that nearly all clients send, `20300131T120000Z`, without the general parser's cost.
+/// Parses a date such as `20300131T120000Z` into seconds since 1970. Nearly all clients send this
+/// format, so it avoids the cost of the general parser.
 pub(super) fn parse_basic_date(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let number = |digits: &str, len| {

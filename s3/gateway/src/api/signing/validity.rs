@@ -1,4 +1,4 @@
-//! When a signature is valid. All times are seconds since 1970.
+//! Checks a signature's clock skew and validity period. All times are seconds since 1970.
 
 use crate::api::{
     errors::{S3Result, s3_error},
@@ -21,11 +21,11 @@ pub(super) fn check_skew(signed_at: u64, now: u64) -> S3Result<()> {
     }
 }
 
-/// Of a presigned URL.
+/// Checks that a presigned URL is valid at `now`, and that its validity period is at most a week.
 pub(super) fn check_period(from: u64, until: u64, now: u64) -> S3Result<()> {
     check_skew(from.max(now), now)?;
     if until <= now {
-        // Clients recognize these words.
+        // Clients recognize this exact message.
         return Err(s3_error!(AccessDenied, "Request has expired")
             .with_element("Expires", time_of(until))
             .with_element("ServerTime", time_of(now)));

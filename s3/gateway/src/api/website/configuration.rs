@@ -17,11 +17,12 @@ use crate::api::{
     settings::Setting,
 };
 
-/// As on AWS.
+/// The maximum number of routing rules, as on AWS.
 const MAX_RULES: usize = 50;
-/// Every request to the bucket reads its row, which also has to fit a commit.
+/// The maximum size of a website configuration. It is stored in the bucket's row, which every
+/// request to the bucket reads and which must fit in a commit.
 const MAX_XML_BYTES: usize = 32 << 10;
-/// A DNS name and a port.
+/// The maximum length of a redirect's `HostName`: enough for a DNS name and a port.
 const MAX_HOST_BYTES: usize = 260;
 const REDIRECT_CODES: [u16; 7] = [301, 302, 303, 304, 305, 307, 308];
 const MAX_CACHED: usize = 256;
@@ -56,7 +57,8 @@ pub(in crate::api) const WEBSITE: Setting = Setting {
     absent: ErrorCode::NoSuchWebsiteConfiguration,
 };
 
-/// `RedirectAllRequestsTo` is one rule without a condition.
+/// A parsed website configuration. `RedirectAllRequestsTo` is represented as one rule without a
+/// condition.
 #[derive(Default)]
 pub(super) struct Website {
     pub(super) index_suffix: String,
@@ -66,7 +68,8 @@ pub(super) struct Website {
 
 pub(super) struct Rule {
     pub(super) key_prefix: String,
-    /// With it the rule applies after a read has failed, and otherwise instead of the read.
+    /// The error status that triggers the rule after a failed read. If `None`, the rule applies
+    /// instead of the read.
     error_status: Option<StatusCode>,
     pub(super) is_tls: Option<bool>,
     pub(super) host: Option<String>,
@@ -80,7 +83,8 @@ pub(super) enum Replacement {
     Key(String),
 }
 
-/// Refuses a configuration that could not be served as it is written. `document` has passed the schema.
+/// Rejects a website configuration that could not be served as written. `document` must already
+/// match the schema.
 pub(in crate::api) fn validate(document: &Element) -> S3Result<()> {
     Website::parse(document)?;
     if document.to_xml().len() > MAX_XML_BYTES {
@@ -126,7 +130,8 @@ impl Website {
         Ok(Self { index_suffix, error_key, rules })
     }
 
-    /// The first rule for a requested key: before its read, or after that has failed with a status.
+    /// The first routing rule that matches a key. `failure` is `None` before the read, or the
+    /// status with which the read failed.
     pub(super) fn rule_for(&self, key: &str, failure: Option<StatusCode>) -> Option<&Rule> {
         self.rules
             .iter()
@@ -178,7 +183,8 @@ impl Rule {
     }
 }
 
-/// A key, or a part of one.
+/// The text of a child element that holds an object key or part of one, checked against the maximum
+/// key length.
 fn key_text(parent: &Element, name: &str) -> S3Result<Option<String>> {
     match parent.text_of(name) {
         Some(text) if text.len() > MAX_KEY_BYTES => {
@@ -224,7 +230,7 @@ fn host(text: &str) -> S3Result<String> {
     Ok(text.to_owned())
 }
 
-/// Parsed configurations by their XML, so that none is ever stale.
+/// A cache of parsed website configurations. It is keyed by their XML, so no entry is ever stale.
 #[derive(Default)]
 pub(in crate::api) struct WebsiteCache(Mutex<HashMap<String, Arc<Website>>>);
 

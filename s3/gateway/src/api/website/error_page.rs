@@ -1,4 +1,4 @@
-//! The HTML page of an error that a website has no document for. Pure.
+//! The default HTML error page, for errors that a website has no error document for. Pure.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, HeaderValue, header};
@@ -9,7 +9,7 @@ use crate::api::{
     response::{access_log::Entry, error_messages::message_of, xml::Xml},
 };
 
-/// AWS's website endpoints send it too.
+/// The header with the S3 error code, which AWS's website endpoints also send.
 pub(super) const ERROR_CODE: HeaderName = HeaderName::from_static("x-amz-error-code");
 
 pub(super) fn respond(error: &S3Error, request: &Entry) -> Response {
@@ -31,7 +31,7 @@ fn page(error: &S3Error, request: &Entry) -> Response {
         ("Key", &request.key),
         ("RequestId", &request.request_id),
     ];
-    // XML's escapes are HTML's too.
+    // XML escaping is also valid for HTML.
     let mut html = Xml::default();
     html.open("html").open("head").text("title", &title).close("head");
     html.open("body").text("h1", &title).open("ul");

@@ -5,11 +5,12 @@ use crate::api::request::head::check_bucket_name;
 /// How visitors reach the website port.
 #[derive(Clone, Debug, Default)]
 pub struct WebsiteHosts {
-    /// Lowercase host names under which `BUCKET.DOMAIN` selects a bucket. The first is in the addresses that are shown.
+    /// Lowercase host names under which `BUCKET.DOMAIN` selects a bucket. The first is used in the
+    /// website URLs that are shown to users.
     pub domains: Vec<String>,
-    /// Of those addresses, which may be a proxy's.
+    /// Whether the website URLs that are shown use `https`. They may be a proxy's URLs.
     pub is_tls: bool,
-    /// None for the default port of their scheme.
+    /// The port in the website URLs that are shown. `None` for the default port of their scheme.
     pub port: Option<u16>,
 }
 
@@ -17,14 +18,16 @@ pub struct WebsiteHosts {
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct SiteHost {
     pub(super) bucket: String,
-    /// Only a bucket's name and a domain, so it is safe in a URL.
+    /// The host name. It consists only of a valid bucket name and a configured domain, so it is
+    /// safe in a URL.
     pub(super) name: String,
     pub(super) port: Option<u16>,
 }
 
 impl WebsiteHosts {
-    /// A name under a domain never selects a bucket with that whole name, even if the shorter one does not exist.
-    /// Otherwise whoever creates either bucket could take over the other's visitors.
+    /// Finds the bucket that a `Host` header selects. `BUCKET.DOMAIN` always selects `BUCKET`, even
+    /// if that does not exist, and never a bucket named like the whole host. Otherwise the creator
+    /// of either bucket could take over the other's visitors.
     pub(super) fn select(&self, header: &str) -> Option<SiteHost> {
         let (name, port) = match header.split_once(':') {
             Some((name, port)) => (name, Some(port.parse().ok()?)),

@@ -1,4 +1,5 @@
-//! The operation PutBucketWebsite. Those that get and delete the configuration are the same for every setting.
+//! The operation PutBucketWebsite. GetBucketWebsite and DeleteBucketWebsite use the generic
+//! handlers of bucket settings.
 
 use axum::response::Response;
 use dulse_s3_store::metadata::website;

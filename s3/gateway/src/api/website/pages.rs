@@ -24,10 +24,11 @@ use crate::api::{
     request::slashes::trim_head,
 };
 
-/// A directory's page is first read under this name, together with the bucket's row. So nearly every page takes one
-/// read of the catalog, as a GetObject does.
+/// The index document that is tried first for a directory, and read together with the bucket's row.
+/// So nearly every page takes one catalog read, as a GetObject does.
 const USUAL_INDEX: &str = "index.html";
-/// Headers that describe the requested object, and not the error document that replaces it.
+/// The request headers that apply to the requested object, and must not apply to the error document
+/// that replaces it.
 const SELECTING_HEADERS: [HeaderName; 6] = [
     header::RANGE,
     header::IF_RANGE,
@@ -82,7 +83,8 @@ async fn bucket_of(cx: &Context) -> S3Result<Bucket> {
     Ok(buckets::find(cx.store(), &cx.head.bucket).await?)
 }
 
-/// Makes another key the request's. All its decisions share one request's limit on work.
+/// Switches the request to another key, and finds that object if it is readable. All keys share the
+/// request's limit on policy evaluation.
 async fn find(cx: &mut Context, key: String) -> S3Result<Found> {
     cx.head.key = key;
     trim_head(cx.gateway.store(), &mut cx.head).await?;
@@ -107,15 +109,16 @@ fn is_unreadable(error: &S3Error) -> bool {
     matches!(error.code(), ErrorCode::NoSuchKey | ErrorCode::AccessDenied)
 }
 
-/// A key that the bucket's policy opens to everyone is "not found" even without the permission to list. That depends
-/// on the key alone, so it does not show whether a hidden object has it.
+/// Turns AccessDenied into NoSuchKey if the bucket's policy lets everyone read the key, even
+/// without the permission to list. That depends only on the key, so it does not reveal whether a
+/// private object exists.
 async fn for_visitors(cx: &Context, error: S3Error) -> S3Error {
     if error.code() != ErrorCode::AccessDenied {
         return error;
     }
     match is_open(cx).await {
         Ok(true) => s3_error!(NoSuchKey),
-        // The cause would differ between a private object and none.
+        // Omit the cause, which would differ between a private object and a missing one.
         Ok(false) => s3_error!(AccessDenied, "Access Denied"),
         Err(error) => error,
     }
@@ -139,7 +142,8 @@ async fn fail(
     if let Some(rule) = website.rule_for(&visit.key, Some(status)) {
         return visit.redirect_by(rule);
     }
-    // Browsers and caches act on these two, and show neither.
+    // Browsers and caches act on 412 and 416 and never display them, so those get no error
+    // document.
     let is_shown = status.is_client_error()
         && !matches!(error.code(), ErrorCode::PreconditionFailed | ErrorCode::InvalidRange);
     let Some(key) = website.error_key.clone().filter(|_| is_shown) else { return Err(error) };

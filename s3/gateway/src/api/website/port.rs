@@ -31,12 +31,12 @@ use crate::api::{
     signing::authenticate::authenticate,
 };
 
-/// GetBucketWebsite adds these for the console: the site's address, if this gateway has a website port, and the status
-/// that a visitor gets for its home page.
+/// A header that GetBucketWebsite adds for the console: the website's URL, if this gateway has a
+/// website port. `HOME_STATUS` holds the status that a visitor gets for the home page.
 const URL: HeaderName = HeaderName::from_static("x-dulse-website-url");
 const HOME_STATUS: HeaderName = HeaderName::from_static("x-dulse-website-status");
 
-/// Serves websites over HTTP. It returns 503 until it has its gateway. Cheap to clone.
+/// Serves websites over HTTP. It returns 503 until `hand_over` gives it a gateway. Cheap to clone.
 #[derive(Clone)]
 pub struct WebsitePort {
     hosts: WebsiteHosts,
@@ -52,7 +52,8 @@ impl WebsitePort {
         &self.hosts
     }
 
-    /// Shares the S3 port's access log, metrics, trusted proxies and default CORS rules from now on.
+    /// Starts serving websites through `gateway`, with the S3 port's access log, metrics, trusted
+    /// proxies and default CORS rules.
     pub fn hand_over(&self, gateway: Arc<GatewayPort>) {
         self.gateway.get_or_init(|| gateway);
     }
@@ -160,7 +161,8 @@ impl GatewayPort {
         pages::respond(&mut context, visit, &self.websites).await
     }
 
-    /// Adds to a response of GetBucketWebsite what visitors see.
+    /// Adds the website's URL, and the status that visitors get for its home page, to the headers
+    /// of a GetBucketWebsite response.
     pub(in crate::api) async fn describe_website(&self, request: &Entry, headers: &mut HeaderMap) {
         let host = match &self.website_hosts {
             Some(hosts) => {
@@ -191,7 +193,8 @@ fn key_of(uri: &Uri) -> S3Result<String> {
     Ok(key.to_owned())
 }
 
-/// A proxy's own login may use `Authorization`, and a CDN may add `x-amz-` headers.
+/// Removes credentials, cookies and S3 headers from a visitor's request. They are not an error,
+/// because a proxy's own login may use `Authorization` and a CDN may add `x-amz-` headers.
 fn remove_s3_headers(headers: &mut HeaderMap) {
     let is_for_s3 = |name: &&HeaderName| {
         **name == header::AUTHORIZATION

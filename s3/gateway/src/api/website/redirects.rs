@@ -18,18 +18,19 @@ use super::{
 };
 use crate::api::errors::{S3Result, s3_error};
 
-/// As on AWS.
+/// The maximum length of an object's `x-amz-website-redirect-location`, as on AWS.
 const MAX_STORED_BYTES: usize = 2 << 10;
-/// What an owner's text cannot have in a URL. It keeps `?`, `#` and `%`: applications route by `#!/`.
+/// The characters that are percent-encoded when configured text is put in a URL. `?`, `#` and `%`
+/// are kept, because applications route by `#!/`.
 const OUTSIDE_URLS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\');
 
-/// What a visitor has asked for.
+/// A visitor's request to a website.
 pub(super) struct Visit {
     pub(super) host: SiteHost,
     pub(super) is_tls: bool,
-    /// Without an index document.
+    /// The requested key, before any index document's name is appended.
     pub(super) key: String,
-    /// As it was sent. Redirects keep it, and nothing else reads it.
+    /// The query string as it was sent. Redirects preserve it, and nothing else reads it.
     pub(super) query: String,
 }
 
@@ -48,7 +49,8 @@ fn is_location(text: &str) -> bool {
     ["/", "http://", "https://"].iter().any(|start| text.starts_with(start))
 }
 
-/// None unless the object has a valid redirect. Earlier releases stored any text, and imports still do.
+/// The redirect response for an object with a valid stored redirect, otherwise `None`. Earlier
+/// releases stored any text there, and imports still do.
 pub(super) fn of_object(object: &Object) -> Option<S3Result<Response>> {
     let location = object.metadata.headers.get(REDIRECT).filter(|it| is_location(it))?;
     Some(respond(StatusCode::MOVED_PERMANENTLY, url_text(location)))
@@ -60,7 +62,7 @@ impl Visit {
         let host = match &rule.host {
             Some(host) => host.clone(),
             None if is_tls == self.is_tls => self.host.authority(),
-            // The request's port does not speak the other protocol.
+            // Drop the port, because it does not speak the other protocol.
             None => self.host.name.clone(),
         };
         let path = match &rule.replacement {
@@ -74,9 +76,10 @@ impl Visit {
         respond(rule.status, self.with_query(format!("{}://{host}/{path}", scheme(is_tls))))
     }
 
-    /// Adds the final slash, on which the relative links of an index document depend.
+    /// Redirects to the same path with a trailing slash, which the relative links of an index
+    /// document need.
     pub(super) fn redirect_to_directory(&self) -> S3Result<Response> {
-        // A browser takes `//name` for a host.
+        // A browser would interpret `//name` as a host.
         let path = match self.key.strip_prefix('/') {
             Some(rest) => format!("/%2F{}/", encoded(rest)),
             None => format!("/{}/", encoded(&self.key)),
